@@ -25,7 +25,7 @@ const BUILTIN: cli::EmbedderConfig = cli::EmbedderConfig {
 };
 
 /// The server's capabilities, for `balas check-move`.
-const ABILITIES: admin::ServerChecks = admin::ServerChecks {
+const ABILITIES: admin::CompatibilityCallbacks = admin::CompatibilityCallbacks {
     has_command: |name| command_table::table().find_full(name.as_bytes()).is_some(),
     needs_one_slot: process::review::needs_one_slot,
     may_replicate: process::review::may_replicate,

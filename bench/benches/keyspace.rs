@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use criterion::{BatchSize, Criterion, Throughput};
 use keyspace::hash::hash;
-use keyspace::table::{Item, Table};
+use keyspace::table::{Table, TableItem};
 use keyspace::{Entry, Keyspace, NewValue};
 use mimalloc::*;
 use protocol::slot::Slot;

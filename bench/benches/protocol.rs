@@ -4,11 +4,11 @@
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use protocol::reply::write_command;
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::slot_of;
 use std::hint::black_box;
 
-const LIMITS: Limits = Limits { bulk_max: 512 << 20, unauthenticated: false };
+const LIMITS: RequestLimits = RequestLimits { bulk_max: 512 << 20, unauthenticated: false };
 
 fn commands(args: &[&[u8]], count: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -23,15 +23,15 @@ fn parse(bytes: &[u8], progress: &mut RequestParser) -> usize {
         progress.reset();
         match progress.advance(&bytes[start..], &LIMITS) {
             Ok(
-                ParseStep::Command { consumed }
-                | ParseStep::Inline { consumed, .. }
-                | ParseStep::Nothing { consumed },
+                ParseOutcome::Command { consumed }
+                | ParseOutcome::Inline { consumed, .. }
+                | ParseOutcome::Nothing { consumed },
             ) => {
                 black_box(&progress.ranges);
                 start += consumed;
                 count += 1;
             }
-            Ok(ParseStep::NeedMore) | Err(_) => unreachable!("the buffer contains only complete commands"),
+            Ok(ParseOutcome::NeedMore) | Err(_) => unreachable!("the buffer contains only complete commands"),
         }
     }
     count

@@ -1,9 +1,9 @@
 //! The search engine's side of `text.py`. It reads lines with tabs between their words, and answers `metrics`.
 
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
 use nix::time::ClockId;
-use search::{Definition, Document, Index, Request, SourceValue};
+use search::{Document, Index, IndexDefinition, SearchRequest, SourceValue};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use std::alloc::System;
 use std::error::Error;
@@ -19,7 +19,8 @@ fn cpu_time() -> nix::Result<Duration> {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let Ok(definition) = Definition::parse(&Vec::from_iter(arguments.iter().map(String::as_bytes))) else {
+    let Ok(definition) = IndexDefinition::parse(&Vec::from_iter(arguments.iter().map(String::as_bytes)))
+    else {
         println!("text.py runs this program with the arguments of FT.CREATE");
         return Ok(());
     };
@@ -31,13 +32,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         match &Vec::from_iter(line.split('\t').map(str::as_bytes))[..] {
             [b"put", key, fields @ ..] => {
                 let mut hash = HashValue::new();
-                fields.chunks(2).for_each(|pair| _ = hash.set(pair[0], pair[1], &Limits::default()));
+                fields.chunks(2).for_each(|pair| _ = hash.set(pair[0], pair[1], &EncodingLimits::default()));
                 let start = cpu_time()?;
                 index.put(key, Document::extract(&definition, SourceValue::Hash { hash: &hash, now_ms: 0 }));
                 spent += cpu_time()? - start;
             }
             [b"search", arguments @ ..] => {
-                let (request, start) = (Request::parse(&definition, arguments)?, cpu_time()?);
+                let (request, start) = (SearchRequest::parse(&definition, arguments)?, cpu_time()?);
                 matches += index.search(&request, None, &|_| None, &|| false)?.total;
                 spent += cpu_time()? - start;
             }

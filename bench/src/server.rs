@@ -5,7 +5,7 @@ use crate::error::BenchError;
 use balas_tests::dir::TempDir;
 use balas_tests::ports::ReservedPort;
 use balas_tests::process::{Process, signal};
-use client::{Address, Auth, Client, ClientError, Info};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -47,7 +47,7 @@ pub struct Server {
     /// The kind and version, such as `redis 7.0.15` or `balas 0.1.0`.
     pub name: String,
     pub address: Address,
-    auth: Auth,
+    auth: ConnectConfig,
     command: Command,
     process: Process,
     dir: TempDir,
@@ -89,7 +89,7 @@ impl Server {
             .arg(&*dir);
         let process = Process::with_log(&mut command, &dir.join("output.log"))
             .map_err(BenchError::io(format!("starting {label}")))?;
-        let auth = Auth::new(setup.password.map(str::to_owned), None);
+        let auth = ConnectConfig::new(setup.password.map(str::to_owned), None);
         let mut server = Server {
             name: label,
             address: Address::local(port),
@@ -140,8 +140,8 @@ impl Server {
     /// Returns the kind and version from INFO. If INFO does not contain them, returns the name of the program.
     fn own_name(&self) -> Result<String, BenchError> {
         let info = match self.client()?.call(&["INFO", "server"]) {
-            Ok(text) => Info::parse(&text.text()),
-            Err(ClientError::Reply(_)) => Info::default(),
+            Ok(text) => InfoReply::parse(&text.text()),
+            Err(ClientError::Reply(_)) => InfoReply::default(),
             Err(error) => return Err(BenchError::client(&self.name)(error)),
         };
         let versions = ["balas", "valkey", "redis"].map(|kind| (kind, info.text(&format!("{kind}_version"))));
@@ -172,8 +172,8 @@ impl Server {
         self.client()?.call(args).map(|reply| reply.text()).map_err(BenchError::client(&self.name))
     }
 
-    pub fn info(&self, section: &str) -> Result<Info, BenchError> {
-        Ok(Info::parse(&self.ask(&["INFO", section])?))
+    pub fn info(&self, section: &str) -> Result<InfoReply, BenchError> {
+        Ok(InfoReply::parse(&self.ask(&["INFO", section])?))
     }
 
     /// Runs a command and ignores its reply. An error reply is an error.

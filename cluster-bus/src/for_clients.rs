@@ -1,6 +1,6 @@
 //! The client-facing addresses and the availability zone that a node announces.
 
-use crate::id::{Address, NodeIp};
+use crate::id::{NodeAddress, NodeIp};
 
 /// A node's `cluster-announce-client-*` and `availability-zone` settings. Unset values are empty or 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,13 +23,13 @@ pub struct ClientConnectionKind {
 
 impl ClientFacingInfo {
     /// Returns the address to report to `client`. `own` is the node's internal address, which other nodes use.
-    pub fn address(&self, own: Address, client: ClientConnectionKind) -> Address {
+    pub fn address(&self, own: NodeAddress, client: ClientConnectionKind) -> NodeAddress {
         if client.is_internal {
             return own;
         }
         let ip = if client.uses_ipv6 { self.ipv6 } else { self.ipv4 };
         let or = |announced: u16, own: u16| if announced == 0 { own } else { announced };
-        Address {
+        NodeAddress {
             ip: if ip.is_empty() { own.ip } else { ip },
             tcp_port: or(self.tcp_port, own.tcp_port),
             tls_port: or(self.tls_port, own.tls_port),

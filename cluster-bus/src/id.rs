@@ -160,7 +160,7 @@ impl fmt::Debug for NodeIp {
 
 /// The address of a node. Unused ports are 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Address {
+pub struct NodeAddress {
     pub ip: NodeIp,
     /// The client port for plain TCP.
     pub tcp_port: u16,
@@ -169,7 +169,7 @@ pub struct Address {
     pub bus_port: u16,
 }
 
-impl Address {
+impl NodeAddress {
     /// Returns the TLS client port if `uses_tls` is set, and the plain TCP port otherwise.
     pub fn client_port(&self, uses_tls: bool) -> u16 {
         if uses_tls { self.tls_port } else { self.tcp_port }

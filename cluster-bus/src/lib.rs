@@ -1,7 +1,7 @@
 //! The Redis Cluster bus: the message format, the state machine of a node, and nodes.conf.
 //!
-//! * [`Machine`] is the state machine of one node. Start with [`Machine::step`], which turns an [`Event`] into
-//!   [`Action`]s for the caller to execute.
+//! * [`BusStateMachine`] is the state machine of one node. Start with [`BusStateMachine::step`], which turns a [`BusEvent`] into
+//!   [`BusAction`]s for the caller to execute.
 //! * [`wire`] encodes and decodes messages, and splits byte streams into frames.
 //! * [`RoutingTable`] is a snapshot of slot ownership, for the threads that run commands.
 //! * [`ReplicaRoster`] decides which replicas a synchronous master waits for.
@@ -17,18 +17,18 @@
 //! After CLUSTER MEET, the next tick asks the caller to open a connection:
 //!
 //! ```
-//! use balas_cluster_bus::{Action, Config, Cx, Event, Machine};
+//! use balas_cluster_bus::{BusAction, BusConfig, Cx, BusEvent, BusStateMachine};
 //!
 //! let now_ms = 1_700_000_000_000;
 //! let mut rng = fastrand::Rng::with_seed(1);
 //! let mut actions = Vec::new();
 //! let mut cx = Cx::new(now_ms, &mut rng, &mut actions);
 //!
-//! let mut machine = Machine::new(&mut cx, Config::default());
+//! let mut machine = BusStateMachine::new(&mut cx, BusConfig::default());
 //! machine.meet(&mut cx, "192.0.2.1", 6379, 16379).unwrap();
-//! machine.step(&mut cx, Event::Tick);
+//! machine.step(&mut cx, BusEvent::Tick);
 //!
-//! assert!(actions.iter().any(|action| matches!(action, Action::Connect { bus_port: 16379, .. })));
+//! assert!(actions.iter().any(|action| matches!(action, BusAction::Connect { bus_port: 16379, .. })));
 //! ```
 
 mod flags;
@@ -46,11 +46,11 @@ pub mod sim;
 
 pub use flags::NodeFlags;
 pub use for_clients::{ClientConnectionKind, ClientFacingInfo};
-pub use id::{Address, Epoch, ID_LEN, MigrationId, NodeId, NodeIp, ShardId};
+pub use id::{Epoch, ID_LEN, MigrationId, NodeAddress, NodeId, NodeIp, ShardId};
 pub use in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 pub use machine::*;
-pub use nodes_conf::{ConfError, ConfProblem, NodeLineFormat, NodeRecord, NodesConf};
+pub use nodes_conf::{ConfError, NodeLineFormat, NodeRecord, NodesConf, NodesConfErrorKind};
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
-pub use roster::{DropReason, ReplicaObservation, ReplicaRoster, ReviewContext, RosterChange};
+pub use roster::{DropReason, ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 pub use routing::{RouteNode, RoutingTable};
-pub use transfer::{Transfer, TransferStage};
+pub use transfer::{SlotTransfer, TransferStage};

@@ -18,9 +18,9 @@
 
 use crate::flags::NodeFlags;
 use crate::for_clients::ClientFacingInfo;
-use crate::id::{Address, Epoch, NodeId, NodeIp, ShardId};
+use crate::id::{Epoch, NodeAddress, NodeId, NodeIp, ShardId};
 use crate::in_sync::{InSyncSet, VotePledge};
-use crate::transfer::Transfer;
+use crate::transfer::SlotTransfer;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::fmt::{self, Write};
@@ -49,7 +49,7 @@ pub struct NodesConf {
     /// restart, nodes that are down cannot repeat their reports.
     pub all_know_reelection: bool,
     /// The atomic slot migrations that involve this node's shard.
-    pub transfers: Vec<Transfer>,
+    pub transfers: Vec<SlotTransfer>,
     /// The slots whose keys were deleted after earlier atomic migrations.
     pub discarded_slots: SlotSet,
     /// The slots that this replica's master is importing key by key, each with its source.
@@ -63,7 +63,7 @@ pub struct NodesConf {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRecord {
     pub id: NodeId,
-    pub address: Address,
+    pub address: NodeAddress,
     pub hostname: String,
     pub human_nodename: String,
     pub for_clients: ClientFacingInfo,
@@ -97,12 +97,12 @@ pub struct ConfError {
     pub line: usize,
     /// The offset of the line's first byte.
     pub offset: usize,
-    pub problem: ConfProblem,
+    pub problem: NodesConfErrorKind,
 }
 
 /// The kind of an error in nodes.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ConfProblem {
+pub enum NodesConfErrorKind {
     NotText,
     TooFewFields,
     NodeId(String),
@@ -124,18 +124,18 @@ impl fmt::Display for ConfError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {} (offset {}): ", self.line, self.offset)?;
         match &self.problem {
-            ConfProblem::NotText => f.write_str("not text"),
-            ConfProblem::TooFewFields => f.write_str("fewer than eight fields"),
-            ConfProblem::NodeId(word) => write!(f, "'{word}' is not a node id"),
-            ConfProblem::Address(word) => write!(f, "'{word}' is not an address"),
-            ConfProblem::AuxField(word) => write!(f, "'{word}' is not a valid field"),
-            ConfProblem::Flag(word) => write!(f, "unknown flag '{word}'"),
-            ConfProblem::Number(word) => write!(f, "'{word}' is not a number"),
-            ConfProblem::Slot(word) => write!(f, "'{word}' is not a slot or slot range"),
-            ConfProblem::Vars => f.write_str("vars without a value"),
-            ConfProblem::Value(name) => write!(f, "invalid value of {name}"),
-            ConfProblem::Myself => f.write_str("exactly one node must be flagged 'myself'"),
-            ConfProblem::Repeated(id) => write!(f, "node {id} has two lines"),
+            NodesConfErrorKind::NotText => f.write_str("not text"),
+            NodesConfErrorKind::TooFewFields => f.write_str("fewer than eight fields"),
+            NodesConfErrorKind::NodeId(word) => write!(f, "'{word}' is not a node id"),
+            NodesConfErrorKind::Address(word) => write!(f, "'{word}' is not an address"),
+            NodesConfErrorKind::AuxField(word) => write!(f, "'{word}' is not a valid field"),
+            NodesConfErrorKind::Flag(word) => write!(f, "unknown flag '{word}'"),
+            NodesConfErrorKind::Number(word) => write!(f, "'{word}' is not a number"),
+            NodesConfErrorKind::Slot(word) => write!(f, "'{word}' is not a slot or slot range"),
+            NodesConfErrorKind::Vars => f.write_str("vars without a value"),
+            NodesConfErrorKind::Value(name) => write!(f, "invalid value of {name}"),
+            NodesConfErrorKind::Myself => f.write_str("exactly one node must be flagged 'myself'"),
+            NodesConfErrorKind::Repeated(id) => write!(f, "node {id} has two lines"),
         }
     }
 }
@@ -151,7 +151,7 @@ impl NodesConf {
         for raw in bytes.split_inclusive(|&b| b == b'\n') {
             line += 1;
             let parsed = std::str::from_utf8(raw)
-                .map_err(|_| ConfProblem::NotText)
+                .map_err(|_| NodesConfErrorKind::NotText)
                 .and_then(|text| conf.parse_line(text.trim(), tls_primary));
             parsed.map_err(|problem| ConfError { line, offset, problem })?;
             offset += raw.len();
@@ -160,7 +160,7 @@ impl NodesConf {
         Ok(conf)
     }
 
-    fn parse_line(&mut self, text: &str, tls_primary: bool) -> Result<(), ConfProblem> {
+    fn parse_line(&mut self, text: &str, tls_primary: bool) -> Result<(), NodesConfErrorKind> {
         if text.is_empty() {
             return Ok(());
         }
@@ -170,15 +170,15 @@ impl NodesConf {
         }
         let record = NodeRecord::parse(&words, tls_primary)?;
         if self.nodes.iter().any(|other| other.id == record.id) {
-            return Err(ConfProblem::Repeated(record.id));
+            return Err(NodesConfErrorKind::Repeated(record.id));
         }
         self.nodes.push(record);
         Ok(())
     }
 
-    fn parse_vars(&mut self, words: &[&str]) -> Result<(), ConfProblem> {
+    fn parse_vars(&mut self, words: &[&str]) -> Result<(), NodesConfErrorKind> {
         if !words.len().is_multiple_of(2) {
-            return Err(ConfProblem::Vars);
+            return Err(NodesConfErrorKind::Vars);
         }
         self.saw_vars = true;
         for pair in words.chunks_exact(2) {
@@ -190,31 +190,33 @@ impl NodesConf {
             } else if pair[0].eq_ignore_ascii_case("openVote") {
                 self.open_votes.push(node_id(pair[1])?);
             } else if pair[0].eq_ignore_ascii_case("inSyncSet") {
-                self.in_sync_sets.push(InSyncSet::parse(pair[1]).ok_or(ConfProblem::Value("inSyncSet"))?);
+                self.in_sync_sets
+                    .push(InSyncSet::parse(pair[1]).ok_or(NodesConfErrorKind::Value("inSyncSet"))?);
             } else if pair[0].eq_ignore_ascii_case("pledge") {
-                self.pledges.push(VotePledge::parse(pair[1]).ok_or(ConfProblem::Value("pledge"))?);
+                self.pledges.push(VotePledge::parse(pair[1]).ok_or(NodesConfErrorKind::Value("pledge"))?);
             } else if pair[0].eq_ignore_ascii_case("leavingMember") {
                 self.leaving_members.push(node_id(pair[1])?);
             } else if pair[0].eq_ignore_ascii_case("allKnowReelection") {
                 self.all_know_reelection = pair[1] == "1";
             } else if pair[0].eq_ignore_ascii_case("transfer") {
-                self.transfers.push(Transfer::parse(pair[1]).ok_or(ConfProblem::Value("transfer"))?);
+                self.transfers
+                    .push(SlotTransfer::parse(pair[1]).ok_or(NodesConfErrorKind::Value("transfer"))?);
             } else if pair[0].eq_ignore_ascii_case("discardedSlots") {
                 self.discarded_slots =
-                    SlotSet::parse(pair[1], ',').ok_or(ConfProblem::Value("discardedSlots"))?;
+                    SlotSet::parse(pair[1], ',').ok_or(NodesConfErrorKind::Value("discardedSlots"))?;
             } else if pair[0].eq_ignore_ascii_case("masterImport") {
                 let import = pair[1].split_once(':').and_then(|(slot, source)| {
                     Slot::new(slot.parse().ok()?).zip(NodeId::parse(source.as_bytes()))
                 });
-                self.master_imports.push(import.ok_or(ConfProblem::Value("masterImport"))?);
+                self.master_imports.push(import.ok_or(NodesConfErrorKind::Value("masterImport"))?);
             }
         }
         Ok(())
     }
 
-    fn check(&self) -> Result<(), ConfProblem> {
+    fn check(&self) -> Result<(), NodesConfErrorKind> {
         if self.nodes.iter().filter(|node| node.flags.any(NodeFlags::MYSELF)).count() != 1 {
-            return Err(ConfProblem::Myself);
+            return Err(NodesConfErrorKind::Myself);
         }
         Ok(())
     }
@@ -249,13 +251,13 @@ impl NodesConf {
 }
 
 impl NodeRecord {
-    fn parse(words: &[&str], tls_primary: bool) -> Result<NodeRecord, ConfProblem> {
+    fn parse(words: &[&str], tls_primary: bool) -> Result<NodeRecord, NodesConfErrorKind> {
         let [id, address, flags, master, ping, pong, epoch, link, slots @ ..] = words else {
-            return Err(ConfProblem::TooFewFields);
+            return Err(NodesConfErrorKind::TooFewFields);
         };
         let mut record = NodeRecord {
             id: node_id(id)?,
-            address: Address::default(),
+            address: NodeAddress::default(),
             hostname: String::new(),
             human_nodename: String::new(),
             for_clients: ClientFacingInfo::default(),
@@ -271,7 +273,7 @@ impl NodeRecord {
             importing: Vec::new(),
         };
         for word in flags.split(',') {
-            let flag = NodeFlags::from_word(word).ok_or_else(|| ConfProblem::Flag(word.to_owned()))?;
+            let flag = NodeFlags::from_word(word).ok_or_else(|| NodesConfErrorKind::Flag(word.to_owned()))?;
             record.flags.insert(flag);
         }
         record.parse_endpoint(address, tls_primary)?;
@@ -280,8 +282,8 @@ impl NodeRecord {
     }
 
     /// Parses `ip:port@bus-port,hostname,aux=value…`.
-    fn parse_endpoint(&mut self, text: &str, tls_primary: bool) -> Result<(), ConfProblem> {
-        let bad = || ConfProblem::Address(text.to_owned());
+    fn parse_endpoint(&mut self, text: &str, tls_primary: bool) -> Result<(), NodesConfErrorKind> {
+        let bad = || NodesConfErrorKind::Address(text.to_owned());
         let mut parts = text.split(',');
         let (ip, ports) = parts.next().and_then(|part| part.rsplit_once(':')).ok_or_else(bad)?;
         let (port, bus_port) = ports.split_once('@').map_or((ports, None), |(port, bus)| (port, Some(bus)));
@@ -300,8 +302,8 @@ impl NodeRecord {
         parts.try_for_each(|part| self.parse_aux(part))
     }
 
-    fn parse_aux(&mut self, text: &str) -> Result<(), ConfProblem> {
-        let bad = || ConfProblem::AuxField(text.to_owned());
+    fn parse_aux(&mut self, text: &str) -> Result<(), NodesConfErrorKind> {
+        let bad = || NodesConfErrorKind::AuxField(text.to_owned());
         let (name, value) = text.split_once('=').ok_or_else(bad)?;
         match name {
             "shard-id" => self.shard = Some(ShardId::parse(value.as_bytes()).ok_or_else(bad)?),
@@ -319,8 +321,8 @@ impl NodeRecord {
         Ok(())
     }
 
-    fn parse_slots(&mut self, word: &str) -> Result<(), ConfProblem> {
-        let bad = || ConfProblem::Slot(word.to_owned());
+    fn parse_slots(&mut self, word: &str) -> Result<(), NodesConfErrorKind> {
+        let bad = || NodesConfErrorKind::Slot(word.to_owned());
         if let Some(open) = word.strip_prefix('[') {
             let open = open.strip_suffix(']').ok_or_else(bad)?;
             let moves = [("->-", &mut self.migrating), ("-<-", &mut self.importing)];
@@ -387,12 +389,12 @@ impl NodeRecord {
     }
 }
 
-fn node_id(word: &str) -> Result<NodeId, ConfProblem> {
-    NodeId::parse(word.as_bytes()).ok_or_else(|| ConfProblem::NodeId(word.to_owned()))
+fn node_id(word: &str) -> Result<NodeId, NodesConfErrorKind> {
+    NodeId::parse(word.as_bytes()).ok_or_else(|| NodesConfErrorKind::NodeId(word.to_owned()))
 }
 
-fn number(word: &str) -> Result<u64, ConfProblem> {
-    word.parse().map_err(|_| ConfProblem::Number(word.to_owned()))
+fn number(word: &str) -> Result<u64, NodesConfErrorKind> {
+    word.parse().map_err(|_| NodesConfErrorKind::Number(word.to_owned()))
 }
 
 fn slot(word: &str) -> Option<Slot> {
@@ -483,7 +485,7 @@ mod tests {
         assert_eq!(conf.text(false), good);
         for (name, value) in [("inSyncSet", format!("{B}:1:7:{A}")), ("pledge", format!("{B}:{A}:x"))] {
             let error = NodesConf::parse(text(&format!("{name} {value}")).as_bytes(), false).unwrap_err();
-            assert_eq!(error.problem, ConfProblem::Value(name));
+            assert_eq!(error.problem, NodesConfErrorKind::Value(name));
         }
     }
 
@@ -502,13 +504,13 @@ mod tests {
     fn errors_contain_line_and_offset() {
         let torn = &redis_7_0_conf()[..150];
         let error = NodesConf::parse(torn.as_bytes(), false).unwrap_err();
-        assert_eq!((error.line, error.problem), (2, ConfProblem::TooFewFields));
+        assert_eq!((error.line, error.problem), (2, NodesConfErrorKind::TooFewFields));
         assert_eq!(error.offset, redis_7_0_conf().find('\n').unwrap() + 1);
         let other = redis_7_0_conf().replace("slave", "sleeve");
         let error = NodesConf::parse(other.as_bytes(), false).unwrap_err();
         assert_eq!((error.line, error.offset), (1, 0));
         assert_eq!(error.to_string(), "line 1 (offset 0): unknown flag 'sleeve'");
-        assert_eq!(NodesConf::parse(b"", false).unwrap_err().problem, ConfProblem::Myself);
+        assert_eq!(NodesConf::parse(b"", false).unwrap_err().problem, NodesConfErrorKind::Myself);
     }
 
     proptest! {

@@ -28,7 +28,7 @@ pub(crate) const STEP_MAX_MS: i64 = 200;
 
 /// The master's state during one review of its replicas. There are about ten rounds per second.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ReviewContext {
+pub struct RosterReviewContext {
     /// Monotonic time.
     pub now_ms: i64,
     pub log_end: u64,
@@ -117,7 +117,7 @@ pub struct ReplicaRoster<Id> {
     /// Dropped replicas that still hold every acknowledged write, because the master has refused writes since dropping
     /// them.
     still_complete: Vec<Id>,
-    last: Option<ReviewContext>,
+    last: Option<RosterReviewContext>,
 }
 
 impl<Id> AwaitedReplica<Id> {
@@ -143,8 +143,8 @@ impl<Id> AwaitedReplica<Id> {
     fn measure(
         &mut self,
         peer: Option<&ReplicaObservation<Id>>,
-        round: &ReviewContext,
-        last: &ReviewContext,
+        round: &RosterReviewContext,
+        last: &RosterReviewContext,
     ) {
         let step_ms = (round.now_ms - last.now_ms).clamp(0, STEP_MAX_MS);
         let lasted = |ms: i64, lasts: bool, step_ms: i64| if lasts { ms + step_ms } else { 0 };
@@ -233,14 +233,14 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
     /// `round.log_end`.
     pub fn review(
         &mut self,
-        round: ReviewContext,
+        round: RosterReviewContext,
         peers: &[ReplicaObservation<Id>],
     ) -> Vec<(Id, RosterChange)> {
         let is_first = self.last.is_none();
         let last = self
             .last
             .replace(round)
-            .unwrap_or(ReviewContext { now_ms: round.now_ms, ..ReviewContext::default() });
+            .unwrap_or(RosterReviewContext { now_ms: round.now_ms, ..RosterReviewContext::default() });
         let mut staying = self.awaited.iter().filter(|replica| !replica.is_dropped()).count();
         let mut changes = Vec::new();
         for replica in &mut self.awaited {
@@ -310,7 +310,7 @@ mod tests {
     /// A master that writes 100 bytes per round, with one replica.
     struct Shard {
         roster: ReplicaRoster<u8>,
-        round: ReviewContext,
+        round: RosterReviewContext,
         is_applying: bool,
     }
 
@@ -318,7 +318,7 @@ mod tests {
         fn new(members: &[u8], min_replicas: usize) -> Shard {
             Shard {
                 roster: ReplicaRoster::new(members.iter().copied()),
-                round: ReviewContext { min_replicas, ..ReviewContext::default() },
+                round: RosterReviewContext { min_replicas, ..RosterReviewContext::default() },
                 is_applying: false,
             }
         }
@@ -340,7 +340,7 @@ mod tests {
                     is_ready: true,
                     must_stay: false,
                 };
-                let ReviewContext { now_ms, log_end, asked_offset, .. } = &mut self.round;
+                let RosterReviewContext { now_ms, log_end, asked_offset, .. } = &mut self.round;
                 (*now_ms, *log_end, *asked_offset) = (*now_ms + 100, *log_end + 100, *log_end + 100);
                 self.roster.review(self.round, &[peer]).first().map(|(_, change)| (*change, rounds * 100))
             })

@@ -1,7 +1,7 @@
 //! The routing table: the owners of all slots, as an immutable value that all threads can read.
 
 use crate::for_clients::ClientFacingInfo;
-use crate::id::{Address, Epoch, NodeId};
+use crate::id::{Epoch, NodeAddress, NodeId};
 use protocol::restart_wait::RestartWaitReason;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
@@ -14,7 +14,7 @@ pub(crate) const NO_OWNER: u16 = u16::MAX;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RouteNode {
     pub id: NodeId,
-    pub address: Address,
+    pub address: NodeAddress,
     /// The announced host name, or empty if there is none.
     pub hostname: String,
     pub for_clients: ClientFacingInfo,
@@ -25,8 +25,8 @@ pub struct RouteNode {
     pub failed: bool,
 }
 
-/// A snapshot of the cluster state needed to route commands. Call [`Machine::routing`](crate::Machine::routing) for a
-/// new table after each [`Action::RoutingChanged`](crate::Action::RoutingChanged).
+/// A snapshot of the cluster state needed to route commands. Call [`BusStateMachine::routing`](crate::BusStateMachine::routing) for a
+/// new table after each [`BusAction::RoutingChanged`](crate::BusAction::RoutingChanged).
 #[derive(Clone, PartialEq, Eq)]
 pub struct RoutingTable {
     /// The index of each slot's owner in `nodes`, or `NO_OWNER`.
@@ -54,7 +54,7 @@ pub struct RoutingTable {
     /// The reason this node is still waiting after a restart, if `cluster_state` has not been `ok` since startup.
     pub restart_wait: Option<RestartWaitReason>,
     /// Whether this node needs a write lease, meaning that it may accept writes only until
-    /// [`Machine::writes_until_ms`](crate::Machine::writes_until_ms).
+    /// [`BusStateMachine::writes_until_ms`](crate::BusStateMachine::writes_until_ms).
     pub needs_lease: bool,
     pub current_epoch: Epoch,
 }

@@ -71,7 +71,7 @@ impl TransferStage {
 
 /// One side of an atomic slot migration.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Transfer {
+pub struct SlotTransfer {
     pub name: MigrationId,
     pub stage: TransferStage,
     /// The master on the other side of the migration.
@@ -82,16 +82,16 @@ pub struct Transfer {
     pub slots: SlotSet,
 }
 
-impl Transfer {
+impl SlotTransfer {
     pub(crate) fn advance_to(&mut self, next: TransferStage) {
         debug_assert!(self.stage.leads_to(next), "migration {self} cannot become {next:?}");
         self.stage = next;
     }
 
     /// Parses the [`Display`](fmt::Display) format: `name:stage:peer:balas:0-5,10-10`.
-    pub fn parse(text: &str) -> Option<Transfer> {
+    pub fn parse(text: &str) -> Option<SlotTransfer> {
         let [name, stage, peer, kind, slots] = text.split(':').collect::<Vec<_>>()[..] else { return None };
-        Some(Transfer {
+        Some(SlotTransfer {
             name: MigrationId::parse(name.as_bytes())?,
             stage: TransferStage::ALL.iter().find(|(_, word)| *word == stage)?.0,
             peer: NodeId::parse(peer.as_bytes())?,
@@ -101,7 +101,7 @@ impl Transfer {
     }
 }
 
-impl fmt::Display for Transfer {
+impl fmt::Display for SlotTransfer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stage = TransferStage::ALL[self.stage as usize].1;
         let kind = if self.has_stock_peer { "stock" } else { "balas" };
@@ -120,8 +120,8 @@ mod tests {
             let (name, peer, slots) =
                 (MigrationId::random(rng), NodeId::random(rng), SlotSet::parse("0-5,9-9", ','));
             let transfer =
-                Transfer { name, stage, peer, has_stock_peer: number % 2 == 0, slots: slots.unwrap() };
-            assert_eq!(Transfer::parse(&transfer.to_string()), Some(transfer));
+                SlotTransfer { name, stage, peer, has_stock_peer: number % 2 == 0, slots: slots.unwrap() };
+            assert_eq!(SlotTransfer::parse(&transfer.to_string()), Some(transfer));
             assert_eq!(TransferStage::from_number(stage as u8), Some(stage));
         }
     }

@@ -2,7 +2,7 @@
 //! them again, run `BALAS_CAPTURE=<path> cargo test -p balas-cluster-bus --test stock mixed_cluster`.
 
 use balas_cluster_bus::NodeFlags;
-use balas_cluster_bus::wire::{Body, Deframer, Extension, HeartbeatKind, Message};
+use balas_cluster_bus::wire::{Deframer, HeartbeatKind, Message, MessageBody, PingExtension};
 
 const CAPTURED: &[u8] = include_bytes!("fixtures/heartbeats-7.0.15.bin");
 
@@ -22,9 +22,11 @@ fn decodes_messages_of_redis() {
         assert!(header.flags.any(NodeFlags::MASTER.with(NodeFlags::MYSELF)));
         assert!(header.ip.is_empty() && header.master.is_none() && header.state_ok);
         assert_eq!(header.bus_port, header.port + 10_000);
-        let Body::Heartbeat { kind, gossip, extensions } = &message.body else { panic!("{message:?}") };
+        let MessageBody::Heartbeat { kind, gossip, extensions } = &message.body else {
+            panic!("{message:?}")
+        };
         assert_eq!(*kind, expected_kind);
-        assert_eq!(extensions, &[Extension::Hostname(b"stock.example")]);
+        assert_eq!(extensions, &[PingExtension::Hostname(b"stock.example")]);
         assert!(!gossip.is_empty());
         assert!(gossip.iter().all(|entry| entry.ip.as_str() == "127.0.0.1" && entry.pong_received_s > 0));
     }

@@ -5,7 +5,7 @@ extern crate balas_tests;
 
 mod common;
 
-use balas_cluster_bus::{Action, Epoch, FailoverMode, NodesConf};
+use balas_cluster_bus::{BusAction, Epoch, FailoverMode, NodesConf};
 use balas_tests::resp::split_line;
 use balas_tests::runner::main;
 use balas_tests::server::Server;
@@ -114,7 +114,7 @@ fn a_balas_replica_replaces_a_redis_master() {
             && second.ask_line("CLUSTER INFO").contains("cluster_state:ok")
             && nodes[0].machine.is_state_ok()
     });
-    assert!(nodes[1].actions.contains(&Action::BecomeMaster));
+    assert!(nodes[1].actions.contains(&BusAction::BecomeMaster));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn manual_failover_in_both_directions() {
         }
         lists(&second.ask_line("CLUSTER NODES"), &master, "master") && !nodes[1].machine.is_master()
     });
-    assert!(nodes[1].actions.contains(&Action::ResumeWrites));
+    assert!(nodes[1].actions.contains(&BusAction::ResumeWrites));
 }
 
 #[test]

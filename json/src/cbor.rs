@@ -2,23 +2,23 @@
 //! arrays.
 
 use crate::parse::MAX_STORED_DEPTH;
-use crate::value::{Number, PackedType, ShapeBuilder, Value};
+use crate::value::{Number, PackedElementType, ShapeBuilder, Value};
 use ciborium_ll::{Decoder, Header, simple};
 
 /// CBOR tags for little-endian typed arrays. The BF16 tag is specific to Redis.
-const TYPED_ARRAYS: [(u64, PackedType); 12] = [
-    (64, PackedType::U8),
-    (69, PackedType::U16),
-    (70, PackedType::U32),
-    (TAG_U64, PackedType::I64),
-    (72, PackedType::I8),
-    (77, PackedType::I16),
-    (78, PackedType::I32),
-    (79, PackedType::I64),
-    (84, PackedType::F16),
-    (85, PackedType::F32),
-    (86, PackedType::F64),
-    (65536, PackedType::Bf16),
+const TYPED_ARRAYS: [(u64, PackedElementType); 12] = [
+    (64, PackedElementType::U8),
+    (69, PackedElementType::U16),
+    (70, PackedElementType::U32),
+    (TAG_U64, PackedElementType::I64),
+    (72, PackedElementType::I8),
+    (77, PackedElementType::I16),
+    (78, PackedElementType::I32),
+    (79, PackedElementType::I64),
+    (84, PackedElementType::F16),
+    (85, PackedElementType::F32),
+    (86, PackedElementType::F64),
+    (65536, PackedElementType::Bf16),
 ];
 const TAG_U64: u64 = 71;
 
@@ -28,15 +28,15 @@ pub struct InvalidCbor;
 
 impl Value {
     pub fn from_cbor(bytes: &[u8]) -> Result<Value, InvalidCbor> {
-        let mut reader = Reader(bytes);
+        let mut reader = CborReader(bytes);
         reader.value(MAX_STORED_DEPTH).filter(|_| reader.0.is_empty()).ok_or(InvalidCbor)
     }
 }
 
 /// A cursor over the unread input. Declared lengths are not trusted: containers grow as their elements are read.
-struct Reader<'a>(&'a [u8]);
+struct CborReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> CborReader<'a> {
     fn header(&mut self) -> Option<Header> {
         Decoder::from(&mut self.0).pull().ok()
     }

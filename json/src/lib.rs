@@ -1,8 +1,8 @@
 //! JSON documents for the `JSON.*` commands: a compact in-memory representation, parsing, printing, and the JSONPath
 //! dialects of Redis and [Valkey](valkey). This crate does no IO.
 //!
-//! A [`Value`] owns a document, and a [`View`] borrows a part of it. Start with [`Value::parse`] and [`Path::select`].
-//! To modify a document, resolve a [`Path`] to [`Location`]s and call [`Value::update`]. A [`Budget`] limits the work
+//! A [`Value`] owns a document, and a [`JsonValueView`] borrows a part of it. Start with [`Value::parse`] and [`Path::select`].
+//! To modify a document, resolve a [`Path`] to [`ValueLocation`]s and call [`Value::update`]. An [`EvaluationBudget`] limits the work
 //! per command.
 //!
 //! Lookups return views instead of references because numeric arrays are packed: their elements are not stored as
@@ -23,9 +23,11 @@ mod tests;
 pub use cbor::InvalidCbor;
 pub use change::CopyMode;
 pub use parse::ParseError;
-pub use path::{Budget, Location, Path, PathError, SetMode, Target, TargetError, TooComplex};
-pub use print::{BoundedOutput, Format, SelectedValues};
+pub use path::{
+    BudgetExceeded, EvaluationBudget, Path, PathError, SetMode, SetTarget, SetTargetError, ValueLocation,
+};
+pub use print::{BoundedOutput, PrintOptions, SelectedValues};
 pub use value::{
-    ArithmeticError, Array, DefragPolicy, Elements, FloatType, MAX_DEPTH, Members, Number, Object, Operator,
-    Value, View,
+    ArithmeticError, ArithmeticOperator, ArrayRef, DefragPolicy, ElementIter, FloatType, JsonValueView,
+    MAX_DEPTH, MemberIter, Number, ObjectRef, Value,
 };

@@ -21,7 +21,7 @@ pub enum ParseError {
 
 impl ParseError {
     pub(crate) fn is_too_deep(&self) -> bool {
-        // `serde_json` classifies errors raised by `Builder` as data errors. Unless `Builder` is rounding floats, the
+        // `serde_json` classifies errors raised by `ValueBuilder` as data errors. Unless `ValueBuilder` is rounding floats, the
         // only error that it raises is for excessive depth.
         matches!(self, ParseError::Syntax(error) if error.is_data())
     }
@@ -29,18 +29,18 @@ impl ParseError {
 
 impl Value {
     pub fn parse(text: &[u8]) -> Result<Value, ParseError> {
-        Builder::new(None, MAX_DEPTH).parse(text)
+        ValueBuilder::new(None, MAX_DEPTH).parse(text)
     }
 
     /// Parses `text`, rounding the numbers in each array to the precision given by `floats`. Rounding stops at the
     /// array's first non-numeric element.
     pub fn parse_rounded(text: &[u8], floats: Option<FloatType>) -> Result<Value, ParseError> {
-        Builder::new(floats, MAX_DEPTH).parse(text)
+        ValueBuilder::new(floats, MAX_DEPTH).parse(text)
     }
 
     /// Parses a value nested at most `max_depth` levels deep.
     pub(crate) fn parse_within(text: &[u8], max_depth: usize) -> Result<Value, ParseError> {
-        Builder { bypasses_serde_depth_limit: true, ..Builder::new(None, max_depth) }.parse(text)
+        ValueBuilder { bypasses_serde_depth_limit: true, ..ValueBuilder::new(None, max_depth) }.parse(text)
     }
 
     /// Parses a document from an RDB file or DUMP payload.
@@ -49,7 +49,7 @@ impl Value {
     }
 }
 
-struct Builder {
+struct ValueBuilder {
     values: Vec<Value>,
     names: ShapeBuilder,
     floats: Option<FloatType>,
@@ -59,9 +59,9 @@ struct Builder {
     bypasses_serde_depth_limit: bool,
 }
 
-impl Builder {
-    fn new(floats: Option<FloatType>, max_depth: usize) -> Builder {
-        Builder {
+impl ValueBuilder {
+    fn new(floats: Option<FloatType>, max_depth: usize) -> ValueBuilder {
+        ValueBuilder {
             values: Vec::new(),
             names: ShapeBuilder::default(),
             floats,
@@ -115,7 +115,7 @@ fn round<E: de::Error>(last: Option<&mut Value>, floats: FloatType) -> Result<bo
 }
 
 /// Deserializes the next value and pushes it onto the stack.
-impl<'de> DeserializeSeed<'de> for &mut Builder {
+impl<'de> DeserializeSeed<'de> for &mut ValueBuilder {
     type Value = ();
 
     #[inline]
@@ -124,7 +124,7 @@ impl<'de> DeserializeSeed<'de> for &mut Builder {
     }
 }
 
-impl<'de> Visitor<'de> for &mut Builder {
+impl<'de> Visitor<'de> for &mut ValueBuilder {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,10 +1,10 @@
 //! Writes JSON text as Redis does. Strings are copied as bytes, and floats have no plus sign in their exponent.
 
-use crate::value::{Array, Number, Object, Value, View};
+use crate::value::{ArrayRef, JsonValueView, Number, ObjectRef, Value};
 
 /// The whitespace options of JSON.GET: INDENT, NEWLINE and SPACE.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct Format<'a> {
+pub struct PrintOptions<'a> {
     pub indent: &'a [u8],
     pub newline: &'a [u8],
     pub space: &'a [u8],
@@ -21,12 +21,12 @@ pub trait BoundedOutput {
 
 /// Borrowed parts of a document that are printed as a single JSON value.
 pub enum SelectedValues<'a> {
-    One(View<'a>),
-    Array(Vec<View<'a>>),
+    One(JsonValueView<'a>),
+    Array(Vec<JsonValueView<'a>>),
     Object(Vec<(&'a [u8], SelectedValues<'a>)>),
 }
 
-impl Format<'_> {
+impl PrintOptions<'_> {
     /// Appends `selection` as JSON text, stopping early if the output is full.
     pub fn write(&self, selection: &SelectedValues<'_>, out: &mut impl BoundedOutput) {
         self.write_selection(0, selection, out);
@@ -36,7 +36,7 @@ impl Format<'_> {
     pub fn added_bytes(&self, selection: &SelectedValues<'_>) -> usize {
         // The deepest level at which matches are printed: inside an object of arrays.
         const LEVEL: usize = 2;
-        let own = 2 * self.added_bytes_at(LEVEL, View::Null);
+        let own = 2 * self.added_bytes_at(LEVEL, JsonValueView::Null);
         match selection {
             _ if self.is_compact() => 0,
             SelectedValues::One(value) => self.added_bytes_at(LEVEL, *value),
@@ -54,12 +54,12 @@ impl Format<'_> {
         self.indent.is_empty() && self.newline.is_empty() && self.space.is_empty()
     }
 
-    fn added_bytes_at(&self, level: usize, value: View<'_>) -> usize {
+    fn added_bytes_at(&self, level: usize, value: JsonValueView<'_>) -> usize {
         let line = self.newline.len() + level * self.indent.len() + self.space.len();
         let add = |sum: usize, child| sum.saturating_add(self.added_bytes_at(level + 1, child));
         match value {
-            View::Array(array) => array.iter().fold(2 * line, add),
-            View::Object(object) => object.iter().map(|(_, child)| child).fold(2 * line, add),
+            JsonValueView::Array(array) => array.iter().fold(2 * line, add),
+            JsonValueView::Object(object) => object.iter().map(|(_, child)| child).fold(2 * line, add),
             _ => line,
         }
     }
@@ -82,21 +82,21 @@ impl Format<'_> {
         }
     }
 
-    fn write_at(&self, level: usize, value: View<'_>, out: &mut impl BoundedOutput) -> Option<()> {
+    fn write_at(&self, level: usize, value: JsonValueView<'_>, out: &mut impl BoundedOutput) -> Option<()> {
         let is_split = || !self.is_compact() || value.memory_bytes() > MAX_PIECE_BYTES;
         match value {
-            View::Array(array) if is_split() => self.write_lines(
+            JsonValueView::Array(array) if is_split() => self.write_lines(
                 level,
                 *b"[]",
                 array.iter().map(|element| (None, element)),
                 Self::write_at,
                 out,
             ),
-            View::Object(object) if is_split() => {
+            JsonValueView::Object(object) if is_split() => {
                 let members = object.iter().map(|(name, value)| (Some(name), value));
                 self.write_lines(level, *b"{}", members, Self::write_at, out)
             }
-            View::String(text) => out.room_for(text.len()).map(|out| write_string(text, out)),
+            JsonValueView::String(text) => out.room_for(text.len()).map(|out| write_string(text, out)),
             _ => out.room_for(1).map(|out| value.write(out)),
         }
     }
@@ -147,23 +147,23 @@ impl Value {
     }
 }
 
-impl View<'_> {
+impl JsonValueView<'_> {
     /// Appends this value to `out` as JSON text without whitespace.
     #[inline(always)]
     pub fn write(self, out: &mut Vec<u8>) {
         match self {
-            View::Null => out.extend_from_slice(b"null"),
-            View::Bool(true) => out.extend_from_slice(b"true"),
-            View::Bool(false) => out.extend_from_slice(b"false"),
-            View::Number(number) => write_number(number, out),
-            View::String(text) => write_string(text, out),
-            View::Array(array) => write_array(array, out),
-            View::Object(object) => write_object(object, out),
+            JsonValueView::Null => out.extend_from_slice(b"null"),
+            JsonValueView::Bool(true) => out.extend_from_slice(b"true"),
+            JsonValueView::Bool(false) => out.extend_from_slice(b"false"),
+            JsonValueView::Number(number) => write_number(number, out),
+            JsonValueView::String(text) => write_string(text, out),
+            JsonValueView::Array(array) => write_array(array, out),
+            JsonValueView::Object(object) => write_object(object, out),
         }
     }
 }
 
-fn write_array(array: Array<'_>, out: &mut Vec<u8>) {
+fn write_array(array: ArrayRef<'_>, out: &mut Vec<u8>) {
     out.push(b'[');
     array.for_each(|element| {
         element.write(out);
@@ -172,7 +172,7 @@ fn write_array(array: Array<'_>, out: &mut Vec<u8>) {
     close(b']', out);
 }
 
-fn write_object(object: Object<'_>, out: &mut Vec<u8>) {
+fn write_object(object: ObjectRef<'_>, out: &mut Vec<u8>) {
     out.push(b'{');
     object.for_each(
         #[inline(always)]

@@ -15,13 +15,13 @@ fn path(text: &str) -> Path {
 }
 
 fn set(root: &mut Value, at: &str, value: &Value) {
-    let target = path(at).target(root, SetMode::Always, &mut Budget::default()).unwrap().unwrap();
+    let target = path(at).target(root, SetMode::Always, &mut EvaluationBudget::default()).unwrap().unwrap();
     assert!(root.set(target, value, CopyMode::Shared));
 }
 
 fn selected(at: &str, root: &Value) -> String {
-    let matches = path(at).try_select(root, &mut Budget::default()).unwrap();
-    text(&Value::array(&mut matches.into_iter().map(View::to_value).collect::<Vec<_>>()))
+    let matches = path(at).try_select(root, &mut EvaluationBudget::default()).unwrap();
+    text(&Value::array(&mut matches.into_iter().map(JsonValueView::to_value).collect::<Vec<_>>()))
 }
 
 fn seeded() -> fastrand::Rng {
@@ -157,7 +157,7 @@ fn objects_keep_the_order_of_redis() {
             };
             let members: Vec<_> = chosen.map(member).collect();
             let patch = Value::from_members(members.iter().map(|(name, value)| (&**name, value.clone())));
-            object.merge(Target::Matches(vec![Location::default()]), &patch, CopyMode::Shared);
+            object.merge(SetTarget::Matches(vec![ValueLocation::default()]), &patch, CopyMode::Shared);
             for (name, value) in members {
                 match (model.iter().position(|(other, _)| *other == name), value.is_null()) {
                     (Some(at), true) => drop(model.swap_remove(at)),
@@ -209,12 +209,15 @@ fn a_change_copies_only_a_part_of_a_large_document() {
 fn paths_with_exponentially_many_matches_are_refused() {
     let root = parse(&["[".repeat(100), "]".repeat(100)].concat());
     assert_eq!(
-        path(&format!("${}", "[0,0]".repeat(60))).try_select(&root, &mut Budget::default()),
-        Err(TooComplex::Bytes)
+        path(&format!("${}", "[0,0]".repeat(60))).try_select(&root, &mut EvaluationBudget::default()),
+        Err(BudgetExceeded::Bytes)
     );
     assert!(matches!(Path::parse(format!("$[?{}", "(".repeat(100_000)).as_bytes()), Err(PathError::TooDeep)));
     let strings = parse(&format!(r#"["{}!"]"#, "a".repeat(200)));
-    assert_eq!(path("$[?(@=~'^(a+)+$')]").try_select(&strings, &mut Budget::default()), Ok(Vec::new()));
+    assert_eq!(
+        path("$[?(@=~'^(a+)+$')]").try_select(&strings, &mut EvaluationBudget::default()),
+        Ok(Vec::new())
+    );
 }
 
 #[test]
@@ -242,8 +245,9 @@ fn patterns_match_as_in_redis() {
         assert_eq!(selected(&format!("$.words[?({filter})]"), &root), matches, "{filter}");
     }
     assert_eq!(
-        path(&format!("$.words[?(@=~'{}')]", "a".repeat(70_000))).try_select(&root, &mut Budget::default()),
-        Err(TooComplex::Steps)
+        path(&format!("$.words[?(@=~'{}')]", "a".repeat(70_000)))
+            .try_select(&root, &mut EvaluationBudget::default()),
+        Err(BudgetExceeded::Steps)
     );
 }
 

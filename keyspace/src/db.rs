@@ -22,7 +22,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::{Module, Slot};
 
-use crate::compressor::Compression;
+use crate::compressor::StringCompressor;
 use crate::db::cells::PartitionCells;
 use crate::db::slot::SlotData;
 use crate::db::snapshot::SnapshotState;
@@ -31,11 +31,11 @@ use crate::key_counts::{EarliestFieldExpiries, HiddenSlots, KeyCounts, VisibleKe
 use crate::linear::reversed;
 use crate::object::Object;
 use crate::partitions::PartitionLayout;
-use crate::prefetch::{Address, prefetch};
-use crate::table::{Item, POSITION_BITS, Table};
+use crate::prefetch::{PrefetchAddress, prefetch};
+use crate::table::{POSITION_BITS, Table, TableItem};
 use crate::types::listpack::Element;
 use crate::types::string::StringValue;
-use lock_order::{HeldLock, Level};
+use lock_order::{HeldLock, LockLevel};
 
 /// All databases of a node.
 pub struct Keyspace {
@@ -43,7 +43,7 @@ pub struct Keyspace {
     partitions: PartitionLayout,
     pub(crate) snapshots: Arc<SnapshotState>,
     hidden: Arc<HiddenSlots>,
-    compression: Compression,
+    compression: StringCompressor,
 }
 
 /// One numbered database.
@@ -51,12 +51,12 @@ pub struct Db {
     index: usize,
     partitions: PartitionLayout,
     cells: PartitionCells,
-    db_counts: OnceLock<Box<DbCounts>>,
+    db_counts: OnceLock<Box<DbKeyCounts>>,
     hidden: Arc<HiddenSlots>,
     snapshots: Arc<SnapshotState>,
 }
 
-struct DbCounts {
+struct DbKeyCounts {
     keys: KeyCounts,
     expires: KeyCounts,
     timed: KeyCounts,
@@ -121,11 +121,11 @@ impl Keyspace {
             snapshots: snapshots.clone(),
         };
         let dbs = (0..databases).map(db).collect();
-        Keyspace { dbs, partitions, snapshots, hidden, compression: Compression::default() }
+        Keyspace { dbs, partitions, snapshots, hidden, compression: StringCompressor::default() }
     }
 
     #[inline]
-    pub fn compression(&self) -> &Compression {
+    pub fn compression(&self) -> &StringCompressor {
         &self.compression
     }
 
@@ -268,11 +268,11 @@ impl Db {
         self.key_counts().map_or(0, |key_counts| key_counts.count(slot))
     }
 
-    fn db_counts(&self) -> &DbCounts {
+    fn db_counts(&self) -> &DbKeyCounts {
         self.db_counts.get_or_init(|| {
             let [keys, expires, timed, streams] = [self.partitions; 4].map(KeyCounts::new);
             let first_field_expiries = EarliestFieldExpiries::new(self.partitions);
-            Box::new(DbCounts { keys, expires, timed, first_field_expiries, streams })
+            Box::new(DbKeyCounts { keys, expires, timed, first_field_expiries, streams })
         })
     }
 
@@ -344,7 +344,7 @@ impl Db {
     /// Locks a slot for reading. To modify the slot through this guard, call [`SlotGuard::ensure_saved`] first.
     #[inline]
     pub fn lock(&self, slot: Slot) -> SlotGuard<'_> {
-        lock_order::before_waiting(Level::Slot);
+        lock_order::before_waiting(LockLevel::Slot);
         self.guard(slot, self.cell(slot).lock())
     }
 
@@ -364,7 +364,15 @@ impl Db {
     fn guard<'a>(&'a self, slot: Slot, data: MutexGuard<'a, SlotData>) -> SlotGuard<'a> {
         let (keys, expires) = (data.len() as u32, data.expires() as u32);
         let has_indexed_keys = data.has_indexed_keys();
-        SlotGuard { keys, expires, has_indexed_keys, data, slot, db: self, _held: HeldLock::new(Level::Slot) }
+        SlotGuard {
+            keys,
+            expires,
+            has_indexed_keys,
+            data,
+            slot,
+            db: self,
+            _held: HeldLock::new(LockLevel::Slot),
+        }
     }
 
     /// Like [`Db::lock`], but returns `None` if the slot is locked.
@@ -406,11 +414,11 @@ impl Db {
         &self,
         items: &[(Slot, T)],
         cache_lines: usize,
-        find: impl Fn(&SlotData, &T) -> Option<Address>,
+        find: impl Fn(&SlotData, &T) -> Option<PrefetchAddress>,
     ) {
         const TOGETHER: usize = 16;
         for some in items.chunks(TOGETHER) {
-            let mut addresses = [Address::default(); TOGETHER];
+            let mut addresses = [PrefetchAddress::default(); TOGETHER];
             let mut len = 0;
             for (slot, item) in some {
                 if let Some(address) = self.used_cell(*slot).and_then(|cell| find(&*cell.try_lock()?, item)) {
@@ -452,7 +460,7 @@ impl Db {
 
     /// Like [`Db::lock`], but gives up after `timeout`.
     pub fn try_lock_for(&self, slot: Slot, timeout: Duration) -> Option<SlotGuard<'_>> {
-        lock_order::before_waiting(Level::Slot);
+        lock_order::before_waiting(LockLevel::Slot);
         Some(self.guard(slot, self.cell(slot).try_lock_for(timeout)?))
     }
 
@@ -671,7 +679,7 @@ mod tests;
 #[cfg(all(test, debug_assertions))]
 mod lock_order_tests {
     use crate::Keyspace;
-    use lock_order::{HeldLock, Level, before_waiting};
+    use lock_order::{HeldLock, LockLevel, before_waiting};
     use protocol::Slot;
 
     #[test]
@@ -679,14 +687,14 @@ mod lock_order_tests {
     fn a_thread_with_a_slot_does_not_wait_for_the_gate() {
         let keyspace = Keyspace::new(1);
         let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
-        before_waiting(Level::Gate);
+        before_waiting(LockLevel::Gate);
     }
 
     #[test]
     #[should_panic(expected = "level Slot while it holds Some(Part)")]
     fn a_thread_with_the_lock_of_a_part_does_not_wait_for_a_slot() {
         let keyspace = Keyspace::new(1);
-        let _part = HeldLock::new(Level::Part);
+        let _part = HeldLock::new(LockLevel::Part);
         let _slot = keyspace.dbs()[0].lock(Slot::of(b"key"));
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::entry::{NewValue, ValueRef};
-use crate::table::Item;
+use crate::table::TableItem;
 
 const ALL: RangeInclusive<Slot> = Slot::FIRST..=Slot::LAST;
 

@@ -5,13 +5,13 @@
 //! snapshot need not save them first, nothing is propagated to the AOF or replicas, and no client is notified. A pass
 //! keeps only cursors between steps, so any command may run in between.
 
-pub use crate::defragmenter::{BlockContent, DefragCounts, SparsePagePredicate};
+pub use crate::defragmenter::{DefragCounts, ErasedValue, SparsePagePredicate};
 
 use crate::db::Keyspace;
 use crate::db::slot::SlotData;
-use crate::defragmenter::{Defragmenter, ResumePoint};
+use crate::defragmenter::{DefragResumePoint, Defragmenter};
 use crate::entry::Entry;
-use crate::table::Item;
+use crate::table::TableItem;
 use protocol::slot::Slot;
 
 /// The number of failed lock attempts after which a slot is skipped, because a script may hold the lock for a long
@@ -29,7 +29,7 @@ pub struct DefragPass {
 
 /// The result of [`DefragPass::step`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PassStatus {
+pub enum DefragPassStatus {
     Continues,
     /// Another thread holds the lock on the next slot. The caller should retry after a short delay.
     Blocked,
@@ -39,7 +39,7 @@ pub enum PassStatus {
 #[derive(Default)]
 struct SlotCursor {
     /// Where to resume in the slot's auxiliary indexes, which are moved before its keys.
-    extras_from: ResumePoint,
+    extras_from: DefragResumePoint,
     /// The number of hash table buckets still to visit, or `None` if the table scan has not started.
     buckets_left: Option<usize>,
     /// Values in already visited buckets that were not completely moved because a step ran out of budget.
@@ -48,7 +48,7 @@ struct SlotCursor {
 
 struct PartlyMovedValue {
     key: Box<[u8]>,
-    from: ResumePoint,
+    from: DefragResumePoint,
 }
 
 impl DefragPass {
@@ -60,22 +60,22 @@ impl DefragPass {
         is_sparse: SparsePagePredicate,
         budget: usize,
         tally: &mut DefragCounts,
-    ) -> PassStatus {
+    ) -> DefragPassStatus {
         let mut defragmenter = Defragmenter::new(is_sparse, budget.max(1));
-        let mut progress = PassStatus::Continues;
-        while progress == PassStatus::Continues && !defragmenter.is_exhausted() {
+        let mut progress = DefragPassStatus::Continues;
+        while progress == DefragPassStatus::Continues && !defragmenter.is_exhausted() {
             progress = self.visit_slot(keyspace, &mut defragmenter);
         }
         *tally += defragmenter.tally;
         progress
     }
 
-    fn visit_slot(&mut self, keyspace: &Keyspace, defragmenter: &mut Defragmenter) -> PassStatus {
-        let Some(db) = keyspace.db(self.db) else { return PassStatus::Complete };
+    fn visit_slot(&mut self, keyspace: &Keyspace, defragmenter: &mut Defragmenter) -> DefragPassStatus {
+        let Some(db) = keyspace.db(self.db) else { return DefragPassStatus::Complete };
         let Some(slot) = db.key_counts().and_then(|key_counts| key_counts.next(self.slot)) else {
             *self = DefragPass { db: self.db + 1, ..DefragPass::default() };
             defragmenter.spend(1);
-            return PassStatus::Continues;
+            return DefragPassStatus::Continues;
         };
         if slot.index() != self.slot {
             *self = DefragPass { db: self.db, slot: slot.index(), ..DefragPass::default() };
@@ -85,13 +85,13 @@ impl DefragPass {
             if self.attempts == MAX_ATTEMPTS {
                 self.leave(slot);
             }
-            return PassStatus::Blocked;
+            return DefragPassStatus::Blocked;
         };
         self.attempts = 0;
         if is_complete {
             self.leave(slot);
         }
-        PassStatus::Continues
+        DefragPassStatus::Continues
     }
 
     fn leave(&mut self, slot: Slot) {
@@ -135,15 +135,19 @@ fn move_key(entry: &mut Entry, defragmenter: &mut Defragmenter) -> Option<Partly
     entry.defragment(defragmenter);
     let stopped_at = match entry.object_arc() {
         None => None,
-        Some(_) if defragmenter.is_exhausted() => Some(ResumePoint::default()),
-        Some(_) => move_value(entry, ResumePoint::default(), defragmenter),
+        Some(_) if defragmenter.is_exhausted() => Some(DefragResumePoint::default()),
+        Some(_) => move_value(entry, DefragResumePoint::default(), defragmenter),
     };
     defragmenter.tally.key_hits += u64::from(defragmenter.tally.hits > hits);
     defragmenter.tally.key_misses += u64::from(defragmenter.tally.hits == hits);
     stopped_at.map(|from| PartlyMovedValue { key: entry.key().into(), from })
 }
 
-fn move_value(entry: &mut Entry, from: ResumePoint, defragmenter: &mut Defragmenter) -> Option<ResumePoint> {
+fn move_value(
+    entry: &mut Entry,
+    from: DefragResumePoint,
+    defragmenter: &mut Defragmenter,
+) -> Option<DefragResumePoint> {
     defragmenter.value(from, |defragmenter| entry.defragment_object(defragmenter))
 }
 

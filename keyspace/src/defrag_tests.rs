@@ -1,13 +1,13 @@
 use super::*;
 use crate::entry::NewValue;
 use crate::object::{Object, TypedValue};
-use crate::types::Limits;
+use crate::types::EncodingLimits;
 use crate::types::hash::HashValue;
 use crate::types::json::JsonValue;
-use crate::types::list::{End, ListValue};
+use crate::types::list::{ListEnd, ListValue};
 use crate::types::listpack::Element;
 use crate::types::set::SetValue;
-use crate::types::stream::{NewId, StreamId, StreamValue};
+use crate::types::stream::{StreamId, StreamValue, XaddIdSpec};
 use crate::types::zset::ZSetValue;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ const ALL: SparsePagePredicate = |_| true;
 
 /// Returns a value of each type with `len` elements.
 fn objects(len: usize) -> Vec<Object> {
-    let limits = Limits { list_compress_depth: 2, ..Limits::default() };
+    let limits = EncodingLimits { list_compress_depth: 2, ..EncodingLimits::default() };
     let (mut hash, mut timed, mut set) = (HashValue::new(), HashValue::new(), SetValue::new());
     let (mut zset, mut list, mut stream) = (ZSetValue::new(), ListValue::new(), StreamValue::new());
     for index in 0..len {
@@ -25,8 +25,8 @@ fn objects(len: usize) -> Vec<Object> {
         timed.set_expiring(&name, b"value", index as i64 % 7 - 3, &limits);
         set.insert(&name, &limits);
         zset.insert(&name, index as f64, &limits);
-        list.push(End::Tail, &name, &limits);
-        let id = NewId::Exact(StreamId { ms: 1 + index as u64 / 300, seq: index as u64 });
+        list.push(ListEnd::Tail, &name, &limits);
+        let id = XaddIdSpec::Exact(StreamId { ms: 1 + index as u64 / 300, seq: index as u64 });
         stream.append(id, &[(b"field", &name)], 0, &limits).unwrap();
     }
     stream.create_group(b"group", StreamId::MIN, None);
@@ -117,7 +117,7 @@ fn run(
         let mut tally = DefragCounts::default();
         let progress = pass.step(keyspace, is_sparse, budget, &mut tally);
         steps.push(tally);
-        if progress == PassStatus::Complete {
+        if progress == DefragPassStatus::Complete {
             return steps;
         }
         between_steps();

@@ -23,12 +23,12 @@ const BYTES_PER_VISIT: usize = 256;
 pub(crate) const MAX_TREE_LEN: usize = 2048;
 
 /// A type-erased value inside a memory block. Only its address is used.
-pub trait BlockContent {}
+pub trait ErasedValue {}
 
-impl<T> BlockContent for T {}
+impl<T> ErasedValue for T {}
 
 /// Decides whether the block that contains a value is in a sparse page, and should move.
-pub type SparsePagePredicate = fn(&dyn BlockContent) -> bool;
+pub type SparsePagePredicate = fn(&dyn ErasedValue) -> bool;
 
 /// Defragmentation statistics. A visited block is a hit if it was moved, and a miss otherwise. A key is a hit if any of
 /// its blocks was moved.
@@ -51,7 +51,7 @@ impl AddAssign for DefragCounts {
 
 /// The position within a value at which the next step resumes.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct ResumePoint {
+pub struct DefragResumePoint {
     part: usize,
     /// The position within the part: an index or a key, depending on the data structure.
     at: u128,
@@ -63,9 +63,9 @@ pub struct Defragmenter {
     /// The number of blocks that may still be visited.
     budget: usize,
     pub tally: DefragCounts,
-    from: ResumePoint,
+    from: DefragResumePoint,
     next_part: usize,
-    stopped_at: Option<ResumePoint>,
+    stopped_at: Option<DefragResumePoint>,
 }
 
 impl Defragmenter {
@@ -83,7 +83,11 @@ impl Defragmenter {
     }
 
     /// Runs `visit` to defragment a value, resuming at `from`. Returns where to resume if the budget ran out.
-    pub fn value(&mut self, from: ResumePoint, visit: impl FnOnce(&mut Defragmenter)) -> Option<ResumePoint> {
+    pub fn value(
+        &mut self,
+        from: DefragResumePoint,
+        visit: impl FnOnce(&mut Defragmenter),
+    ) -> Option<DefragResumePoint> {
         self.from = from;
         self.next_part = 0;
         visit(self);
@@ -105,7 +109,7 @@ impl Defragmenter {
         while let Some(next) = visit(self, at) {
             self.spend(1);
             if self.is_exhausted() {
-                self.stopped_at = Some(ResumePoint { part, at: next });
+                self.stopped_at = Some(DefragResumePoint { part, at: next });
                 return;
             }
             at = next;
@@ -130,7 +134,7 @@ impl Defragmenter {
     /// Returns whether the block that contains `value` should be moved. Also records a hit or miss, and charges the
     /// budget.
     #[inline]
-    pub fn must_move(&mut self, value: &dyn BlockContent, block_bytes: usize) -> bool {
+    pub fn must_move(&mut self, value: &dyn ErasedValue, block_bytes: usize) -> bool {
         let must_move = block_bytes <= MAX_MOVED_BYTES && (self.is_sparse)(value);
         self.count(must_move);
         self.spend(if must_move { 1 + block_bytes / BYTES_PER_VISIT } else { 1 });

@@ -32,9 +32,9 @@ pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
 /// The index of the empty dictionary, which always exists.
 const EMPTY: u8 = 0;
 
-static DICTIONARY_SLOTS: [DictionarySlot; 64] = [const { DictionarySlot::new() }; 64];
+static DICTIONARY_SLOTS: [DictionaryRegistryEntry; 64] = [const { DictionaryRegistryEntry::new() }; 64];
 
-struct DictionarySlot {
+struct DictionaryRegistryEntry {
     content: ArcSwapOption<Vec<u8>>,
     /// Updated whenever a string is stored or freed. Kept on its own cache line, so that these updates do not slow down
     /// threads that read `content` to decompress.
@@ -51,15 +51,15 @@ struct DictionaryUsage {
 
 const HANDLE: u64 = 1 << 63;
 
-impl DictionarySlot {
-    const fn new() -> DictionarySlot {
+impl DictionaryRegistryEntry {
+    const fn new() -> DictionaryRegistryEntry {
         let counts = DictionaryUsage {
             users: AtomicU64::new(0),
             plain_bytes: AtomicU64::new(0),
             stored_bytes: AtomicU64::new(0),
             saved_bytes: AtomicU64::new(0),
         };
-        DictionarySlot { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
+        DictionaryRegistryEntry { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
     }
 
     fn leave(&self, users: u64) {
@@ -104,7 +104,7 @@ impl Dictionary {
         if content.is_empty() {
             return Some(Dictionary::default());
         }
-        let takes = |place: &DictionarySlot| {
+        let takes = |place: &DictionaryRegistryEntry| {
             place.content.compare_and_swap(&None::<Arc<Vec<u8>>>, Some(content.clone())).is_none()
         };
         let number = 1 + DICTIONARY_SLOTS[1..].iter().position(takes)?;
@@ -131,7 +131,7 @@ impl Dictionary {
         [self.number, low, high]
     }
 
-    pub(crate) fn has_compressed(&self, string: Compressed<'_>) -> bool {
+    pub(crate) fn has_compressed(&self, string: CompressedStringRef<'_>) -> bool {
         string.0[0] == self.number
     }
 
@@ -152,15 +152,15 @@ impl Drop for Dictionary {
 
 /// A borrowed compressed string, whose dictionary stays alive during the borrow. Opaque to other crates.
 #[derive(Clone, Copy)]
-pub struct Compressed<'a>(pub(crate) &'a [u8]);
+pub struct CompressedStringRef<'a>(pub(crate) &'a [u8]);
 
-impl Compressed<'_> {
+impl CompressedStringRef<'_> {
     #[inline]
     pub(crate) fn plain_len(self) -> usize {
         usize::from(u16::from_le_bytes([self.0[1], self.0[2]])) + 1
     }
 
-    fn place(self) -> &'static DictionarySlot {
+    fn place(self) -> &'static DictionaryRegistryEntry {
         &DICTIONARY_SLOTS[usize::from(self.0[0])]
     }
 
@@ -202,7 +202,7 @@ impl Compressed<'_> {
     }
 }
 
-impl fmt::Debug for Compressed<'_> {
+impl fmt::Debug for CompressedStringRef<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes, compressed", self.plain_len())
     }
@@ -212,7 +212,7 @@ impl fmt::Debug for Compressed<'_> {
 pub struct CompressedString(Box<[u8]>);
 
 impl CompressedString {
-    pub(crate) fn new(string: Compressed<'_>) -> CompressedString {
+    pub(crate) fn new(string: CompressedStringRef<'_>) -> CompressedString {
         let copy = CompressedString(string.0.into());
         string.retain(copy.saved_bytes());
         copy
@@ -223,8 +223,8 @@ impl CompressedString {
     }
 
     #[inline]
-    pub(crate) fn get(&self) -> Compressed<'_> {
-        Compressed(&self.0)
+    pub(crate) fn get(&self) -> CompressedStringRef<'_> {
+        CompressedStringRef(&self.0)
     }
 
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
@@ -267,7 +267,7 @@ impl CompressionTotals {
     pub fn now() -> CompressionTotals {
         DICTIONARY_SLOTS.iter().fold(
             CompressionTotals::default(),
-            |sum, DictionarySlot { content, counts }| CompressionTotals {
+            |sum, DictionaryRegistryEntry { content, counts }| CompressionTotals {
                 strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
                 plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
                 stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),

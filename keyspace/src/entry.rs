@@ -27,13 +27,13 @@ use std::ops::Range;
 use protocol::number::parse_i64;
 
 use crate::defragmenter::Defragmenter;
-use crate::dictionary::{Compressed, CompressedString, LENGTHS};
+use crate::dictionary::{CompressedString, CompressedStringRef, LENGTHS};
 use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
-use crate::prefetch::{Address, CACHE_LINE, prefetch};
-use crate::table::Item;
+use crate::prefetch::{CACHE_LINE, PrefetchAddress, prefetch};
+use crate::table::TableItem;
 use crate::types::string::{PatchedString, StringRef, StringValue, extend_with_zeros};
 use crate::types::{allocated, grow_for, usable};
-use block::{Block, COMPRESSED, StoredValue, WORD_BYTES};
+use block::{COMPRESSED, EntryAllocation, StoredValue, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
 pub const EMBSTR_MAX: usize = 44;
@@ -52,7 +52,7 @@ const RAW: u8 = 8;
 const EMPTY: u8 = 8;
 
 /// A key with its value, expiry and LRU/LFU data.
-pub struct Entry(Block);
+pub struct Entry(EntryAllocation);
 
 /// A new value for an entry.
 #[derive(Clone, Debug)]
@@ -67,8 +67,8 @@ pub enum NewValue<'a> {
     Object(Object),
     /// A reference-counted object, which may have other owners.
     Shared(SharedObject),
-    /// A compressed string. Only [`Compression::store`](crate::compression::Compression::store) creates this variant.
-    Compressed(Compressed<'a>),
+    /// A compressed string. Only [`StringCompressor::store`](crate::compression::StringCompressor::store) creates this variant.
+    Compressed(CompressedStringRef<'a>),
 }
 
 impl<'a> NewValue<'a> {
@@ -118,7 +118,11 @@ impl<'a> NewValue<'a> {
 }
 
 #[inline(never)]
-fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> StoredValue<'_, SharedObject> {
+fn store_compressed(
+    string: CompressedStringRef<'_>,
+    key_len: usize,
+    expires: bool,
+) -> StoredValue<'_, SharedObject> {
     if string.0.len() > INLINE_MAX || is_smaller_as_object(string.0.len(), key_len, expires) {
         let string = StringValue::Compressed(CompressedString::new(string));
         return StoredValue::Object(SharedObject::new(Object::String(string)));
@@ -128,7 +132,7 @@ fn store_compressed(string: Compressed<'_>, key_len: usize, expires: bool) -> St
 }
 
 /// Returns the number of bytes that compression saves for an inline string.
-fn saved_inline_bytes(string: Compressed<'_>, key_len: usize, expires: bool) -> usize {
+fn saved_inline_bytes(string: CompressedStringRef<'_>, key_len: usize, expires: bool) -> usize {
     let stored_bytes = allocated(head_bytes(key_len, expires) + string.0.len());
     string_memory_bytes(string.plain_len(), key_len, expires).saturating_sub(stored_bytes)
 }
@@ -214,7 +218,7 @@ impl Entry {
     /// Creates an entry. `expire_at_ms` is in milliseconds since the Unix epoch.
     pub fn new(key: &[u8], value: NewValue<'_>, expire_at_ms: Option<i64>) -> Entry {
         value.store(key.len(), expire_at_ms.is_some(), |stored| {
-            Entry(Block::new(key, stored, expire_at_ms, 0))
+            Entry(EntryAllocation::new(key, stored, expire_at_ms, 0))
         })
     }
 
@@ -244,7 +248,7 @@ impl Entry {
             StoredValue::String { bytes, tag } if tag & PACKING == 0 => ValueRef::String(bytes.into()),
             StoredValue::String { bytes, tag } => match Packing::of(tag & PACKING) {
                 Some(packing) => ValueRef::Object(Ref::copied(unpack(packing, bytes, 0))),
-                None => ValueRef::String(Compressed(bytes).into()),
+                None => ValueRef::String(CompressedStringRef(bytes).into()),
             },
         }
     }
@@ -485,7 +489,7 @@ impl Entry {
         let value = match parts.value {
             StoredValue::String { bytes, tag } => {
                 if tag == COMPRESSED {
-                    let string = Compressed(bytes);
+                    let string = CompressedStringRef(bytes);
                     string.retain(saved_inline_bytes(string, key.len(), expire_at_ms.is_some()));
                 }
                 StoredValue::String { bytes, tag }
@@ -493,7 +497,7 @@ impl Entry {
             StoredValue::Int(n) => StoredValue::Int(n),
             StoredValue::Object(object) => StoredValue::Object(object.clone().expect("not taken out")),
         };
-        Entry(Block::new(key, value, expire_at_ms, parts.access))
+        Entry(EntryAllocation::new(key, value, expire_at_ms, parts.access))
     }
 
     /// Extracts the object, so that it can be freed in the background. Returns `None` if the value is stored inline.
@@ -550,19 +554,19 @@ impl Entry {
     /// memory for the next write, which then finds it in the CPU cache.
     pub(crate) fn prefetch_for_reuse(&self) {
         let (address, bytes) = match self.object_arc().and_then(|object| object.as_contiguous()) {
-            Some(string) => (Address::of(string.as_ptr()), string.len()),
+            Some(string) => (PrefetchAddress::of(string.as_ptr()), string.len()),
             None => (self.address(), self.0.size()),
         };
         address.prefetch(bytes.min(1024).div_ceil(CACHE_LINE));
     }
 
     #[inline]
-    pub(crate) fn address(&self) -> Address {
-        Address::of(self.0.as_ptr())
+    pub(crate) fn address(&self) -> PrefetchAddress {
+        PrefetchAddress::of(self.0.as_ptr())
     }
 }
 
-impl Item for Entry {
+impl TableItem for Entry {
     #[inline]
     fn key(&self) -> &[u8] {
         self.0.parts().key

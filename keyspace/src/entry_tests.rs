@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::block::WIDE_KEY;
 use super::*;
 use crate::ValueType;
-use crate::types::Limits;
+use crate::types::EncodingLimits;
 use crate::types::hash::HashValue;
 use crate::types::set::SetValue;
 use std::collections::BTreeMap;
@@ -167,7 +167,7 @@ fn a_collection_is_not_a_string() {
 
 #[test]
 fn a_small_collection_needs_no_memory_of_its_own() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut numbers = SetValue::new();
     (1..=5).for_each(|n| assert!(numbers.insert(n.to_string().as_bytes(), &limits)));
     let mut entry = Entry::new(b"numbers", NewValue::Object(Object::Set(numbers)), None);
@@ -349,7 +349,7 @@ proptest! {
 
     #[test]
     fn a_hash_is_the_same_inside_and_outside_of_its_entry(steps in prop::collection::vec(hash_step(), 0..60)) {
-        let limits = Limits { hash_max_listpack_value_bytes: 2_000, ..Limits::default() };
+        let limits = EncodingLimits { hash_max_listpack_value_bytes: 2_000, ..EncodingLimits::default() };
         let mut entry = Entry::new(b"hash", NewValue::Object(Object::Hash(HashValue::new())), None);
         let (mut model, mut key, mut expire_at_ms) = (BTreeMap::new(), b"hash".to_vec(), None);
         for step in steps {
@@ -413,7 +413,7 @@ fn the_first_expiry_of_a_small_hash_takes_little_memory() {
     // The second hash is not packed in its entry, so its expiries are an allocation of their own.
     for (value_len, encoding, most_bytes) in [(8, "listpackex", 32), (100, "hashtable", 80)] {
         let mut hash = HashValue::new();
-        hash.set(b"field", &vec![b'x'; value_len], &Limits::default());
+        hash.set(b"field", &vec![b'x'; value_len], &EncodingLimits::default());
         let mut entry = Entry::new(b"key", NewValue::Object(Object::Hash(hash)), None);
         let before = entry.memory_bytes();
         entry.collection_mut::<HashValue>().unwrap().expire_at(b"field", 5);

@@ -22,13 +22,13 @@ use crate::access::{LfuConfig, lfu_score, lru_idle_ms};
 use crate::db::{Keyspace, SlotGuard};
 use crate::entry::Entry;
 use crate::hash::hash;
-use crate::prefetch::Address;
-use crate::table::Item;
+use crate::prefetch::PrefetchAddress;
+use crate::table::TableItem;
 use sweep::{EvictableKeys, SPREAD_KEYS, STEP_KEYS, SampleCursor};
 
 /// `maxmemory-policy`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Policy {
+pub enum EvictionPolicy {
     VolatileLru,
     VolatileLfu,
     VolatileRandom,
@@ -42,78 +42,80 @@ pub enum Policy {
     NoEviction,
 }
 
-impl Policy {
+impl EvictionPolicy {
     /// All policies, in the order in which Redis lists them.
-    pub const ALL: [Policy; 10] = [
-        Policy::VolatileLru,
-        Policy::VolatileLfu,
-        Policy::VolatileRandom,
-        Policy::VolatileTtl,
-        Policy::VolatileLrm,
-        Policy::AllkeysLru,
-        Policy::AllkeysLfu,
-        Policy::AllkeysRandom,
-        Policy::AllkeysLrm,
-        Policy::NoEviction,
+    pub const ALL: [EvictionPolicy; 10] = [
+        EvictionPolicy::VolatileLru,
+        EvictionPolicy::VolatileLfu,
+        EvictionPolicy::VolatileRandom,
+        EvictionPolicy::VolatileTtl,
+        EvictionPolicy::VolatileLrm,
+        EvictionPolicy::AllkeysLru,
+        EvictionPolicy::AllkeysLfu,
+        EvictionPolicy::AllkeysRandom,
+        EvictionPolicy::AllkeysLrm,
+        EvictionPolicy::NoEviction,
     ];
 
     /// Returns the name in redis.conf.
     pub const fn name(self) -> &'static str {
         match self {
-            Policy::VolatileLru => "volatile-lru",
-            Policy::VolatileLfu => "volatile-lfu",
-            Policy::VolatileRandom => "volatile-random",
-            Policy::VolatileTtl => "volatile-ttl",
-            Policy::VolatileLrm => "volatile-lrm",
-            Policy::AllkeysLrm => "allkeys-lrm",
-            Policy::AllkeysLru => "allkeys-lru",
-            Policy::AllkeysLfu => "allkeys-lfu",
-            Policy::AllkeysRandom => "allkeys-random",
-            Policy::NoEviction => "noeviction",
+            EvictionPolicy::VolatileLru => "volatile-lru",
+            EvictionPolicy::VolatileLfu => "volatile-lfu",
+            EvictionPolicy::VolatileRandom => "volatile-random",
+            EvictionPolicy::VolatileTtl => "volatile-ttl",
+            EvictionPolicy::VolatileLrm => "volatile-lrm",
+            EvictionPolicy::AllkeysLrm => "allkeys-lrm",
+            EvictionPolicy::AllkeysLru => "allkeys-lru",
+            EvictionPolicy::AllkeysLfu => "allkeys-lfu",
+            EvictionPolicy::AllkeysRandom => "allkeys-random",
+            EvictionPolicy::NoEviction => "noeviction",
         }
     }
 
     /// Returns whether the policy depends on the access bits, which record when or how often each key is used.
     pub const fn uses_access_bits(self) -> bool {
-        matches!(self, Policy::VolatileLru | Policy::AllkeysLru) || self.is_lfu() || self.is_lrm()
+        matches!(self, EvictionPolicy::VolatileLru | EvictionPolicy::AllkeysLru)
+            || self.is_lfu()
+            || self.is_lrm()
     }
 
     /// Whether the policy evicts the least recently modified (LRM) keys, so that only writes update a key's access
     /// bits.
     pub const fn is_lrm(self) -> bool {
-        matches!(self, Policy::VolatileLrm | Policy::AllkeysLrm)
+        matches!(self, EvictionPolicy::VolatileLrm | EvictionPolicy::AllkeysLrm)
     }
 
     /// Whether only keys with an expiry can be evicted.
     pub const fn is_volatile(self) -> bool {
-        use Policy::*;
+        use EvictionPolicy::*;
         matches!(self, VolatileLru | VolatileLfu | VolatileRandom | VolatileTtl | VolatileLrm)
     }
 
     /// Whether the access bits contain the frequency of accesses, not the time.
     pub const fn is_lfu(self) -> bool {
-        matches!(self, Policy::VolatileLfu | Policy::AllkeysLfu)
+        matches!(self, EvictionPolicy::VolatileLfu | EvictionPolicy::AllkeysLfu)
     }
 
     const fn is_random(self) -> bool {
-        matches!(self, Policy::VolatileRandom | Policy::AllkeysRandom)
+        matches!(self, EvictionPolicy::VolatileRandom | EvictionPolicy::AllkeysRandom)
     }
 
     /// Returns the key's *stamp*: the access bits or expiry from which this policy computes its score.
     fn stamp(self, entry: &Entry) -> u64 {
         match self {
-            Policy::VolatileTtl => entry.expire_at_ms().map_or(u64::MAX, |at_ms| at_ms.max(0) as u64),
-            Policy::VolatileRandom | Policy::AllkeysRandom => 0,
+            EvictionPolicy::VolatileTtl => entry.expire_at_ms().map_or(u64::MAX, |at_ms| at_ms.max(0) as u64),
+            EvictionPolicy::VolatileRandom | EvictionPolicy::AllkeysRandom => 0,
             _ => entry.access().into(),
         }
     }
 
-    /// Returns the score for a [stamp](Policy::stamp). The key with the highest score is evicted first.
+    /// Returns the score for a [stamp](EvictionPolicy::stamp). The key with the highest score is evicted first.
     fn score(self, stamp: u64, now_ms: i64, lfu: LfuConfig) -> u64 {
         match self {
-            Policy::VolatileTtl => u64::MAX - stamp,
-            Policy::VolatileLfu | Policy::AllkeysLfu => lfu_score(stamp as u32, now_ms, lfu),
-            Policy::VolatileRandom | Policy::AllkeysRandom => 0,
+            EvictionPolicy::VolatileTtl => u64::MAX - stamp,
+            EvictionPolicy::VolatileLfu | EvictionPolicy::AllkeysLfu => lfu_score(stamp as u32, now_ms, lfu),
+            EvictionPolicy::VolatileRandom | EvictionPolicy::AllkeysRandom => 0,
             _ => lru_idle_ms(stamp as u32, now_ms),
         }
     }
@@ -123,19 +125,22 @@ impl Policy {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnknownPolicy;
 
-impl FromStr for Policy {
+impl FromStr for EvictionPolicy {
     type Err = UnknownPolicy;
 
     /// Parses a policy name, ignoring case.
-    fn from_str(name: &str) -> Result<Policy, UnknownPolicy> {
-        Policy::ALL.into_iter().find(|policy| policy.name().eq_ignore_ascii_case(name)).ok_or(UnknownPolicy)
+    fn from_str(name: &str) -> Result<EvictionPolicy, UnknownPolicy> {
+        EvictionPolicy::ALL
+            .into_iter()
+            .find(|policy| policy.name().eq_ignore_ascii_case(name))
+            .ok_or(UnknownPolicy)
     }
 }
 
 /// The settings for eviction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EvictionConfig {
-    pub policy: Policy,
+    pub policy: EvictionPolicy,
     /// `maxmemory-samples`: the number of keys that are sampled for each evicted key.
     pub samples: usize,
     pub lfu: LfuConfig,
@@ -143,7 +148,7 @@ pub struct EvictionConfig {
 
 impl Default for EvictionConfig {
     fn default() -> EvictionConfig {
-        EvictionConfig { policy: Policy::default(), samples: 5, lfu: LfuConfig::default() }
+        EvictionConfig { policy: EvictionPolicy::default(), samples: 5, lfu: LfuConfig::default() }
     }
 }
 
@@ -158,7 +163,7 @@ impl EvictionConfig {
 }
 
 /// The next key to evict. It exists, and its slot is locked.
-pub struct Victim<'k> {
+pub struct EvictionVictim<'k> {
     pub slot: SlotGuard<'k>,
     pub key: Box<[u8]>,
 }
@@ -177,7 +182,7 @@ pub enum NoVictimReason {
 pub struct Evictor {
     config: EvictionConfig,
     /// At most [`POOL`] candidates, sorted with the best last. May contain duplicates.
-    pool: Vec<Candidate>,
+    pool: Vec<EvictionCandidate>,
     sources: BTreeMap<usize, DbSampler>,
     /// The time of the last eviction attempt. The scores in the pool were computed for this time.
     now_ms: i64,
@@ -202,7 +207,7 @@ struct DbSampler {
 }
 
 #[derive(Clone, Copy)]
-struct Candidate {
+struct EvictionCandidate {
     score: u64,
     /// A random tiebreaker. Among equal scores, the lowest is evicted first.
     tiebreaker: f32,
@@ -211,10 +216,10 @@ struct Candidate {
     slot: Slot,
     hash: u64,
     /// The address of the value, or of the entry that contains it, for prefetching.
-    value: Address,
+    value: PrefetchAddress,
 }
 
-impl Candidate {
+impl EvictionCandidate {
     fn rank(&self) -> u128 {
         u128::from(self.score) << 32 | u128::from(!self.tiebreaker.to_bits())
     }
@@ -242,7 +247,7 @@ impl Evictor {
         now_ms: i64,
         rng: &mut fastrand::Rng,
         gives_up: &dyn Fn() -> bool,
-    ) -> Result<Victim<'k>, NoVictimReason> {
+    ) -> Result<EvictionVictim<'k>, NoVictimReason> {
         if self.config != config {
             *self = Evictor { config, ..Evictor::default() };
         }
@@ -261,7 +266,7 @@ impl Evictor {
             {
                 self.sample(&[population], rng, gives_up)?;
             }
-            while let Some(Candidate { db, slot, hash, stamp, .. }) = self.pool.pop() {
+            while let Some(EvictionCandidate { db, slot, hash, stamp, .. }) = self.pool.pop() {
                 let Some(db) = keyspace.db(db).filter(|db| !db.is_hidden(slot)) else { continue };
                 let slot = db.lock_unless(slot, gives_up).ok_or(NoVictimReason::GaveUp)?;
                 self.pool.last().inspect(|next| next.value.prefetch(1));
@@ -271,7 +276,7 @@ impl Evictor {
                 let Some(entry) = slot.with_hash(hash).find(is_unchanged) else { continue };
                 entry.prefetch_for_reuse();
                 self.count_victim(db.index());
-                return Ok(Victim { key: entry.key().into(), slot });
+                return Ok(EvictionVictim { key: entry.key().into(), slot });
             }
         }
     }
@@ -283,7 +288,7 @@ impl Evictor {
         for candidate in &mut self.pool {
             candidate.score = policy.score(candidate.stamp, now_ms, lfu);
         }
-        self.pool.sort_by_key(Candidate::rank);
+        self.pool.sort_by_key(EvictionCandidate::rank);
     }
 
     fn count_victim(&mut self, db: usize) {
@@ -348,14 +353,16 @@ impl Evictor {
                 .or_insert_with(|| DbSampler { sweep: SampleCursor::new(rng), victims_left: 0 });
             source.sweep.sample(population, read_keys, gives_up, |slot, entry| {
                 let stamp = policy.stamp(entry);
-                found.push(Candidate {
+                found.push(EvictionCandidate {
                     score: policy.score(stamp, now_ms, lfu),
                     tiebreaker: rng.f32() * sampled_share,
                     stamp,
                     db,
                     slot,
                     hash: hash(entry.key()),
-                    value: entry.object_arc().map_or(entry.address(), |object| Address::of(&**object)),
+                    value: entry
+                        .object_arc()
+                        .map_or(entry.address(), |object| PrefetchAddress::of(&**object)),
                 });
             })?;
             while policy.is_lfu() && found.len() - start > self.sample_keys {
@@ -365,10 +372,10 @@ impl Evictor {
             victims += source.victims_left;
         }
         keep_best(&mut found);
-        found.sort_unstable_by_key(Candidate::rank);
+        found.sort_unstable_by_key(EvictionCandidate::rank);
         found.append(&mut self.pool);
         // `found` consists of two sorted runs, so use the stable sort, which only has to merge them.
-        found.sort_by_key(Candidate::rank);
+        found.sort_by_key(EvictionCandidate::rank);
         let best = &found[found.len().saturating_sub(POOL)..];
         self.pool.reserve_exact(best.len());
         self.pool.extend_from_slice(best);
@@ -380,7 +387,7 @@ impl Evictor {
 /// random and weighted by key count.
 fn populations<'k>(
     keyspace: &'k Keyspace,
-    policy: Policy,
+    policy: EvictionPolicy,
     rng: &mut fastrand::Rng,
 ) -> Vec<EvictableKeys<'k>> {
     let all = keyspace.dbs().iter().filter_map(|db| EvictableKeys::of(db, policy.is_volatile()));
@@ -390,15 +397,15 @@ fn populations<'k>(
         rng.usize(..keys) < population.keys
     };
     match policy {
-        Policy::NoEviction => Vec::new(),
-        Policy::VolatileRandom | Policy::AllkeysRandom => {
+        EvictionPolicy::NoEviction => Vec::new(),
+        EvictionPolicy::VolatileRandom | EvictionPolicy::AllkeysRandom => {
             Vec::from_iter(all.filter(replaces_earlier).reduce(|_, later| later))
         }
         _ => all.collect(),
     }
 }
 
-fn keep_best(candidates: &mut Vec<Candidate>) {
+fn keep_best(candidates: &mut Vec<EvictionCandidate>) {
     if candidates.len() > POOL {
         candidates.select_nth_unstable_by_key(POOL, |candidate| Reverse(candidate.rank()));
         candidates.truncate(POOL);

@@ -9,7 +9,7 @@ const KEYS: i64 = 1_000;
 
 /// Creates keys with numbers from 0 in two databases. Some share a slot. Key n was used n seconds ago, or n /
 /// 4 times. Keys with even numbers expire, those with high numbers first.
-fn filled(policy: Policy) -> Keyspace {
+fn filled(policy: EvictionPolicy) -> Keyspace {
     let keyspace = Keyspace::new(2);
     for n in 0..KEYS {
         let db = keyspace.db((n % 4 == 0) as usize).unwrap();
@@ -27,13 +27,13 @@ fn key(n: i64) -> Vec<u8> {
     if n % 3 == 0 { format!("{{tag}}:{n}") } else { format!("key:{n}") }.into_bytes()
 }
 
-fn number(victim: &Victim<'_>) -> i64 {
+fn number(victim: &EvictionVictim<'_>) -> i64 {
     let digits = victim.key.rsplit(|&byte| byte == b':').next().unwrap();
     std::str::from_utf8(digits).unwrap().parse().unwrap()
 }
 
 /// Returns the numbers of the keys in the order of their eviction.
-fn order(policy: Policy, samples: usize) -> Vec<i64> {
+fn order(policy: EvictionPolicy, samples: usize) -> Vec<i64> {
     let keyspace = filled(policy);
     let config = EvictionConfig { policy, samples, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
@@ -43,24 +43,24 @@ fn order(policy: Policy, samples: usize) -> Vec<i64> {
         order.push(number(&victim));
     }
     let left = if policy.is_volatile() { KEYS as usize / 2 } else { 0 };
-    assert_eq!(keyspace.len(), if policy == Policy::NoEviction { KEYS as usize } else { left });
+    assert_eq!(keyspace.len(), if policy == EvictionPolicy::NoEviction { KEYS as usize } else { left });
     order
 }
 
 #[test]
 fn policies_have_the_names_of_redis() {
-    for policy in Policy::ALL {
+    for policy in EvictionPolicy::ALL {
         assert_eq!(policy.name().to_uppercase().parse(), Ok(policy));
     }
-    assert_eq!("allkeys-lr".parse::<Policy>(), Err(UnknownPolicy));
+    assert_eq!("allkeys-lr".parse::<EvictionPolicy>(), Err(UnknownPolicy));
 }
 
 #[test]
 fn only_allowed_keys_are_evicted() {
-    for policy in Policy::ALL {
+    for policy in EvictionPolicy::ALL {
         let order = order(policy, 5);
         let expected = match policy {
-            Policy::NoEviction => 0,
+            EvictionPolicy::NoEviction => 0,
             policy if policy.is_volatile() => KEYS / 2,
             _ => KEYS,
         };
@@ -73,11 +73,11 @@ fn only_allowed_keys_are_evicted() {
 fn idle_and_rarely_used_keys_are_evicted_first() {
     // High numbers are idle for long or expire soon. Low numbers are rarely used.
     for (policy, high_first) in [
-        (Policy::AllkeysLru, true),
-        (Policy::VolatileLru, true),
-        (Policy::VolatileTtl, true),
-        (Policy::AllkeysLfu, false),
-        (Policy::VolatileLfu, false),
+        (EvictionPolicy::AllkeysLru, true),
+        (EvictionPolicy::VolatileLru, true),
+        (EvictionPolicy::VolatileTtl, true),
+        (EvictionPolicy::AllkeysLfu, false),
+        (EvictionPolicy::VolatileLfu, false),
     ] {
         let order = order(policy, 10);
         let half = &order[..order.len() / 2];
@@ -106,7 +106,7 @@ fn lfu_leaves_room_for_new_keys_in_a_cache_of_any_size() {
             guard.upsert(&key, NewValue::Int(n), None).0.set_access(lfu_with(counter, NOW_MS));
         };
         (0..keys).for_each(write);
-        let config = EvictionConfig { policy: Policy::AllkeysLfu, ..EvictionConfig::default() };
+        let config = EvictionConfig { policy: EvictionPolicy::AllkeysLfu, ..EvictionConfig::default() };
         let (mut evictor, mut rng, mut new_keys) = (Evictor::default(), fastrand::Rng::with_seed(1), 0);
         for n in keys..4 * keys {
             write(n);
@@ -121,15 +121,15 @@ fn lfu_leaves_room_for_new_keys_in_a_cache_of_any_size() {
 
 #[test]
 fn allkeys_random_ignores_the_idle_time() {
-    let order = order(Policy::AllkeysRandom, 5);
+    let order = order(EvictionPolicy::AllkeysRandom, 5);
     let high = order[..500].iter().filter(|&&n| n >= KEYS / 2).count();
     assert!((200..=300).contains(&high), "{high}");
 }
 
 #[test]
 fn deleted_candidates_are_skipped() {
-    let keyspace = filled(Policy::AllkeysLru);
-    let config = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
+    let keyspace = filled(EvictionPolicy::AllkeysLru);
+    let config = EvictionConfig { policy: EvictionPolicy::AllkeysLru, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
     evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
     keyspace.dbs().iter().for_each(|db| drop(db.take_all()));
@@ -148,7 +148,7 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
     for n in 0..KEYS {
         lock().upsert(&key(3 * n), NewValue::Int(n), (n == 7).then_some(NOW_MS));
     }
-    for policy in Policy::ALL.into_iter().filter(|policy| *policy != Policy::NoEviction) {
+    for policy in EvictionPolicy::ALL.into_iter().filter(|policy| *policy != EvictionPolicy::NoEviction) {
         let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
         let (config, held) =
             (EvictionConfig { policy, ..EvictionConfig::default() }, std::cell::Cell::new(Some(lock())));
@@ -163,8 +163,9 @@ fn each_policy_waits_for_the_only_slot_and_finds_its_only_expiring_key() {
 
 #[test]
 fn a_candidate_that_was_used_meanwhile_stays() {
-    let keyspace = filled(Policy::AllkeysLru);
-    let config = EvictionConfig { policy: Policy::AllkeysLru, samples: 64, ..EvictionConfig::default() };
+    let keyspace = filled(EvictionPolicy::AllkeysLru);
+    let config =
+        EvictionConfig { policy: EvictionPolicy::AllkeysLru, samples: 64, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(2));
     evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
     for (db, key) in keyspace.dbs().iter().flat_map(|db| (KEYS / 2..KEYS).map(move |n| (db, key(n)))) {
@@ -182,7 +183,7 @@ fn the_oldest_key_is_found_if_it_is_alone_in_its_database() {
         guard.upsert(&key(n), NewValue::Int(n), None).0.set_access(lru(used_ms));
     }
     let (config, rng) = (
-        EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() },
+        EvictionConfig { policy: EvictionPolicy::AllkeysLru, ..EvictionConfig::default() },
         &mut fastrand::Rng::with_seed(1),
     );
     assert_eq!(number(&Evictor::default().pick(&keyspace, config, NOW_MS, rng, &|| false).unwrap()), 0);
@@ -196,7 +197,7 @@ fn used_victims(keys: i64, victims: usize, describe: impl Fn(i64) -> (usize, Str
         let mut guard = keyspace.dbs()[db].lock_write(Slot::of(&key));
         guard.upsert(&key, NewValue::Int(n), None).0.set_access(lru(NOW_MS - 9_000 * i64::from(is_idle)));
     }
-    let config = EvictionConfig { policy: Policy::AllkeysLru, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy: EvictionPolicy::AllkeysLru, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let is_used = |_: &usize| {
         let mut victim = evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap();
@@ -236,7 +237,7 @@ fn among_few_keys_a_better_victim_is_found_at_once() {
         keyspace.dbs()[db].lock_write(Slot::of(&key(n))).upsert(&key(n), NewValue::Int(n), Some(at_ms));
     };
     (0..250).for_each(|n| write(0, n, NOW_MS + 9_000));
-    let config = EvictionConfig { policy: Policy::VolatileTtl, ..EvictionConfig::default() };
+    let config = EvictionConfig { policy: EvictionPolicy::VolatileTtl, ..EvictionConfig::default() };
     let (mut evictor, mut rng) = (Evictor::default(), fastrand::Rng::with_seed(1));
     let mut db_of_victim =
         || evictor.pick(&keyspace, config, NOW_MS, &mut rng, &|| false).unwrap().slot.db_index();

@@ -18,7 +18,7 @@ use protocol::slot::Slot;
 use crate::EntryMut;
 use crate::db::{Db, Keyspace, SlotGuard};
 use crate::object::Object;
-use crate::table::Item;
+use crate::table::TableItem;
 use crate::types::stream::StreamValue;
 
 /// The maximum time to wait for a slot. If it is locked for longer, probably by a slow script, the cycle

@@ -2,7 +2,7 @@ use std::collections::HashSet;
 
 use super::*;
 use crate::entry::{Entry, NewValue};
-use crate::types::Limits;
+use crate::types::EncodingLimits;
 use crate::types::hash::HashValue;
 
 const SEED: u64 = 3;
@@ -75,9 +75,9 @@ fn probes_find_a_slot_that_is_full_of_expired_keys() {
 
 fn set_timed(keyspace: &Keyspace, db: usize, key: &str, times: &[i64]) {
     let mut hash = HashValue::new();
-    hash.set(b"stays", b"", &Limits::default());
+    hash.set(b"stays", b"", &EncodingLimits::default());
     for at_ms in times {
-        hash.set_expiring(at_ms.to_string().as_bytes(), b"", *at_ms, &Limits::default());
+        hash.set_expiring(at_ms.to_string().as_bytes(), b"", *at_ms, &EncodingLimits::default());
     }
     let entry = Entry::new(key.as_bytes(), NewValue::Object(Object::Hash(hash)), None);
     lock(keyspace, db, key).insert_entry(entry);

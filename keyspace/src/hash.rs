@@ -11,14 +11,14 @@ const DEFAULT_SEEDS: [u64; 2] = [0x6261_6c61_732d_7263; 2];
 
 /// The two hash seeds. For keys of up to 16 bytes, the first half of the key is combined with `start`, and the second
 /// half with `shared`. Both must be secret: an attacker who knew either seed could craft colliding keys.
-struct Seeds {
+struct HashSeeds {
     start: u64,
     shared: SharedSeed,
 }
 
-impl Seeds {
-    fn new([start, shared]: [u64; 2]) -> Seeds {
-        Seeds { start, shared: SharedSeed::from_u64(shared) }
+impl HashSeeds {
+    fn new([start, shared]: [u64; 2]) -> HashSeeds {
+        HashSeeds { start, shared: SharedSeed::from_u64(shared) }
     }
 
     #[inline]
@@ -29,18 +29,18 @@ impl Seeds {
     }
 }
 
-static SEEDS: OnceLock<Seeds> = OnceLock::new();
+static SEEDS: OnceLock<HashSeeds> = OnceLock::new();
 
 /// Sets the seeds. With random seeds, clients cannot create colliding keys. Returns false and has no effect
 /// if a key was hashed already.
 pub fn set_hash_seed(seeds: [u64; 2]) -> bool {
-    SEEDS.set(Seeds::new(seeds)).is_ok()
+    SEEDS.set(HashSeeds::new(seeds)).is_ok()
 }
 
 /// Returns the hash of a key in a [`Table`](crate::table::Table).
 #[inline]
 pub fn hash(key: &[u8]) -> u64 {
-    SEEDS.get_or_init(|| Seeds::new(DEFAULT_SEEDS)).hash(key)
+    SEEDS.get_or_init(|| HashSeeds::new(DEFAULT_SEEDS)).hash(key)
 }
 
 #[cfg(test)]
@@ -59,7 +59,7 @@ mod tests {
     fn keys_that_collide_need_both_seeds() {
         let different = |seeds: [u64; 2]| {
             let key = |i: u64| [DEFAULT_SEEDS[0].rotate_right(16).to_ne_bytes(), i.to_ne_bytes()].concat();
-            let seeds = Seeds::new(seeds);
+            let seeds = HashSeeds::new(seeds);
             (0..1000).map(|i| seeds.hash(&key(i))).collect::<std::collections::HashSet<_>>().len()
         };
         assert_eq!(different(DEFAULT_SEEDS), 1);

@@ -9,12 +9,12 @@ pub(crate) const CACHE_LINE: usize = 64;
 
 /// An address to prefetch later. The memory may have been freed by then, which is harmless.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Address(usize);
+pub(crate) struct PrefetchAddress(usize);
 
-impl Address {
+impl PrefetchAddress {
     #[inline]
-    pub(crate) fn of<T>(place: *const T) -> Address {
-        Address(place.addr())
+    pub(crate) fn of<T>(place: *const T) -> PrefetchAddress {
+        PrefetchAddress(place.addr())
     }
 
     #[inline]

@@ -6,14 +6,14 @@ mod tracking;
 pub use tracking::TrackingClients;
 
 use crate::hash::hash;
-use crate::table::{Item, Table};
+use crate::table::{Table, TableItem};
 
 /// The ID of a client, as in CLIENT ID.
 pub type ClientId = u64;
 
 /// The side tables of a slot. This crate only stores them on behalf of the server.
 #[derive(Default)]
-pub struct SideTables {
+pub struct KeyClientTables {
     /// Clients that watch keys (WATCH).
     pub watched: ClientsByKey,
     /// Clients that are blocked on keys (BLPOP and similar commands), in the order of arrival.
@@ -22,7 +22,7 @@ pub struct SideTables {
     pub tracked: TrackingClients,
 }
 
-impl SideTables {
+impl KeyClientTables {
     pub fn is_empty(&self) -> bool {
         self.watched.is_empty() && self.blocked.is_empty() && self.tracked.is_empty()
     }
@@ -31,12 +31,12 @@ impl SideTables {
 /// The clients for each key, in the order in which they were added.
 #[derive(Default)]
 pub struct ClientsByKey {
-    by_key: Table<KeyClients>,
+    by_key: Table<KeyClientsEntry>,
 }
 
-struct KeyClients(Box<(Box<[u8]>, Vec<ClientId>)>);
+struct KeyClientsEntry(Box<(Box<[u8]>, Vec<ClientId>)>);
 
-impl Item for KeyClients {
+impl TableItem for KeyClientsEntry {
     fn key(&self) -> &[u8] {
         &self.0.0
     }
@@ -53,7 +53,7 @@ impl ClientsByKey {
 
     /// Registers `client` for `key`. Returns false if the client was already registered.
     pub fn add(&mut self, key: &[u8], client: ClientId) -> bool {
-        let make = || KeyClients(Box::new((key.into(), Vec::new())));
+        let make = || KeyClientsEntry(Box::new((key.into(), Vec::new())));
         let (waiting, _) = self.by_key.find_or_insert_with(hash(key), key, make);
         let clients = &mut waiting.0.1;
         let is_new = !clients.contains(&client);
@@ -66,7 +66,7 @@ impl ClientsByKey {
     /// Unregisters `client` from `key`. Returns false if the client was not registered.
     pub fn remove(&mut self, key: &[u8], client: ClientId) -> bool {
         let hash = hash(key);
-        let Some(KeyClients(waiting)) = self.by_key.find_mut(hash, key) else { return false };
+        let Some(KeyClientsEntry(waiting)) = self.by_key.find_mut(hash, key) else { return false };
         let clients = &mut waiting.1;
         let Some(index) = clients.iter().position(|&other| other == client) else { return false };
         clients.remove(index);

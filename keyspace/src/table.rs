@@ -36,10 +36,10 @@ use std::ops::Range;
 
 use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
-use crate::prefetch::{Address, prefetch, prefetch_all};
+use crate::prefetch::{PrefetchAddress, prefetch, prefetch_all};
 
 /// An item of a table. `Option<Self>` must be pointer-sized, so that a bucket fits in a cache line.
-pub trait Item {
+pub trait TableItem {
     fn key(&self) -> &[u8];
 
     /// Prefetches the memory of the item.
@@ -80,13 +80,13 @@ const _: () = assert!(FIRST.is_multiple_of(PREFETCHED) && SEGMENT.is_multiple_of
 struct TableInner<T> {
     /// The first segment of buckets. Empty only if the table is empty.
     first: Vec<Bucket<T>>,
-    rest: Option<Box<Segments<T>>>,
+    rest: Option<Box<BucketSegments<T>>>,
     len: u32,
     buckets: u32,
 }
 
 /// The buckets after the first segment.
-type Segments<T> = Vec<Vec<Bucket<T>>>;
+type BucketSegments<T> = Vec<Vec<Bucket<T>>>;
 
 #[repr(align(64))]
 struct Bucket<T> {
@@ -145,7 +145,7 @@ impl<T> Table<T> {
 }
 
 /// Operations on all items. Reading each item would be a cache miss, so items are prefetched several buckets at a time.
-impl<T: Item> Table<T> {
+impl<T: TableItem> Table<T> {
     /// Like [`Table::iter`], but prefetches the items, for callers that will dereference them.
     pub fn iter_prefetched(&self) -> impl Iterator<Item = &T> {
         let groups = self.segments().flat_map(|segment| segment.chunks(PREFETCHED));
@@ -194,7 +194,7 @@ impl<T: Item> Table<T> {
     }
 }
 
-fn prefetch_items<T: Item>(buckets: &[Bucket<T>]) {
+fn prefetch_items<T: TableItem>(buckets: &[Bucket<T>]) {
     let overflows = || buckets.iter().filter_map(|bucket| bucket.overflow.as_deref());
     overflows().for_each(|overflow| prefetch(overflow));
     buckets.iter().chain(overflows()).for_each(|bucket| bucket.items.iter().flatten().for_each(T::prefetch));
@@ -202,7 +202,7 @@ fn prefetch_items<T: Item>(buckets: &[Bucket<T>]) {
 
 /// In these methods, the `hash` argument must equal [`hash`]`(key)`. It is passed in so that each key is hashed only
 /// once.
-impl<T: Item> Table<T> {
+impl<T: TableItem> Table<T> {
     #[inline]
     pub fn find(&self, hash: u64, key: &[u8]) -> Option<&T> {
         let root = &self.root;
@@ -221,18 +221,22 @@ impl<T: Item> Table<T> {
 
     /// Returns the address of the bucket for a hash.
     #[inline]
-    pub(crate) fn bucket_address(&self, hash: u64) -> Option<Address> {
-        (self.root.len > 0).then(|| Address::of(self.root.bucket(self.root.index_of(hash))))
+    pub(crate) fn bucket_address(&self, hash: u64) -> Option<PrefetchAddress> {
+        (self.root.len > 0).then(|| PrefetchAddress::of(self.root.bucket(self.root.index_of(hash))))
     }
 
     /// Returns the address that a lookup reads after the bucket: an item with a matching fingerprint, or else the
     /// overflow bucket.
     #[inline]
-    pub(crate) fn address_after_bucket(&self, hash: u64, of_item: impl Fn(&T) -> Address) -> Option<Address> {
+    pub(crate) fn address_after_bucket(
+        &self,
+        hash: u64,
+        of_item: impl Fn(&T) -> PrefetchAddress,
+    ) -> Option<PrefetchAddress> {
         let bucket = (self.root.len > 0).then(|| self.root.bucket(self.root.index_of(hash)))?;
         match bucket.marks.places_of(fingerprint(hash)).next() {
             Some(place) => bucket.items.get(place)?.as_ref().map(of_item),
-            None => bucket.overflow.as_deref().map(|overflow| Address::of(overflow)),
+            None => bucket.overflow.as_deref().map(|overflow| PrefetchAddress::of(overflow)),
         }
     }
 
@@ -247,8 +251,8 @@ impl<T: Item> Table<T> {
     }
 
     /// Returns the address of the first bucket that [`Table::visit_parts`] reads.
-    pub(crate) fn address_of_parts(&self, parts: &Range<usize>, total: usize) -> Option<Address> {
-        self.buckets_of(parts, total).next().map(|bucket| Address::of(bucket))
+    pub(crate) fn address_of_parts(&self, parts: &Range<usize>, total: usize) -> Option<PrefetchAddress> {
+        self.buckets_of(parts, total).next().map(|bucket| PrefetchAddress::of(bucket))
     }
 
     /// Divides the table into `total` equal parts, and visits the items in the range `parts`.
@@ -536,7 +540,7 @@ impl<T> TableInner<T> {
     }
 }
 
-impl<T: Item> TableInner<T> {
+impl<T: TableItem> TableInner<T> {
     fn place(&mut self, hash: u64, item: T) -> &mut T {
         let index = self.index_of(hash);
         self.bucket_mut(index).place(fingerprint(hash), item)
@@ -645,7 +649,7 @@ impl<T> Bucket<T> {
     }
 }
 
-impl<T: Item> Bucket<T> {
+impl<T: TableItem> Bucket<T> {
     /// Returns the lane that holds `key` in this bucket. Does not search the overflow chain.
     #[inline]
     fn place_of(&self, mark: u8, key: &[u8]) -> Option<usize> {
@@ -745,7 +749,7 @@ impl<T> Default for Table<T> {
     }
 }
 
-impl<T: Item + Clone> Clone for Table<T> {
+impl<T: TableItem + Clone> Clone for Table<T> {
     fn clone(&self) -> Table<T> {
         let mut copy = Table::new();
         for item in self.iter() {
@@ -762,7 +766,7 @@ impl<T: std::fmt::Debug> std::fmt::Debug for Table<T> {
 }
 
 /// Defragmentation.
-impl<T: Item> Table<T> {
+impl<T: TableItem> Table<T> {
     /// Defragments the last few of the buckets `0..left`, and calls `visit` for their items. Returns the number of
     /// buckets still to visit. Works backward: a table that shrinks between calls moves items to earlier buckets, where
     /// a forward pass would miss them.

@@ -14,7 +14,7 @@ impl Pair {
     }
 }
 
-impl Item for Pair {
+impl TableItem for Pair {
     fn key(&self) -> &[u8] {
         &self.0.0
     }
@@ -32,7 +32,7 @@ fn table_of(keys: impl IntoIterator<Item = u32>) -> Table<Pair> {
     table
 }
 
-impl<T: Item> Table<T> {
+impl<T: TableItem> Table<T> {
     fn check(&self) {
         let root = &self.root;
         if root.len == 0 {

@@ -23,11 +23,11 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
-use crate::table::Item;
+use crate::table::TableItem;
 
 /// The beginning of a block.
 #[repr(C)]
-struct Header {
+struct AllocationHeader {
     owners: AtomicU8,
     /// The length as a `u16`. If it equals [`LONG`], the real length follows as a `usize`.
     len: [u8; 2],
@@ -60,12 +60,12 @@ impl ThinBytes {
         let layout = layout(len);
         // SAFETY: the layout is never empty, because it has a header.
         let Some(block) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
-        let header = Header { owners: AtomicU8::new(1), len: (len.min(LONG) as u16).to_ne_bytes() };
+        let header = AllocationHeader { owners: AtomicU8::new(1), len: (len.min(LONG) as u16).to_ne_bytes() };
         // SAFETY: the block was just allocated, with room for the header, the long length if needed, and all parts.
         unsafe {
             block.cast().write(header);
             if len >= LONG {
-                block.add(size_of::<Header>()).cast().write_unaligned(len);
+                block.add(size_of::<AllocationHeader>()).cast().write_unaligned(len);
             }
             let mut at = block.as_ptr().add(bytes_at(len));
             for part in parts {
@@ -117,9 +117,9 @@ impl ThinBytes {
         // SAFETY: every block begins with a header, followed by a `usize` length if its `len` is `LONG`. Only `owners`
         // is ever mutated.
         unsafe {
-            let header = self.0.cast::<Header>().as_ref();
+            let header = self.0.cast::<AllocationHeader>().as_ref();
             let len = match usize::from(u16::from_ne_bytes(header.len)) {
-                LONG => self.0.add(size_of::<Header>()).cast().read_unaligned(),
+                LONG => self.0.add(size_of::<AllocationHeader>()).cast().read_unaligned(),
                 len => len,
             };
             (&header.owners, ptr::slice_from_raw_parts_mut(self.0.as_ptr().add(bytes_at(len)), len))
@@ -186,7 +186,7 @@ impl Deref for SharedBytes {
 /// Returns the offset at which the data starts in a block that holds `len` bytes.
 #[inline(always)]
 const fn bytes_at(len: usize) -> usize {
-    size_of::<Header>() + if len < LONG { 0 } else { size_of::<usize>() }
+    size_of::<AllocationHeader>() + if len < LONG { 0 } else { size_of::<usize>() }
 }
 
 #[inline]
@@ -235,7 +235,7 @@ impl Clone for ThinBytes {
     }
 }
 
-impl Item for ThinBytes {
+impl TableItem for ThinBytes {
     #[inline]
     fn key(&self) -> &[u8] {
         self

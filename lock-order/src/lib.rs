@@ -1,7 +1,7 @@
 //! Checks the order in which a thread takes locks. A violation panics immediately, even if it would not deadlock in
 //! this run. The checks are compiled out without debug assertions.
 //!
-//! [`Level`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`HeldLock`] alive until
+//! [`LockLevel`] defines the order. Call [`before_waiting`] before blocking on a lock, and keep a [`HeldLock`] alive until
 //! the lock is released.
 
 use std::cell::Cell;
@@ -9,7 +9,7 @@ use std::marker::PhantomData;
 
 /// The kinds of locks, in the order in which a thread must acquire them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Level {
+pub enum LockLevel {
     /// The outermost level: an IO thread's own lock, the lock for background work, or exclusive access to the whole
     /// server. A thread may hold at most one of these.
     Gate,
@@ -20,7 +20,7 @@ pub enum Level {
     Part,
 }
 
-const LEVELS: [Level; 4] = [Level::Gate, Level::Eviction, Level::Slot, Level::Part];
+const LEVELS: [LockLevel; 4] = [LockLevel::Gate, LockLevel::Eviction, LockLevel::Slot, LockLevel::Part];
 
 thread_local! {
     /// How many locks of each level this thread holds.
@@ -30,9 +30,9 @@ thread_local! {
 /// Asserts that this thread may wait for a lock of `level`.
 #[inline]
 #[track_caller]
-pub fn before_waiting(level: Level) {
+pub fn before_waiting(level: LockLevel) {
     if cfg!(debug_assertions) {
-        let forbidden = if level == Level::Gate { &LEVELS } else { &LEVELS[level as usize + 1..] };
+        let forbidden = if level == LockLevel::Gate { &LEVELS } else { &LEVELS[level as usize + 1..] };
         let held = HELD.with(|held| forbidden.iter().find(|&&other| held[other as usize].get() > 0));
         assert!(held.is_none(), "a thread waits for a lock of level {level:?} while it holds {held:?}");
     }
@@ -41,13 +41,13 @@ pub fn before_waiting(level: Level) {
 /// A token that records, until dropped, that this thread holds a lock.
 pub struct HeldLock {
     #[cfg(debug_assertions)]
-    level: Level,
+    level: LockLevel,
     on_this_thread: PhantomData<std::sync::MutexGuard<'static, ()>>,
 }
 
 impl HeldLock {
     #[inline]
-    pub fn new(level: Level) -> HeldLock {
+    pub fn new(level: LockLevel) -> HeldLock {
         if cfg!(debug_assertions) {
             HELD.with(|held| held[level as usize].update(|count| count + 1));
         }
@@ -86,15 +86,15 @@ mod tests {
                 before_waiting(level);
                 HeldLock::new(level)
             });
-            before_waiting(Level::Part);
-            apart(|| before_waiting(Level::Gate));
+            before_waiting(LockLevel::Part);
+            apart(|| before_waiting(LockLevel::Gate));
         }
     }
 
     #[test]
     #[should_panic(expected = "level Gate while it holds Some(Gate)")]
     fn the_gate_is_entered_once() {
-        let _gate = HeldLock::new(Level::Gate);
-        before_waiting(Level::Gate);
+        let _gate = HeldLock::new(LockLevel::Gate);
+        before_waiting(LockLevel::Gate);
     }
 }

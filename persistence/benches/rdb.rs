@@ -6,7 +6,7 @@
 use balas_persistence::crc64::crc64;
 use balas_persistence::rdb::*;
 use keyspace::object::TypedValue;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
 use keyspace::types::zset::ZSetValue;
 use keyspace::{Entry, NewValue};
@@ -82,7 +82,7 @@ fn hash(n: usize, fields: usize) -> HashValue {
         hash.set(
             format!("field:{field}").as_bytes(),
             format!("{:x}", mix((n * fields + field) as u64)).as_bytes(),
-            &Limits::default(),
+            &EncodingLimits::default(),
         );
     }
     hash
@@ -94,7 +94,7 @@ fn large_zset(n: usize) -> ZSetValue {
         zset.insert(
             format!("member:{member}").as_bytes(),
             (mix(member + n as u64) >> 40) as f64,
-            &Limits::default(),
+            &EncodingLimits::default(),
         );
     }
     zset
@@ -110,11 +110,11 @@ fn read(file: &[u8]) -> usize {
     let mut count = 0;
     loop {
         match reader.next().unwrap() {
-            Event::Entry(entry) => {
+            RdbReadEvent::Entry(entry) => {
                 black_box(entry.value.into_entry(&entry.key, entry.expire_at_ms));
                 count += 1;
             }
-            Event::Eof(_) => return count,
+            RdbReadEvent::Eof(_) => return count,
             _ => {}
         }
     }

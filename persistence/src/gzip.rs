@@ -6,18 +6,18 @@ use std::io::{self, BufRead, BufReader, Read};
 pub const MAGIC: &[u8] = b"\x1f\x8b";
 
 /// Reads all members of a gzip file. Like `gzip`, and unlike flate2's `MultiGzDecoder`, it accepts zero padding at the end.
-pub struct Decoder<R> {
+pub struct GzipDecoder<R> {
     /// The decoder for the current gzip member, or `None` at the end of the file.
     member: Option<GzDecoder<BufReader<R>>>,
 }
 
-impl<R: Read> Decoder<R> {
-    pub fn new(file: R) -> Decoder<R> {
-        Decoder { member: Some(GzDecoder::new(BufReader::new(file))) }
+impl<R: Read> GzipDecoder<R> {
+    pub fn new(file: R) -> GzipDecoder<R> {
+        GzipDecoder { member: Some(GzDecoder::new(BufReader::new(file))) }
     }
 }
 
-impl<R: Read> Read for Decoder<R> {
+impl<R: Read> Read for GzipDecoder<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(member) = &mut self.member {
             let len = member.read(buffer)?;

@@ -14,12 +14,12 @@
 
 mod word_list;
 
-pub use word_list::WordList;
+pub use word_list::WordPairSet;
 
 use protocol::number::parse_u64;
 use protocol::reply::write_command;
-use protocol::{Decoder, Limits};
-use protocol::{Reply, Resp, Value};
+use protocol::{DecodeLimits, Decoder};
+use protocol::{ReplyWriter, RespVersion, Value};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
@@ -47,15 +47,15 @@ pub const FIRST_CLUSTER_VERSION: u64 = 1 << 32;
 pub const FIRST_RESERVED_ALIAS: &[u8] = b"\xff\xff";
 
 /// A change to one record: its kind, name and new contents. Empty contents drop the name.
-pub type Edit = (RecordKind, Vec<u8>, Vec<Vec<u8>>);
+pub type CatalogEdit = (RecordKind, Vec<u8>, Vec<Vec<u8>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum RecordKind {
     Index,
     Alias,
-    /// One part of the [`WordList`] that holds an FT.SPELLCHECK dictionary.
+    /// One part of the [`WordPairSet`] that holds an FT.SPELLCHECK dictionary.
     Dictionary,
-    /// One part of the [`WordList`] that holds an index's synonyms.
+    /// One part of the [`WordPairSet`] that holds an index's synonyms.
     Synonyms,
 }
 
@@ -81,7 +81,7 @@ impl RecordKind {
 
 /// A versioned catalog entry. Field order determines the derived ordering, which decides the winner of a merge.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Record {
+pub struct CatalogRecord {
     pub version: u64,
     /// The record's contents, such as the arguments of FT.CREATE. Empty for a tombstone.
     pub words: Vec<Vec<u8>>,
@@ -92,39 +92,39 @@ type RecordKey = (RecordKind, Vec<u8>);
 /// All records, stored in immutable maps with structural sharing. Cloning and then changing a catalog is cheap, however
 /// large it is.
 #[derive(Clone, Default, Debug)]
-pub struct Catalog {
-    records: RedBlackTreeMapSync<RecordKey, Arc<Record>>,
+pub struct IndexCatalog {
+    records: RedBlackTreeMapSync<RecordKey, Arc<CatalogRecord>>,
     /// The version and name of each tombstone, oldest first.
     dropped: RedBlackTreeSetSync<(u64, RecordKey)>,
     last_version: u64,
     checksum: u64,
 }
 
-impl PartialEq for Catalog {
-    fn eq(&self, other: &Catalog) -> bool {
+impl PartialEq for IndexCatalog {
+    fn eq(&self, other: &IndexCatalog) -> bool {
         self.records == other.records
     }
 }
 
-impl Eq for Catalog {}
+impl Eq for IndexCatalog {}
 
-fn checksum_of((kind, name): &RecordKey, record: &Record) -> u64 {
+fn checksum_of((kind, name): &RecordKey, record: &CatalogRecord) -> u64 {
     let head = [&[*kind as u8][..], &record.version.to_le_bytes(), name];
     head.into_iter().chain(record.words.iter().map(Vec::as_slice)).fold(0, XxHash3_64::oneshot_with_seed)
 }
 
-impl Catalog {
+impl IndexCatalog {
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
     /// Returns the record of a name, unless it was dropped.
-    pub fn get(&self, kind: RecordKind, name: &[u8]) -> Option<&Record> {
+    pub fn get(&self, kind: RecordKind, name: &[u8]) -> Option<&CatalogRecord> {
         self.records.get(&(kind, name.to_vec())).map(Arc::as_ref).filter(|record| !record.words.is_empty())
     }
 
     /// Returns the names and records of one kind, skipping tombstones.
-    pub fn iter(&self, wanted: RecordKind) -> impl Iterator<Item = (&[u8], &Record)> {
+    pub fn iter(&self, wanted: RecordKind) -> impl Iterator<Item = (&[u8], &CatalogRecord)> {
         let found = self.records_of(wanted).filter(|(_, record)| !record.words.is_empty());
         found.map(|((_, name), record)| (&name[..], &**record))
     }
@@ -134,7 +134,7 @@ impl Catalog {
         self.records_of(kind).map(|((_, name), _)| &name[..])
     }
 
-    fn records_of(&self, wanted: RecordKind) -> impl Iterator<Item = (&RecordKey, &Arc<Record>)> {
+    fn records_of(&self, wanted: RecordKind) -> impl Iterator<Item = (&RecordKey, &Arc<CatalogRecord>)> {
         self.records.range((wanted, Vec::new())..).take_while(move |((kind, _), _)| *kind == wanted)
     }
 
@@ -144,7 +144,7 @@ impl Catalog {
     }
 
     /// Returns the edits that drop an index with its aliases and synonyms.
-    pub fn dropping(&self, index: &[u8]) -> Vec<Edit> {
+    pub fn dropping(&self, index: &[u8]) -> Vec<CatalogEdit> {
         let mut edits = vec![(RecordKind::Index, index.to_vec(), Vec::new())];
         for kind in [RecordKind::Alias, RecordKind::Synonyms] {
             edits.extend(self.names_for(kind, index).map(|name| (kind, name.to_vec(), Vec::new())));
@@ -154,15 +154,15 @@ impl Catalog {
 
     /// Returns the edit that records FT.ALTER SKIPINITIALSCAN for an index with `fields` fields. It is encoded as the
     /// tombstone of a reserved alias, which earlier releases forward without displaying it.
-    pub fn skipping_scan(index: &[u8], fields: usize) -> Edit {
+    pub fn skipping_scan(index: &[u8], fields: usize) -> CatalogEdit {
         let name = [FIRST_RESERVED_ALIAS, format!("altered:{fields}:").as_bytes(), index].concat();
         (RecordKind::Alias, name, Vec::new())
     }
 
     /// Returns whether the index's last change was an FT.ALTER with SKIPINITIALSCAN, as recorded by
-    /// [`Catalog::skipping_scan`].
+    /// [`IndexCatalog::skipping_scan`].
     pub fn skips_scan(&self, index: &[u8], fields: usize) -> bool {
-        let (kind, name, _) = Catalog::skipping_scan(index, fields);
+        let (kind, name, _) = IndexCatalog::skipping_scan(index, fields);
         let both = self.records.get(&(kind, name)).zip(self.get(RecordKind::Index, index));
         both.is_some_and(|(mark, record)| mark.version == record.version)
     }
@@ -177,21 +177,21 @@ impl Catalog {
         self.checksum
     }
 
-    pub fn of_edits(edits: impl IntoIterator<Item = Edit>, version: u64) -> Catalog {
-        let mut catalog = Catalog::default();
+    pub fn of_edits(edits: impl IntoIterator<Item = CatalogEdit>, version: u64) -> IndexCatalog {
+        let mut catalog = IndexCatalog::default();
         for (kind, name, words) in edits {
-            catalog.insert((kind, name), Arc::new(Record { version, words }));
+            catalog.insert((kind, name), Arc::new(CatalogRecord { version, words }));
         }
         catalog
     }
 
     /// Returns this catalog's records for the names in `names`, with their version set to `version`.
-    pub fn with_version(&self, names: &Catalog, version: u64) -> Catalog {
+    pub fn with_version(&self, names: &IndexCatalog, version: u64) -> IndexCatalog {
         let words = |key| self.records.get(key).map(|record| record.words.clone()).unwrap_or_default();
-        Catalog::of_edits(names.records.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
+        IndexCatalog::of_edits(names.records.keys().map(|key| (key.0, key.1.clone(), words(key))), version)
     }
 
-    fn insert(&mut self, name: RecordKey, record: Arc<Record>) {
+    fn insert(&mut self, name: RecordKey, record: Arc<CatalogRecord>) {
         self.remove(&name);
         if record.words.is_empty() {
             self.dropped.insert_mut((record.version, name.clone()));
@@ -209,8 +209,8 @@ impl Catalog {
     }
 
     /// Merges in the records of `other` that are new or win over the local ones, and returns those records.
-    pub fn merge(&mut self, other: Catalog) -> Catalog {
-        let mut taken = Catalog::default();
+    pub fn merge(&mut self, other: IndexCatalog) -> IndexCatalog {
+        let mut taken = IndexCatalog::default();
         for (name, record) in &other.records {
             if self.records.get(name).is_none_or(|own| own < record) {
                 self.insert(name.clone(), record.clone());
@@ -235,7 +235,7 @@ impl Catalog {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        Reply::new(&mut out, Resp::V2).array(self.records.size());
+        ReplyWriter::new(&mut out, RespVersion::V2).array(self.records.size());
         for ((kind, name), record) in &self.records {
             let version = record.version.to_string();
             let (word, prefix) = kind.marks();
@@ -248,16 +248,20 @@ impl Catalog {
     }
 
     /// Decodes a catalog. Returns `None` if the bytes are invalid.
-    pub fn decode(mut bytes: &[u8]) -> Option<Catalog> {
-        let limits = Limits { line_bytes: 32, bulk_bytes: bytes.len(), elements: bytes.len(), depth: 3 };
+    pub fn decode(mut bytes: &[u8]) -> Option<IndexCatalog> {
+        let limits =
+            DecodeLimits { line_bytes: 32, bulk_bytes: bytes.len(), elements: bytes.len(), depth: 3 };
         let Value::Array(records) = Decoder::new(limits).decode(&mut bytes).ok()?? else { return None };
-        let mut catalog = Catalog::default();
+        let mut catalog = IndexCatalog::default();
         for record in &records {
             let words: Vec<&[u8]> = record.items().iter().map(Value::bytes).collect::<Option<_>>()?;
             let [kind, name, version, words @ ..] = &words[..] else { return None };
             let (kind, name) = RecordKind::read(kind, name)?;
             let words = words.iter().map(|word| word.to_vec()).collect();
-            catalog.insert((kind, name.to_vec()), Arc::new(Record { version: parse_u64(version)?, words }));
+            catalog.insert(
+                (kind, name.to_vec()),
+                Arc::new(CatalogRecord { version: parse_u64(version)?, words }),
+            );
         }
         bytes.is_empty().then_some(catalog)
     }
@@ -267,13 +271,13 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    fn one(name: &str, version: u64, words: &str) -> Catalog {
+    fn one(name: &str, version: u64, words: &str) -> IndexCatalog {
         let words = words.split_whitespace().map(Vec::from).collect();
-        Catalog::of_edits([(RecordKind::Index, name.into(), words)], version)
+        IndexCatalog::of_edits([(RecordKind::Index, name.into(), words)], version)
     }
 
-    fn merged(parts: impl IntoIterator<Item = Catalog>) -> Catalog {
-        let mut catalog = Catalog::default();
+    fn merged(parts: impl IntoIterator<Item = IndexCatalog>) -> IndexCatalog {
+        let mut catalog = IndexCatalog::default();
         parts.into_iter().for_each(|part| drop(catalog.merge(part)));
         catalog
     }
@@ -308,7 +312,7 @@ mod tests {
     fn a_catalog_is_read_back_and_a_part_of_it_is_refused() {
         let catalog = merged([one("a", 1, "SCHEMA x TAG"), one("b", 2, "")]);
         let bytes = catalog.encode();
-        assert_eq!(Catalog::decode(&bytes), Some(catalog));
-        assert!((0..bytes.len()).all(|len| Catalog::decode(&bytes[..len]).is_none()));
+        assert_eq!(IndexCatalog::decode(&bytes), Some(catalog));
+        assert!((0..bytes.len()).all(|len| IndexCatalog::decode(&bytes[..len]).is_none()));
     }
 }

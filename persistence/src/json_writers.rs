@@ -17,8 +17,8 @@
 //! Balas 0.3 does not mark its writes, and its first base file can look exactly like one from Redis or Valkey.
 //! [`OriginHints`] help to tell them apart.
 
-use crate::aof::{AofReader, Record};
-use crate::rdb::{Dialect, Event, Reader, ServerFamily};
+use crate::aof::{AofReader, AofRecord};
+use crate::rdb::{Dialect, RdbReadEvent, Reader, ServerFamily};
 use protocol::json_rules::{JsonSemantics, JsonWriteOrigin};
 use std::io::Read;
 
@@ -69,8 +69,8 @@ impl BaseOrigin {
         let mut fields = Vec::new();
         let is_empty = loop {
             match reader.next() {
-                Ok(Event::Aux { name, value }) => fields.push((name, value)),
-                other => break !matches!(other, Ok(Event::SelectDb(_) | Event::Function(_))),
+                Ok(RdbReadEvent::Aux { name, value }) => fields.push((name, value)),
+                other => break !matches!(other, Ok(RdbReadEvent::SelectDb(_) | RdbReadEvent::Function(_))),
             }
         };
         let field = |wanted: &str| {
@@ -193,7 +193,7 @@ impl AofBoundaries {
         loop {
             let offset = reader.offset();
             match reader.next() {
-                Ok(Some(Record::Annotation(line))) => self.add((file, offset), line),
+                Ok(Some(AofRecord::Annotation(line))) => self.add((file, offset), line),
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => return,
             }

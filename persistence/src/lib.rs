@@ -7,14 +7,14 @@
 //! This example round-trips a value through the DUMP format:
 //!
 //! ```
-//! use balas_persistence::rdb::{self, Value};
-//! use keyspace::types::Limits;
+//! use balas_persistence::rdb::{self, DecodedValue};
+//! use keyspace::types::EncodingLimits;
 //! use keyspace::{Entry, NewValue};
 //!
 //! let entry = Entry::new(b"greeting", NewValue::Str(b"hello"), None);
 //! let payload = rdb::dump(entry.value(), true);
-//! let restored = rdb::restore(&payload, &Limits::default()).unwrap();
-//! assert!(matches!(restored, Value::Str(text) if text == b"hello"));
+//! let restored = rdb::restore(&payload, &EncodingLimits::default()).unwrap();
+//! assert!(matches!(restored, DecodedValue::Str(text) if text == b"hello"));
 //! ```
 //!
 //! **Invariant:** this crate opens no sockets, reads no clock and starts no threads.
@@ -31,4 +31,4 @@ pub mod rebuild;
 pub mod migration;
 pub mod check;
 
-pub use rdb::{Dialect, Feature, FeatureSummary, ServerFamily};
+pub use rdb::{Dialect, DialectFeature, FeatureSummary, ServerFamily};

@@ -1,7 +1,7 @@
 //! Encodes keys as commands for an atomic slot migration to Balas or Valkey 9. Large values are split, so each command
 //! runs quickly.
 
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Entry, ValueRef};
 use protocol::reply::command_len;
 

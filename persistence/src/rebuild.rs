@@ -3,14 +3,14 @@
 use std::io::Read;
 use std::ops::Range;
 
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Entry, Object, ValueRef, with_value};
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 
 use crate::aof::commands::command;
 use crate::rdb::types::stream::rebuild::StreamRebuilder;
-use crate::rdb::types::{Codec, string};
-use crate::rdb::{RawKey, RdbError, Value, ValueBody};
+use crate::rdb::types::{ValueCodec, string};
+use crate::rdb::{DecodedValue, RawKeyRecord, RdbError, ValueBody};
 use crate::streaming_buffer::StreamingBuffer;
 
 /// Appends the commands that create an entry.
@@ -22,7 +22,7 @@ pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
 /// its command count. `open` reads a byte range of the RDB file. Returns the number of elements that have not expired
 /// by `at_ms`.
 pub fn raw_parts<R: Read, E: From<RdbError>>(
-    raw: &RawKey<'_>,
+    raw: &RawKeyRecord<'_>,
     open: impl Fn(Range<u64>) -> R,
     at_ms: i64,
     mut send: impl FnMut(&[u8], usize) -> Result<(), E>,
@@ -37,7 +37,7 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
         (items.end, tail) = (tail_at, raw.form.decode_tail(&bytes, &raw.supplement)?);
     }
     let mut stream = match &tail {
-        (len, Some(Value::Object(Object::Stream(groups)))) => {
+        (len, Some(DecodedValue::Object(Object::Stream(groups)))) => {
             Some(StreamRebuilder::new(&raw.key, groups, *len))
         }
         _ => None,
@@ -64,10 +64,10 @@ pub fn raw_parts<R: Read, E: From<RdbError>>(
 }
 
 fn count_commands(mut bytes: &[u8]) -> usize {
-    let limits = Limits { bulk_max: bytes.len() as i64, unauthenticated: false };
+    let limits = RequestLimits { bulk_max: bytes.len() as i64, unauthenticated: false };
     let mut progress = RequestParser::default();
     let mut count = 0;
-    while let Ok(ParseStep::Command { consumed }) = progress.advance(bytes, &limits) {
+    while let Ok(ParseOutcome::Command { consumed }) = progress.advance(bytes, &limits) {
         bytes = &bytes[consumed..];
         count += 1;
         progress.reset();
@@ -78,11 +78,11 @@ fn count_commands(mut bytes: &[u8]) -> usize {
 fn raw_part(
     out: &mut Vec<u8>,
     key: &[u8],
-    part: Value,
+    part: DecodedValue,
     stream: Option<&mut StreamRebuilder<'_>>,
     at_ms: i64,
 ) -> usize {
-    if let (Some(stream), Value::Object(Object::Stream(entries))) = (stream, &part) {
+    if let (Some(stream), DecodedValue::Object(Object::Stream(entries))) = (stream, &part) {
         stream.entries(&mut StreamingBuffer::whole(out), entries);
         return entries.marks().len as usize;
     }

@@ -79,7 +79,7 @@ impl Server {
 
 /// Loads the AOF, truncates an incomplete command at its end, and opens it for writing.
 fn start(storage: &Memory, expected: usize) -> io::Result<AofWriter<Memory>> {
-    let names = AofNames::default();
+    let names = AofFileNames::default();
     let plan = plan(storage, &names).map_err(io::Error::other)?;
     let loaded = load(storage, &names, &plan, true)?;
     assert_eq!(loaded, expected, "the start must load all writes");
@@ -87,14 +87,14 @@ fn start(storage: &Memory, expected: usize) -> io::Result<AofWriter<Memory>> {
 }
 
 /// Loads the AOF and returns the length of the dataset. Checks that the numbers are 0, 1, 2 …
-fn load(storage: &Memory, names: &AofNames, plan: &LoadPlan, truncate: bool) -> io::Result<usize> {
+fn load(storage: &Memory, names: &AofFileNames, plan: &LoadPlan, truncate: bool) -> io::Result<usize> {
     let mut next = 0;
     for file in &plan.files {
         let path = names.path(&file.name);
         let mut reader = AofReader::new(storage.read(&path)?, 0);
         loop {
             match reader.next() {
-                Ok(Some(Record::Command(command))) => {
+                Ok(Some(AofRecord::Command(command))) => {
                     let number: usize =
                         std::str::from_utf8(command.get(1).unwrap()).unwrap().parse().unwrap();
                     assert_eq!(number, next, "{path}: a write is missing or duplicated\n{plan:?}");
@@ -122,7 +122,7 @@ fn losses(seed: u64) -> impl Iterator<Item = Loss> {
 
 /// Loads the AOF after a crash and checks that all synced writes are there. Returns the length of the dataset.
 fn check(storage: &Memory, server: &Server, story: &str) -> usize {
-    let names = AofNames::default();
+    let names = AofFileNames::default();
     let plan = plan(storage, &names).unwrap_or_else(|error| panic!("{story}: {error}"));
     let loaded = load(storage, &names, &plan, true).unwrap();
     // The write that failed can be on disk, too.
@@ -230,7 +230,7 @@ fn an_aof_created_at_runtime_is_valid_after_its_first_rewrite() {
         }
         let mut server = Server { written: before, synced: before };
         let mut live = || -> io::Result<()> {
-            let names = AofNames::default();
+            let names = AofFileNames::default();
             let plan = plan(&storage, &names).map_err(io::Error::other)?;
             let mut aof = AofWriter::open_waiting(storage.clone(), names, plan.manifest)?;
             server.write(&mut aof)?;
@@ -271,7 +271,7 @@ fn the_upgrade_of_an_old_aof_survives_a_crash_at_any_operation() {
         let done = storage.operations();
         (storage, done)
     };
-    let names = AofNames::default();
+    let names = AofFileNames::default();
     let (storage, begun) = prepare();
     let found = plan(&storage, &names).unwrap();
     let operations = storage.operations() - begun;
@@ -295,7 +295,7 @@ fn a_missing_file_of_the_manifest_is_an_error() {
     let storage = Memory::new();
     start(&storage, 0).unwrap();
     storage.remove("appendonlydir/appendonly.aof.1.base.rdb").unwrap();
-    let error = plan(&storage, &AofNames::default()).unwrap_err();
+    let error = plan(&storage, &AofFileNames::default()).unwrap_err();
     assert!(matches!(&error, PlanError::Missing { name } if name == "appendonly.aof.1.base.rdb"), "{error}");
 }
 
@@ -304,7 +304,7 @@ fn the_aof_works_with_the_file_system() {
     use balas_persistence::storage::DiskStorage;
     let dir = std::env::temp_dir().join(format!("balas-aof-{}", std::process::id()));
     std::fs::create_dir_all(&dir).unwrap();
-    let (disk, names) = (DiskStorage::new(&dir), AofNames::default());
+    let (disk, names) = (DiskStorage::new(&dir), AofFileNames::default());
     let mut aof = AofWriter::open(disk.clone(), names.clone(), Manifest::default(), Some(10), |file| {
         file.write_all(&base(1))
     })

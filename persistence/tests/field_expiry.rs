@@ -1,9 +1,9 @@
 //! Tests for hashes whose fields have expire times (RDB types 22 to 25), including invalid ones.
 
 use balas_persistence::crc64::crc64;
-use balas_persistence::rdb::{Value, dump, restore};
+use balas_persistence::rdb::{DecodedValue, dump, restore};
 use keyspace::listpack::Listpack;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
 use keyspace::{Object, Ref, ValueRef, ValueType};
 
@@ -16,8 +16,8 @@ fn payload(body: &[u8]) -> Vec<u8> {
 }
 
 fn restored(body: &[u8]) -> Option<HashValue> {
-    match restore(&payload(body), &Limits::default()) {
-        Ok(Value::Object(Object::Hash(hash))) => Some(hash),
+    match restore(&payload(body), &EncodingLimits::default()) {
+        Ok(DecodedValue::Object(Object::Hash(hash))) => Some(hash),
         _ => None,
     }
 }
@@ -73,7 +73,7 @@ fn all_types_are_decoded() {
 #[test]
 fn a_hash_without_expire_times_uses_the_old_format() {
     let mut hash = HashValue::new();
-    hash.set(b"a", b"1", &Limits::default());
+    hash.set(b"a", b"1", &EncodingLimits::default());
     hash.expire_at(b"a", 5);
     hash.persist(b"a");
     let written = dump(ValueRef::Object(Ref::outside(&Object::Hash(hash))), true);
@@ -105,7 +105,7 @@ fn damaged_payloads_do_not_panic() {
     let mut hash = HashValue::new();
     for n in 0..40 {
         let name = format!("field {n}");
-        hash.set(name.as_bytes(), &vec![b'v'; n], &Limits::default());
+        hash.set(name.as_bytes(), &vec![b'v'; n], &EncodingLimits::default());
         if n % 3 == 0 {
             hash.expire_at(name.as_bytes(), 1_700_000_000_000 + n as i64);
         }

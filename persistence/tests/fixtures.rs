@@ -26,7 +26,7 @@ fn describe(file: &[u8]) -> String {
     let mut text = String::new();
     loop {
         match reader.next() {
-            Ok(Event::Entry(entry)) => {
+            Ok(RdbReadEvent::Entry(entry)) => {
                 let (key, expire_at_ms, usage) = (entry.key, entry.expire_at_ms, entry.usage);
                 let entry = entry.value.into_entry(&key, expire_at_ms);
                 let (kind, encoding) = (entry.type_of().name(), encoding_name(&entry));
@@ -36,17 +36,17 @@ fn describe(file: &[u8]) -> String {
                 usage.freq.inspect(|freq| write!(text, " freq {freq}").unwrap());
                 writeln!(text, " {}", content(entry.value())).unwrap();
             }
-            Ok(Event::Eof(checksum)) => {
+            Ok(RdbReadEvent::Eof(checksum)) => {
                 writeln!(text, "version {}, checksum {checksum:?}", reader.version()).unwrap();
                 return text;
             }
-            Ok(Event::EmptyKey { key, kind }) => {
+            Ok(RdbReadEvent::EmptyKey { key, kind }) => {
                 writeln!(text, "{} empty, of type {kind}", key.escape_ascii()).unwrap();
             }
-            Ok(Event::Aux { name, value }) => {
+            Ok(RdbReadEvent::Aux { name, value }) => {
                 writeln!(text, "aux {}={}", name.escape_ascii(), value.escape_ascii()).unwrap();
             }
-            Ok(Event::Function(code)) => writeln!(text, "function {}", code.escape_ascii()).unwrap(),
+            Ok(RdbReadEvent::Function(code)) => writeln!(text, "function {}", code.escape_ascii()).unwrap(),
             Ok(other) => writeln!(text, "{other:?}").unwrap(),
             Err(error) => {
                 writeln!(text, "{error}").unwrap();
@@ -106,7 +106,7 @@ fn use_all(file: &[u8], story: &str) -> usize {
     let mut count = 0;
     loop {
         match reader.next() {
-            Ok(Event::Entry(entry)) => {
+            Ok(RdbReadEvent::Entry(entry)) => {
                 let entry = entry.value.into_entry(&entry.key, entry.expire_at_ms);
                 let restored = restore(&dump(entry.value(), true), &options.limits);
                 let restored = restored.unwrap_or_else(|error| panic!("{story}: {entry:?}: {error:?}"));
@@ -114,7 +114,7 @@ fn use_all(file: &[u8], story: &str) -> usize {
                 assert_eq!(content(restored.value()), content(entry.value()), "{story}");
                 count += 1;
             }
-            Ok(Event::Eof(_)) | Err(_) => return count,
+            Ok(RdbReadEvent::Eof(_)) | Err(_) => return count,
             Ok(_) => {}
         }
     }
@@ -184,15 +184,15 @@ fn redis_loads_the_same_contents() {
         let mut compared = 0;
         loop {
             match reader.next().unwrap() {
-                Event::SelectDb(db) => client.ok(&["SELECT", &db.to_string()]),
-                Event::Entry(entry) => {
+                RdbReadEvent::SelectDb(db) => client.ok(&["SELECT", &db.to_string()]),
+                RdbReadEvent::Entry(entry) => {
                     let payload = dump_of(&mut client, &entry.key);
                     let theirs = restore(&payload, &Default::default()).unwrap().into_entry(b"", None);
                     let ours = entry.value.into_entry(b"", None);
                     assert_eq!(content(ours.value()), content(theirs.value()), "{name}");
                     compared += 1;
                 }
-                Event::Eof(_) => break,
+                RdbReadEvent::Eof(_) => break,
                 _ => {}
             }
         }

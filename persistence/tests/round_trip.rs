@@ -6,12 +6,12 @@ use balas_persistence::rdb::*;
 use balas_persistence::streaming_buffer::StreamingBuffer;
 use keyspace::access::LfuConfig;
 use keyspace::object::TypedValue;
-use keyspace::table::Item;
-use keyspace::types::Limits;
+use keyspace::table::TableItem;
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
-use keyspace::types::list::{End, ListValue};
+use keyspace::types::list::{ListEnd, ListValue};
 use keyspace::types::set::SetValue;
-use keyspace::types::stream::{GroupLoader, NewId, StreamId, StreamValue};
+use keyspace::types::stream::{GroupLoader, StreamId, StreamValue, XaddIdSpec};
 use keyspace::types::zset::ZSetValue;
 use keyspace::{Entry, NewValue, ValueRef};
 use proptest::prelude::*;
@@ -28,15 +28,15 @@ fn config() -> proptest::test_runner::Config {
 }
 
 /// Returns limits with which short collections have the encodings of large ones.
-fn low_limits() -> Limits {
-    Limits {
+fn low_limits() -> EncodingLimits {
+    EncodingLimits {
         list_max_listpack_size: 3,
         list_plain_node_bytes: 40,
         hash_max_listpack_entries: 2,
         set_max_intset_entries: 2,
         set_max_listpack_entries: 3,
         zset_max_listpack_entries: 2,
-        ..Limits::default()
+        ..EncodingLimits::default()
     }
 }
 
@@ -58,12 +58,12 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn limits() -> impl Strategy<Value = Limits> {
-    prop_oneof![Just(Limits::default()), Just(low_limits())]
+fn limits() -> impl Strategy<Value = EncodingLimits> {
+    prop_oneof![Just(EncodingLimits::default()), Just(low_limits())]
 }
 
 /// Generates an entry, and the limits with which it was created.
-fn value() -> impl Strategy<Value = (Entry, Limits)> {
+fn value() -> impl Strategy<Value = (Entry, EncodingLimits)> {
     let texts = || proptest::collection::vec(text(), 1..20);
     let score = prop_oneof![
         any::<f64>().prop_filter("a score is a number", |score| !score.is_nan()),
@@ -75,7 +75,7 @@ fn value() -> impl Strategy<Value = (Entry, Limits)> {
         (text(), limits()).prop_map(|(text, limits)| (Entry::new(b"k", NewValue::Str(&text), None), limits));
     let list = (texts(), limits()).prop_map(|(texts, limits)| {
         let mut list = ListValue::new();
-        list.push_all(End::Tail, &texts, &limits);
+        list.push_all(ListEnd::Tail, &texts, &limits);
         (of(list), limits)
     });
     let set = (texts(), limits()).prop_map(|(texts, limits)| {
@@ -104,18 +104,18 @@ fn value() -> impl Strategy<Value = (Entry, Limits)> {
 }
 
 /// Generates streams with deleted entries and consumer groups.
-fn stream() -> impl Strategy<Value = (Entry, Limits)> {
+fn stream() -> impl Strategy<Value = (Entry, EncodingLimits)> {
     let entry = (1u64..50, proptest::collection::vec((text(), text()), 1..4), any::<bool>());
     let group = ("[a-c]{0,3}", any::<[u16; 4]>());
     let groups = proptest::collection::vec(group, 0..3);
     (proptest::collection::vec(entry, 0..30), groups).prop_map(|(entries, groups)| {
-        let limits = Limits { stream_node_max_entries: 5, ..Limits::default() };
+        let limits = EncodingLimits { stream_node_max_entries: 5, ..EncodingLimits::default() };
         let mut stream = StreamValue::new();
         let (mut ms, mut to_delete) = (0, Vec::new());
         for (step, fields, is_deleted) in entries {
             ms += step;
             let id = StreamId::new(ms, step);
-            stream.append(NewId::Exact(id), &fields, 0, &limits).unwrap();
+            stream.append(XaddIdSpec::Exact(id), &fields, 0, &limits).unwrap();
             if is_deleted {
                 to_delete.push(id);
             }
@@ -146,13 +146,13 @@ fn file(encoded: &[u8], version: Dialect) -> Vec<u8> {
     writer.finish().unwrap()
 }
 
-fn entries_of(file: &[u8], limits: &Limits) -> Result<Vec<LoadedEntry>, RdbError> {
+fn entries_of(file: &[u8], limits: &EncodingLimits) -> Result<Vec<LoadedEntry>, RdbError> {
     let mut reader = Reader::new(file, ReadOptions { limits: *limits, ..ReadOptions::default() });
     let mut entries = Vec::new();
     loop {
         match reader.next()? {
-            Event::Entry(entry) => entries.push(entry),
-            Event::Eof(_) => return Ok(entries),
+            RdbReadEvent::Entry(entry) => entries.push(entry),
+            RdbReadEvent::Eof(_) => return Ok(entries),
             _ => {}
         }
     }
@@ -169,7 +169,7 @@ proptest! {
         expire_at_ms in proptest::option::of(0i64..),
     ) {
         let version = if v10 { Dialect::Redis70 } else { Dialect::Redis72 };
-        let encoder = Encoder::new(EncodeOptions { dialect: version, compress, access: AccessEncoding::None });
+        let encoder = Encoder::new(EncodeOptions { dialect: version, compress, access: EvictionMetadataKind::None });
         let mut encoded = Vec::new();
         encoder.parts(&mut encoded, b"the key", expire_at_ms, 0, entry.value());
         let mut loaded = entries_of(&file(&encoded, version), &limits).unwrap();
@@ -225,20 +225,20 @@ fn many_entries_are_loaded() {
         let entry = Entry::new(format!("key:{number}").as_bytes(), NewValue::Str(&[b'v'; 30]), None);
         Encoder::default().entry(&mut encoded, &entry);
     }
-    let loaded = entries_of(&file(&encoded, Dialect::Redis72), &Limits::default()).unwrap();
+    let loaded = entries_of(&file(&encoded, Dialect::Redis72), &EncodingLimits::default()).unwrap();
     assert_eq!(loaded.len(), 50_000);
     assert_eq!(loaded[49_999].key, b"key:49999");
 }
 
 #[test]
 fn large_values_are_encoded_in_pieces() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut rng = fastrand::Rng::with_seed(2);
     let texts: Vec<String> = (0..20_000).map(|index| format!("{index} {}", rng.u64(..))).collect();
     let random: Vec<u8> = (0..1_000_000).map(|_| rng.u8(..)).collect();
     let half_random = [&random[..200_000], &[0; 500_000]].concat();
     let (mut list, mut hash, mut zset) = (ListValue::new(), HashValue::new(), ZSetValue::new());
-    list.push_all(End::Tail, &texts, &limits);
+    list.push_all(ListEnd::Tail, &texts, &limits);
     for text in &texts {
         hash.set(text.as_bytes(), b"value", &limits);
         zset.insert(text.as_bytes(), 1.5, &limits);
@@ -268,7 +268,7 @@ fn a_wrong_checksum_is_an_error() {
     let mut file = file(&encoded, Dialect::Redis72);
     let value_at = file.len() - 9 - 1;
     file[value_at] ^= 1;
-    let error = entries_of(&file, &Limits::default()).unwrap_err();
+    let error = entries_of(&file, &EncodingLimits::default()).unwrap_err();
     assert!(matches!(error, RdbError::Checksum { .. }), "{error}");
 }
 
@@ -278,18 +278,19 @@ fn access_data_is_saved() {
     let mut entry = Entry::new(b"k", NewValue::Int(1), Some(now_ms + 5));
     let mut encoded = Vec::new();
     entry.set_access(keyspace::access::lru_idle_for(100, now_ms));
-    let idle = EncodeOptions { access: AccessEncoding::Idle { now_ms }, ..EncodeOptions::default() };
+    let idle = EncodeOptions { access: EvictionMetadataKind::Idle { now_ms }, ..EncodeOptions::default() };
     Encoder::new(idle).entry(&mut encoded, &entry);
     entry.set_access(keyspace::access::lfu_with(77, now_ms));
     let config = LfuConfig::default();
-    let freq = EncodeOptions { access: AccessEncoding::Freq { now_ms, config }, ..EncodeOptions::default() };
+    let freq =
+        EncodeOptions { access: EvictionMetadataKind::Freq { now_ms, config }, ..EncodeOptions::default() };
     Encoder::new(freq).entry(&mut encoded, &entry);
     // These keys were read after the snapshot had begun.
     entry.set_access(keyspace::access::lru(now_ms + 90_000));
     Encoder::new(idle).entry(&mut encoded, &entry);
     entry.set_access(keyspace::access::lfu_with(77, now_ms + 90_000));
     Encoder::new(freq).entry(&mut encoded, &entry);
-    let loaded = entries_of(&file(&encoded, Dialect::Redis72), &Limits::default()).unwrap();
+    let loaded = entries_of(&file(&encoded, Dialect::Redis72), &EncodingLimits::default()).unwrap();
     assert_eq!(loaded[0].usage, AccessInfo { idle_s: Some(100), freq: None });
     assert_eq!(loaded[1].usage, AccessInfo { idle_s: None, freq: Some(77) });
     assert_eq!(loaded[1].expire_at_ms, Some(now_ms + 5));
@@ -302,7 +303,7 @@ fn huge_lengths_allocate_no_memory() {
         let mut file = b"REDIS0011\x00\x01k".to_vec();
         file.extend_from_slice(&[length_type, 0x7F, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]);
         file.extend_from_slice(&[b'x'; 100]);
-        let error = entries_of(&file, &Limits::default()).unwrap_err();
+        let error = entries_of(&file, &EncodingLimits::default()).unwrap_err();
         assert!(matches!(error, RdbError::Eof { .. }), "{error}");
     }
 }

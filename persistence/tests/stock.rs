@@ -11,9 +11,9 @@ use balas_tests::missing::tool;
 use balas_tests::resp::Value;
 use balas_tests::runner::main;
 use keyspace::object::TypedValue;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
-use keyspace::types::list::{End, ListValue};
+use keyspace::types::list::{ListEnd, ListValue};
 use keyspace::types::set::SetValue;
 use keyspace::types::zset::ZSetValue;
 use keyspace::{Entry, NewValue};
@@ -59,11 +59,11 @@ fn samples() -> Vec<Vec<String>> {
 
 /// Returns the keys of [`samples`] as entries.
 fn our_entries() -> Vec<Entry> {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     samples().into_iter().map(|command| entry_of(&command, &limits)).collect()
 }
 
-fn entry_of(command: &[String], limits: &Limits) -> Entry {
+fn entry_of(command: &[String], limits: &EncodingLimits) -> Entry {
     let (key, rest) = (command[1].as_bytes(), &command[2..]);
     let object = |object| Entry::new(key, NewValue::Object(object), None);
     match command[0].as_str() {
@@ -73,7 +73,7 @@ fn entry_of(command: &[String], limits: &Limits) -> Entry {
         }
         "RPUSH" => {
             let mut list = ListValue::new();
-            list.push_all(End::Tail, rest, limits);
+            list.push_all(ListEnd::Tail, rest, limits);
             object(list.into_object())
         }
         "SADD" => {
@@ -98,7 +98,7 @@ fn entry_of(command: &[String], limits: &Limits) -> Entry {
 }
 
 fn contents(entries: &[Entry]) -> BTreeMap<Vec<u8>, (Content, &'static str, Option<i64>)> {
-    use keyspace::table::Item;
+    use keyspace::table::TableItem;
     let describe = |entry: &Entry| (content(entry.value()), encoding_name(entry), entry.expire_at_ms());
     entries.iter().map(|entry| (entry.key().to_vec(), describe(entry))).collect()
 }
@@ -108,8 +108,10 @@ fn load_entries(bytes: &[u8]) -> Vec<Entry> {
     let mut entries = Vec::new();
     loop {
         match reader.next().unwrap() {
-            Event::Entry(entry) => entries.push(entry.value.into_entry(&entry.key, entry.expire_at_ms)),
-            Event::Eof(checksum) => {
+            RdbReadEvent::Entry(entry) => {
+                entries.push(entry.value.into_entry(&entry.key, entry.expire_at_ms))
+            }
+            RdbReadEvent::Eof(checksum) => {
                 assert_eq!(checksum, ChecksumStatus::Ok);
                 return entries;
             }
@@ -161,9 +163,9 @@ fn redis_loads_our_files() {
     let write_file = |dir: &Path| fs::write(dir.join("dump.rdb"), our_file()).unwrap();
     let Some((_server, mut client)) = start_stock(&[], write_file) else { return };
     for entry in our_entries() {
-        use keyspace::table::Item;
+        use keyspace::table::TableItem;
         let payload = dump_of(&mut client, entry.key());
-        let back = restore(&payload, &Limits::default()).unwrap().into_entry(entry.key(), None);
+        let back = restore(&payload, &EncodingLimits::default()).unwrap().into_entry(entry.key(), None);
         assert_eq!(content(back.value()), content(entry.value()), "{entry:?}");
     }
     assert_eq!(client.call(&["PEXPIRETIME", "str:expiring"]).as_i64(), Some(EXPIRE_AT_MS));
@@ -174,11 +176,11 @@ fn redis_loads_our_files() {
 fn redis_restores_our_payloads() {
     let Some((_server, mut client)) = start_stock(&["rdbcompression no"], |_| {}) else { return };
     for (entry, command) in our_entries().iter().zip(samples()) {
-        use keyspace::table::Item;
+        use keyspace::table::TableItem;
         let payload = dump(entry.value(), true);
         client.ok(&[b"RESTORE", entry.key(), b"0", &payload]);
         let theirs = dump_of(&mut client, entry.key());
-        let back = restore(&theirs, &Limits::default()).unwrap().into_entry(entry.key(), None);
+        let back = restore(&theirs, &EncodingLimits::default()).unwrap().into_entry(entry.key(), None);
         assert_eq!(content(back.value()), content(entry.value()), "{}", command[1]);
     }
 }
@@ -203,7 +205,7 @@ fn streams_can_be_exchanged_with_redis() {
         assert!(!reply.is_error(), "{line}: {reply:?}");
     }
     let theirs = dump_of(&mut client, b"s");
-    let value = restore(&theirs, &Limits::default()).unwrap().into_entry(b"s", None);
+    let value = restore(&theirs, &EncodingLimits::default()).unwrap().into_entry(b"s", None);
     let ours = dump(value.value(), true);
     client.ok(&[b"RESTORE", &b"copy"[..], b"0", &ours]);
     for command in ["XPENDING {} g - + 100", "XINFO GROUPS {}", "XRANGE {} - +"] {
@@ -217,7 +219,7 @@ fn streams_can_be_exchanged_with_redis() {
         }
     }
     let again = dump_of(&mut client, b"copy");
-    let again = restore(&again, &Limits::default()).unwrap().into_entry(b"s", None);
+    let again = restore(&again, &EncodingLimits::default()).unwrap().into_entry(b"s", None);
     assert_eq!(content(again.value()), content(value.value()));
 }
 

@@ -47,10 +47,11 @@ fn write_base(mut file: &mut dyn Write, entries: &[(&str, &str)]) -> io::Result<
 fn redis_continues_our_aof() {
     let write_aof = |dir: &Path| {
         let disk = DiskStorage::new(dir);
-        let mut aof = AofWriter::open(disk, AofNames::default(), Manifest::default(), Some(1000), |file| {
-            write_base(file, &[("from-base", "1")])
-        })
-        .unwrap();
+        let mut aof =
+            AofWriter::open(disk, AofFileNames::default(), Manifest::default(), Some(1000), |file| {
+                write_base(file, &[("from-base", "1")])
+            })
+            .unwrap();
         aof.write(b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n").unwrap();
         aof.write(&set("from-incr", "2")).unwrap();
         aof.rotate(Some(1050)).unwrap();
@@ -64,7 +65,7 @@ fn redis_continues_our_aof() {
     }
     // The AOF that Redis has continued can be loaded.
     client.ok(&["SET", "from-stock", "4"]);
-    let names = AofNames::default();
+    let names = AofFileNames::default();
     let found = plan(&DiskStorage::new(&*server.dir), &names).unwrap();
     assert_eq!(found.files.len(), 3);
     assert_eq!(load_all(&DiskStorage::new(&*server.dir), &found).last().unwrap(), "SET from-stock 4");
@@ -82,7 +83,7 @@ fn the_aof_of_redis_is_loaded() {
         client.call_line(line);
     }
     let disk = DiskStorage::new(&*server.dir);
-    let found = plan(&disk, &AofNames::default()).unwrap();
+    let found = plan(&disk, &AofFileNames::default()).unwrap();
     assert!(found.files[0].is_base && found.files.last().unwrap().is_last);
     let mut loaded = load_all(&disk, &found);
     assert_eq!(loaded[0], "base a");
@@ -98,7 +99,7 @@ fn load_all(disk: &DiskStorage, plan: &LoadPlan) -> Vec<String> {
     let text = |bytes: &[u8]| bytes.escape_ascii().to_string();
     let mut lines = Vec::new();
     for file in &plan.files {
-        let mut input = disk.read(&AofNames::default().path(&file.name)).unwrap();
+        let mut input = disk.read(&AofFileNames::default().path(&file.name)).unwrap();
         if file.is_base {
             let mut keys = Keys(Vec::new());
             let mut reader = Reader::new(input, ReadOptions::default());
@@ -112,9 +113,9 @@ fn load_all(disk: &DiskStorage, plan: &LoadPlan) -> Vec<String> {
         let mut reader = AofReader::new(&mut input, 0);
         while let Some(record) = reader.next().unwrap() {
             lines.push(match record {
-                Record::Command(command) => command.iter().map(text).collect::<Vec<_>>().join(" "),
-                Record::Timestamp(at_s) => format!("at {at_s}"),
-                Record::Annotation(line) => text(line),
+                AofRecord::Command(command) => command.iter().map(text).collect::<Vec<_>>().join(" "),
+                AofRecord::Timestamp(at_s) => format!("at {at_s}"),
+                AofRecord::Annotation(line) => text(line),
             });
         }
         assert_eq!(reader.valid_up_to(), file.size_bytes);
@@ -124,7 +125,7 @@ fn load_all(disk: &DiskStorage, plan: &LoadPlan) -> Vec<String> {
 
 struct Keys(Vec<Vec<u8>>);
 
-impl Sink for Keys {
+impl LoadSink for Keys {
     type Error = std::convert::Infallible;
 
     fn entry(&mut self, entry: LoadedEntry) -> Result<(), Self::Error> {
@@ -150,7 +151,7 @@ fn commands_after_an_rdb_preamble_are_read() {
     assert_eq!(offset, preamble);
     let (ahead, rest) = reader.into_parts();
     let mut reader = AofReader::new(ahead.chain(rest), offset);
-    assert!(matches!(reader.next(), Ok(Some(Record::Command(command))) if command.get(1) == Some(b"x")));
+    assert!(matches!(reader.next(), Ok(Some(AofRecord::Command(command))) if command.get(1) == Some(b"x")));
     assert!(matches!(reader.next(), Ok(None)));
     assert_eq!(reader.valid_up_to(), file.len() as u64);
 }
@@ -258,9 +259,14 @@ fn a_partly_written_command_is_removed() {
         }
     }
     let memory = support::memory::Memory::new();
-    let mut aof =
-        AofWriter::open(Small(memory.clone()), AofNames::default(), Manifest::default(), None, |_| Ok(()))
-            .unwrap();
+    let mut aof = AofWriter::open(
+        Small(memory.clone()),
+        AofFileNames::default(),
+        Manifest::default(),
+        None,
+        |_| Ok(()),
+    )
+    .unwrap();
     let (command, path) = (set("key", "value"), "appendonlydir/appendonly.aof.1.incr.aof");
     while aof.write(&command).is_ok() {}
     assert!(!aof.is_poisoned());

@@ -9,7 +9,7 @@ use std::fmt;
 
 /// The limits for one reply.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct DecodeLimits {
     pub line_bytes: usize,
     pub bulk_bytes: usize,
     /// Maximum number of elements in one aggregate.
@@ -18,10 +18,10 @@ pub struct Limits {
     pub depth: usize,
 }
 
-impl Limits {
+impl DecodeLimits {
     /// Limits for a general-purpose client, high enough for any legitimate reply.
-    pub const CLIENT: Limits =
-        Limits { line_bytes: 16 << 20, bulk_bytes: 1 << 40, elements: 1 << 33, depth: 1024 };
+    pub const CLIENT: DecodeLimits =
+        DecodeLimits { line_bytes: 16 << 20, bulk_bytes: 1 << 40, elements: 1 << 33, depth: 1024 };
 }
 
 /// The input is not RESP, or exceeds the limits.
@@ -52,7 +52,7 @@ impl fmt::Display for InvalidReply {
 impl std::error::Error for InvalidReply {}
 
 /// A scalar, or the header of an aggregate. `kind` is the RESP type byte.
-enum Token<'a> {
+enum RespToken<'a> {
     Text { kind: u8, bytes: &'a [u8] },
     Integer(i64),
     Boolean(bool),
@@ -62,7 +62,10 @@ enum Token<'a> {
 
 /// Consumes the first token of `input`. If the token is incomplete, consumes nothing and returns `None`.
 #[inline]
-fn take_token<'a>(input: &mut &'a [u8], limits: &Limits) -> Result<Option<Token<'a>>, InvalidReply> {
+fn take_token<'a>(
+    input: &mut &'a [u8],
+    limits: &DecodeLimits,
+) -> Result<Option<RespToken<'a>>, InvalidReply> {
     let Some((&kind, after_kind)) = input.split_first() else { return Ok(None) };
     if !matches!(
         kind,
@@ -89,19 +92,21 @@ fn take_token<'a>(input: &mut &'a [u8], limits: &Limits) -> Result<Option<Token<
     let line = after_kind[..end].strip_suffix(b"\r").ok_or(InvalidReply::Line)?;
     let mut rest = &after_kind[end + 1..];
     let token = match (kind, line) {
-        (b'+' | b'-' | b',' | b'(', bytes) => Token::Text { kind, bytes },
-        (b':', digits) => Token::Integer(parse_i64(digits).ok_or(InvalidReply::Integer)?),
-        (b'_', b"") | (b'$' | b'*', b"-1") => Token::Null,
-        (b'#', b"t" | b"f") => Token::Boolean(line == b"t"),
+        (b'+' | b'-' | b',' | b'(', bytes) => RespToken::Text { kind, bytes },
+        (b':', digits) => RespToken::Integer(parse_i64(digits).ok_or(InvalidReply::Integer)?),
+        (b'_', b"") | (b'$' | b'*', b"-1") => RespToken::Null,
+        (b'#', b"t" | b"f") => RespToken::Boolean(line == b"t"),
         (b'$' | b'!' | b'=', digits) => {
             let len = length(digits, limits.bulk_bytes)?;
             let Some((body, after)) = rest.split_at_checked(len + 2) else { return Ok(None) };
             rest = after;
-            Token::Text { kind, bytes: body.strip_suffix(b"\r\n").ok_or(InvalidReply::BulkEnd)? }
+            RespToken::Text { kind, bytes: body.strip_suffix(b"\r\n").ok_or(InvalidReply::BulkEnd)? }
         }
-        (b'*' | b'~' | b'>', digits) => Token::Aggregate { kind, elements: length(digits, limits.elements)? },
+        (b'*' | b'~' | b'>', digits) => {
+            RespToken::Aggregate { kind, elements: length(digits, limits.elements)? }
+        }
         (b'%' | b'|', digits) => {
-            Token::Aggregate { kind, elements: 2 * length(digits, limits.elements / 2)? }
+            RespToken::Aggregate { kind, elements: 2 * length(digits, limits.elements / 2)? }
         }
         _ => return Err(InvalidReply::Line),
     };
@@ -117,7 +122,7 @@ fn length(digits: &[u8], max: usize) -> Result<usize, InvalidReply> {
 /// Decodes replies into `Value`s, discarding RESP3 attributes.
 #[derive(Debug)]
 pub struct Decoder {
-    limits: Limits,
+    limits: DecodeLimits,
     /// The stack of incomplete aggregates, outermost first.
     open: Vec<PartialAggregate>,
 }
@@ -130,7 +135,7 @@ struct PartialAggregate {
 }
 
 impl Decoder {
-    pub fn new(limits: Limits) -> Decoder {
+    pub fn new(limits: DecodeLimits) -> Decoder {
         Decoder { limits, open: Vec::new() }
     }
 
@@ -149,14 +154,14 @@ impl Decoder {
             } else {
                 match take_token(input, &self.limits)? {
                     None => return Ok(None),
-                    Some(Token::Text { kind, bytes }) => text_value(kind, bytes)?,
-                    Some(Token::Integer(number)) => Value::Integer(number),
-                    Some(Token::Boolean(is_true)) => Value::Boolean(is_true),
-                    Some(Token::Null) => Value::Null,
-                    Some(Token::Aggregate { .. }) if self.open.len() == self.limits.depth => {
+                    Some(RespToken::Text { kind, bytes }) => text_value(kind, bytes)?,
+                    Some(RespToken::Integer(number)) => Value::Integer(number),
+                    Some(RespToken::Boolean(is_true)) => Value::Boolean(is_true),
+                    Some(RespToken::Null) => Value::Null,
+                    Some(RespToken::Aggregate { .. }) if self.open.len() == self.limits.depth => {
                         return Err(InvalidReply::Depth);
                     }
-                    Some(Token::Aggregate { kind, elements }) => {
+                    Some(RespToken::Aggregate { kind, elements }) => {
                         self.open.push(PartialAggregate {
                             kind,
                             elements,
@@ -207,18 +212,18 @@ impl ReplySkipper {
     /// Skips the next reply and returns its kind. Handles incomplete input like [`Decoder::decode`].
     #[inline]
     pub fn skip<'a>(&mut self, input: &mut &'a [u8]) -> Result<Option<SkippedReply<'a>>, InvalidReply> {
-        while let Some(token) = take_token(input, &Limits::CLIENT)? {
+        while let Some(token) = take_token(input, &DecodeLimits::CLIENT)? {
             if self.missing == 0 {
-                if let Token::Text { kind: b'-' | b'!', bytes } = token {
+                if let RespToken::Text { kind: b'-' | b'!', bytes } = token {
                     return Ok(Some(SkippedReply::Error(bytes)));
                 }
-                self.is_push = matches!(token, Token::Aggregate { kind: b'>', .. });
+                self.is_push = matches!(token, RespToken::Aggregate { kind: b'>', .. });
                 self.missing = 1;
             }
             let following = match token {
                 // Count one extra value, because an attribute is followed by the value that it describes.
-                Token::Aggregate { kind: b'|', elements } => elements + 1,
-                Token::Aggregate { elements, .. } => elements,
+                RespToken::Aggregate { kind: b'|', elements } => elements + 1,
+                RespToken::Aggregate { elements, .. } => elements,
                 _ => 0,
             };
             self.missing = (self.missing - 1).checked_add(following).ok_or(InvalidReply::Length)?;
@@ -263,7 +268,7 @@ mod tests {
     fn all_types_are_decoded_wherever_the_input_is_split() {
         for (bytes, value) in examples() {
             for split in 0..bytes.len() {
-                let (mut decoder, mut first) = (Decoder::new(Limits::CLIENT), &bytes[..split]);
+                let (mut decoder, mut first) = (Decoder::new(DecodeLimits::CLIENT), &bytes[..split]);
                 assert_eq!(decoder.decode(&mut first), Ok(None), "{value:?} at {split}");
                 let mut rest = &bytes[split - first.len()..];
                 assert_eq!(decoder.decode(&mut rest), Ok(Some(value.clone())));
@@ -292,7 +297,7 @@ mod tests {
 
     #[test]
     fn invalid_replies_and_exceeded_limits_are_errors() {
-        let limits = Limits { line_bytes: 8, bulk_bytes: 4, elements: 4, depth: 2 };
+        let limits = DecodeLimits { line_bytes: 8, bulk_bytes: 4, elements: 4, depth: 2 };
         for (mut bytes, error) in [
             (&b"HTTP/1.1"[..], InvalidReply::Type(b'H')),
             (b"+OK\n", InvalidReply::Line),
@@ -315,7 +320,7 @@ mod tests {
         #[test]
         fn both_readers_find_the_same_end(text in r"([*%~>|$:+_-][0-2]?\r\n|a\r\n){0,12}") {
             let (mut decoded, mut skipped) = (text.as_bytes(), text.as_bytes());
-            let found = Decoder::new(Limits::CLIENT).decode(&mut decoded).map(|value| value.is_some());
+            let found = Decoder::new(DecodeLimits::CLIENT).decode(&mut decoded).map(|value| value.is_some());
             prop_assert_eq!(found, ReplySkipper::default().skip(&mut skipped).map(|reply| reply.is_some()));
             prop_assert_eq!(decoded, skipped);
         }

@@ -1,17 +1,17 @@
 //! The Redis client protocol: RESP2 and RESP3, inline commands, hash slots, redirects and error messages.
 //!
 //! Start with [`request::RequestParser`], which parses commands. Handlers read the arguments through [`Argv`] and [`Args`],
-//! and respond with a [`Reply`] or a [`ReplyError`]. Clients parse replies into [`Value`]s with a [`Decoder`]. [`Slot`]
+//! and respond with a [`ReplyWriter`] or a [`ReplyError`]. Clients parse replies into [`Value`]s with a [`Decoder`]. [`Slot`]
 //! maps keys to hash slots.
 //!
 //! ```
-//! use balas_protocol::{Decoder, Limits, Reply, Resp, Value};
+//! use balas_protocol::{Decoder, DecodeLimits, ReplyWriter, RespVersion, Value};
 //!
 //! let mut bytes = Vec::new();
-//! Reply::new(&mut bytes, Resp::V2).bulk(b"hello");
+//! ReplyWriter::new(&mut bytes, RespVersion::V2).bulk(b"hello");
 //! assert_eq!(bytes, b"$5\r\nhello\r\n");
 //!
-//! let reply = Decoder::new(Limits::CLIENT).decode(&mut bytes.as_slice()).unwrap();
+//! let reply = Decoder::new(DecodeLimits::CLIENT).decode(&mut bytes.as_slice()).unwrap();
 //! assert_eq!(reply, Some(Value::Bulk(b"hello".to_vec())));
 //! ```
 //!
@@ -38,11 +38,11 @@ mod value;
 mod decode;
 
 pub use args::{ArgVec, Args, Argv};
-pub use decode::{Decoder, InvalidReply, Limits, ReplySkipper, SkippedReply};
+pub use decode::{DecodeLimits, Decoder, InvalidReply, ReplySkipper, SkippedReply};
 pub use error::{ErrorKind, ReplyError};
 pub use module::{Module, ModuleSet};
-pub use reply::{Reply, Resp};
-pub use seed::Seed;
+pub use reply::{ReplyWriter, RespVersion};
+pub use seed::SeedHost;
 pub use slot::{SLOT_COUNT, Slot, slot_of};
 pub use unsupported_types::UnsupportedType;
 pub use value::Value;

@@ -19,7 +19,7 @@ pub const TERMS_MAX: usize = 12;
 
 /// The part of a lineage that was written under one replication ID.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Term {
+pub struct LineageTerm {
     pub replid: String,
     /// The replication offset that the dataset reached in this term.
     pub end: u64,
@@ -57,7 +57,7 @@ const BLANK: &str = "blank";
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lineage {
     /// The terms, oldest first.
-    pub terms: Vec<Term>,
+    pub terms: Vec<LineageTerm>,
     /// Whether the dataset has keys or functions, excluding those written in provisional terms.
     pub has_keys: bool,
     pub start: FileOrigin,
@@ -67,7 +67,7 @@ pub struct Lineage {
 
 /// How one dataset relates to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Relation {
+pub enum LineageRelation {
     Equal,
     /// This dataset has all of the other's writes, and more.
     Ahead,
@@ -77,29 +77,32 @@ pub enum Relation {
     Unrelated,
 }
 
-impl Term {
-    pub fn new(replid: impl Into<String>, end: u64) -> Term {
-        Term { replid: replid.into(), end, is_provisional: false }
+impl LineageTerm {
+    pub fn new(replid: impl Into<String>, end: u64) -> LineageTerm {
+        LineageTerm { replid: replid.into(), end, is_provisional: false }
     }
 
-    pub fn provisional(replid: impl Into<String>, end: u64) -> Term {
-        Term { is_provisional: true, ..Term::new(replid, end) }
+    pub fn provisional(replid: impl Into<String>, end: u64) -> LineageTerm {
+        LineageTerm { is_provisional: true, ..LineageTerm::new(replid, end) }
     }
 
-    pub fn parse(text: &str) -> Option<Term> {
+    pub fn parse(text: &str) -> Option<LineageTerm> {
         let (replid, end) = text.strip_suffix('?').unwrap_or(text).rsplit_once(':')?;
-        Some(Term { is_provisional: text.ends_with('?'), ..Term::new(replid, end.parse().ok()?) })
+        Some(LineageTerm {
+            is_provisional: text.ends_with('?'),
+            ..LineageTerm::new(replid, end.parse().ok()?)
+        })
     }
 }
 
 /// Returns whether any of these terms is not provisional.
-fn counts(terms: &[Term]) -> bool {
+fn counts(terms: &[LineageTerm]) -> bool {
     terms.iter().any(|term| !term.is_provisional)
 }
 
 impl Lineage {
     /// Returns how this dataset relates to `other`.
-    pub fn compare(&self, other: &Lineage) -> Relation {
+    pub fn compare(&self, other: &Lineage) -> LineageRelation {
         let fork = self.fork(other);
         let (has_more, has_less) = match fork {
             None => (counts(&self.terms), counts(&other.terms)),
@@ -112,11 +115,11 @@ impl Lineage {
             }
         };
         match (has_more, has_less) {
-            (false, false) => Relation::Equal,
-            (true, false) => Relation::Ahead,
-            (false, true) => Relation::Behind,
-            (true, true) if fork.is_some() => Relation::Diverged,
-            (true, true) => Relation::Unrelated,
+            (false, false) => LineageRelation::Equal,
+            (true, false) => LineageRelation::Ahead,
+            (false, true) => LineageRelation::Behind,
+            (true, true) if fork.is_some() => LineageRelation::Diverged,
+            (true, true) => LineageRelation::Unrelated,
         }
     }
 
@@ -140,7 +143,8 @@ impl Lineage {
         }
         match self.fork(master) {
             Some((_, its)) => {
-                self.compare(master) == Relation::Ahead && (was_linked || !master.may_be_backup_of(its))
+                self.compare(master) == LineageRelation::Ahead
+                    && (was_linked || !master.may_be_backup_of(its))
             }
             // Every history starts empty, so a master without keys may be behind even without a common term.
             None => counts(&self.terms) && !master.has_keys,
@@ -183,7 +187,7 @@ impl Lineage {
     }
 
     /// Appends a term. If the lineage is full, drops the oldest provisional term, or else the oldest term.
-    pub fn push(&mut self, term: Term) {
+    pub fn push(&mut self, term: LineageTerm) {
         if self.terms.len() >= TERMS_MAX {
             self.terms.remove(self.terms.iter().position(|term| term.is_provisional).unwrap_or(0));
         }
@@ -192,7 +196,7 @@ impl Lineage {
 
     /// Truncates the lineage so that it ends at the replication ID and offset in `point`. If the lineage does not
     /// contain that ID, `point` becomes its only term.
-    pub fn cut_at(&mut self, point: &Term) {
+    pub fn cut_at(&mut self, point: &LineageTerm) {
         match self.find(&point.replid) {
             Some(at) => {
                 self.terms.truncate(at + 1);
@@ -215,13 +219,13 @@ impl Lineage {
         let has_keys = words.next()? == "1";
         let terms = match words.next()? {
             "-" => Vec::new(),
-            list => list.split(',').map(Term::parse).collect::<Option<_>>()?,
+            list => list.split(',').map(LineageTerm::parse).collect::<Option<_>>()?,
         };
         Some(Lineage { terms, has_keys, start, is_blank: words.any(|word| word == BLANK) })
     }
 }
 
-impl fmt::Display for Term {
+impl fmt::Display for LineageTerm {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}{}", self.replid, self.end, if self.is_provisional { "?" } else { "" })
     }
@@ -230,7 +234,7 @@ impl fmt::Display for Term {
 impl fmt::Display for Lineage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let start = STARTS.iter().find(|(start, _)| *start == self.start).map_or("", |(_, name)| name);
-        let terms: Vec<String> = self.terms.iter().map(Term::to_string).collect();
+        let terms: Vec<String> = self.terms.iter().map(LineageTerm::to_string).collect();
         let terms = if terms.is_empty() { "-".to_owned() } else { terms.join(",") };
         write!(f, "{start} {} {terms}", u8::from(self.has_keys))?;
         if self.is_blank { write!(f, " {BLANK}") } else { Ok(()) }
@@ -239,7 +243,7 @@ impl fmt::Display for Lineage {
 
 #[cfg(test)]
 mod tests {
-    use super::Relation::*;
+    use super::LineageRelation::*;
     use super::*;
 
     fn lineage(text: &str) -> Lineage {
@@ -327,7 +331,7 @@ mod tests {
     #[test]
     fn restarts_in_a_row_do_not_push_out_the_terms_that_count() {
         let mut own = lineage("own 1 a:5");
-        (0..100).for_each(|n| own.push(Term::provisional(n.to_string(), 5)));
+        (0..100).for_each(|n| own.push(LineageTerm::provisional(n.to_string(), 5)));
         assert_eq!((own.terms.len(), own.compare(&lineage("own 1 a:4"))), (TERMS_MAX, Ahead));
     }
 }

@@ -5,7 +5,7 @@ use crate::error::ReplyError;
 /// The capacity at which a buffer counts as large. Available memory is checked before growing a buffer to this size or
 /// more.
 const LARGE_BYTES: usize = 16 << 20;
-/// Slack reserved in a large buffer, in case a caller of [`Reply::room_for`] writes more than it requested.
+/// Slack reserved in a large buffer, in case a caller of [`ReplyWriter::room_for`] writes more than it requested.
 const SPARE_BYTES: usize = 4 << 20;
 /// An upper bound on a bulk string's header plus its trailing CRLF.
 const FRAME_BYTES: usize = 64;
@@ -16,23 +16,23 @@ const PIECE_BYTES: usize = 2048;
 
 /// The protocol version of a connection, which the client selects with HELLO.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Resp {
+pub enum RespVersion {
     #[default]
     V2,
     V3,
 }
 
-impl Resp {
+impl RespVersion {
     /// Returns the version number that HELLO reports.
     pub fn number(self) -> i64 {
         match self {
-            Resp::V2 => 2,
-            Resp::V3 => 3,
+            RespVersion::V2 => 2,
+            RespVersion::V3 => 3,
         }
     }
 }
 
-/// How far the buffer of a [`Reply`] may grow.
+/// How far the buffer of a [`ReplyWriter`] may grow.
 #[derive(Clone, Copy)]
 pub struct ReplyLimit {
     pub bytes_max: usize,
@@ -55,23 +55,23 @@ pub enum ExceededLimit {
 /// as flat arrays, doubles as bulk strings and booleans as integers.
 ///
 /// The limit is checked when the buffer has to grow, so short replies have no overhead.
-pub struct Reply<'b> {
+pub struct ReplyWriter<'b> {
     pub out: &'b mut Vec<u8>,
-    pub resp: Resp,
+    pub resp: RespVersion,
     pub limit: ReplyLimit,
     /// Set once the reply exceeds its limit. The reply is then incomplete and must not be sent.
     pub overflow: Option<ExceededLimit>,
 }
 
-impl<'b> Reply<'b> {
+impl<'b> ReplyWriter<'b> {
     #[inline]
-    pub fn new(out: &'b mut Vec<u8>, resp: Resp) -> Reply<'b> {
-        Reply::limited(out, resp, ReplyLimit::NONE)
+    pub fn new(out: &'b mut Vec<u8>, resp: RespVersion) -> ReplyWriter<'b> {
+        ReplyWriter::limited(out, resp, ReplyLimit::NONE)
     }
 
     #[inline]
-    pub fn limited(out: &'b mut Vec<u8>, resp: Resp, limit: ReplyLimit) -> Reply<'b> {
-        Reply { out, resp, limit, overflow: None }
+    pub fn limited(out: &'b mut Vec<u8>, resp: RespVersion, limit: ReplyLimit) -> ReplyWriter<'b> {
+        ReplyWriter { out, resp, limit, overflow: None }
     }
 
     /// Appends bytes that are already RESP-encoded.
@@ -192,16 +192,16 @@ impl<'b> Reply<'b> {
     #[inline]
     pub fn null(&mut self) {
         self.raw(match self.resp {
-            Resp::V2 => b"$-1\r\n",
-            Resp::V3 => b"_\r\n",
+            RespVersion::V2 => b"$-1\r\n",
+            RespVersion::V3 => b"_\r\n",
         });
     }
 
     /// Writes a null array: `*-1` in RESP2, or a plain null in RESP3.
     pub fn null_array(&mut self) {
         self.raw(match self.resp {
-            Resp::V2 => b"*-1\r\n",
-            Resp::V3 => b"_\r\n",
+            RespVersion::V2 => b"*-1\r\n",
+            RespVersion::V3 => b"_\r\n",
         });
     }
 
@@ -221,24 +221,24 @@ impl<'b> Reply<'b> {
     /// Writes the header of a map. The caller then writes `pairs` keys, each followed by its value.
     pub fn map(&mut self, pairs: usize) {
         match self.resp {
-            Resp::V2 => self.array(pairs * 2),
-            Resp::V3 => self.number_line(b'%', pairs as i64),
+            RespVersion::V2 => self.array(pairs * 2),
+            RespVersion::V3 => self.number_line(b'%', pairs as i64),
         }
     }
 
     /// Writes the header of a set. The caller then writes `len` values.
     pub fn set(&mut self, len: usize) {
         match self.resp {
-            Resp::V2 => self.array(len),
-            Resp::V3 => self.number_line(b'~', len as i64),
+            RespVersion::V2 => self.array(len),
+            RespVersion::V3 => self.number_line(b'~', len as i64),
         }
     }
 
     /// Writes the header of a push message. The caller then writes `len` values.
     pub fn push(&mut self, len: usize) {
         match self.resp {
-            Resp::V2 => self.array(len),
-            Resp::V3 => self.number_line(b'>', len as i64),
+            RespVersion::V2 => self.array(len),
+            RespVersion::V3 => self.number_line(b'>', len as i64),
         }
     }
 
@@ -251,31 +251,31 @@ impl<'b> Reply<'b> {
 
     pub fn boolean(&mut self, value: bool) {
         match self.resp {
-            Resp::V2 => self.integer(i64::from(value)),
-            Resp::V3 => self.raw(if value { b"#t\r\n" } else { b"#f\r\n" }),
+            RespVersion::V2 => self.integer(i64::from(value)),
+            RespVersion::V3 => self.raw(if value { b"#t\r\n" } else { b"#f\r\n" }),
         }
     }
 
     /// Writes a double. The caller formats it, because the number of digits depends on the command.
     pub fn double_text(&mut self, text: &[u8]) {
         match self.resp {
-            Resp::V2 => self.bulk(text),
-            Resp::V3 => self.line(b',', text),
+            RespVersion::V2 => self.bulk(text),
+            RespVersion::V3 => self.line(b',', text),
         }
     }
 
     pub fn big_number(&mut self, digits: &[u8]) {
         match self.resp {
-            Resp::V2 => self.bulk(digits),
-            Resp::V3 => self.line(b'(', digits),
+            RespVersion::V2 => self.bulk(digits),
+            RespVersion::V3 => self.line(b'(', digits),
         }
     }
 
     /// Writes a verbatim string. `format` has three letters, such as `txt`.
     pub fn verbatim(&mut self, format: &str, text: &[u8]) {
         match self.resp {
-            Resp::V2 => self.bulk(text),
-            Resp::V3 => {
+            RespVersion::V2 => self.bulk(text),
+            RespVersion::V3 => {
                 self.number_line(b'=', text.len() as i64 + 4);
                 self.raw(&format.as_bytes()[..3]);
                 self.raw(b":");
@@ -325,7 +325,7 @@ impl<'b> Reply<'b> {
 
 /// Appends a command as an array of bulk strings.
 pub fn write_command<'a>(out: &mut Vec<u8>, args: impl ExactSizeIterator<Item = &'a [u8]>) {
-    let mut reply = Reply::new(out, Resp::V2);
+    let mut reply = ReplyWriter::new(out, RespVersion::V2);
     reply.array(args.len());
     for arg in args {
         reply.bulk(arg);
@@ -342,16 +342,16 @@ pub fn command_len<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> usize {
 mod tests {
     use super::*;
 
-    fn written(resp: Resp, f: impl FnOnce(&mut Reply<'_>)) -> String {
+    fn written(resp: RespVersion, f: impl FnOnce(&mut ReplyWriter<'_>)) -> String {
         let mut out = Vec::new();
-        f(&mut Reply::new(&mut out, resp));
+        f(&mut ReplyWriter::new(&mut out, resp));
         String::from_utf8(out).unwrap()
     }
 
     #[test]
     fn values_are_encoded_for_the_protocol_version() {
         for (v2, v3, write) in [
-            ("$-1\r\n", "_\r\n", (|r| r.null()) as fn(&mut Reply<'_>)),
+            ("$-1\r\n", "_\r\n", (|r| r.null()) as fn(&mut ReplyWriter<'_>)),
             ("*-1\r\n", "_\r\n", |r| r.null_array()),
             ("*4\r\n", "%2\r\n", |r| r.map(2)),
             ("*2\r\n", "~2\r\n", |r| r.set(2)),
@@ -360,15 +360,15 @@ mod tests {
             ("$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n", |r| r.verbatim("txt", b"hi")),
             (":-12\r\n", ":-12\r\n", |r| r.integer(-12)),
         ] {
-            assert_eq!(written(Resp::V2, write), v2);
-            assert_eq!(written(Resp::V3, write), v3);
+            assert_eq!(written(RespVersion::V2, write), v2);
+            assert_eq!(written(RespVersion::V3, write), v3);
         }
     }
 
     #[test]
     fn line_breaks_in_errors_become_spaces() {
         let error = ReplyError::unknown_command(b"a\r\nb", [&b"c\nd"[..]].into_iter());
-        let text = written(Resp::V2, |r| r.error(&error));
+        let text = written(RespVersion::V2, |r| r.error(&error));
         assert_eq!(text, "-ERR unknown command 'a  b', with args beginning with: 'c d' \r\n");
     }
 }

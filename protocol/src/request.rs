@@ -19,7 +19,7 @@ const ARGS_RESERVED_MAX: usize = 1024;
 
 /// The limits for a command.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct RequestLimits {
     /// The maximum length of an argument in bytes (`proto-max-bulk-len`).
     pub bulk_max: i64,
     /// Whether the client has yet to authenticate, in which case stricter limits apply.
@@ -28,7 +28,7 @@ pub struct Limits {
 
 /// The result of parsing the bytes that have arrived.
 #[derive(Debug, PartialEq, Eq)]
-pub enum ParseStep {
+pub enum ParseOutcome {
     /// A complete command of `consumed` bytes. Its arguments are in [`RequestParser::ranges`].
     Command { consumed: usize },
     /// A complete inline command. Its arguments are copied, because they may need unescaping.
@@ -98,9 +98,9 @@ impl RequestParser {
     /// Like [`RequestParser::advance`], but if a fully parsed command is still waiting to run, returns that command
     /// again.
     #[inline]
-    pub fn resume(&mut self, buf: &[u8], limits: &Limits) -> Result<ParseStep, ReplyError> {
+    pub fn resume(&mut self, buf: &[u8], limits: &RequestLimits) -> Result<ParseOutcome, ReplyError> {
         if self.remaining == 0 && self.at > 0 {
-            return Ok(ParseStep::Command { consumed: self.at });
+            return Ok(ParseOutcome::Command { consumed: self.at });
         }
         self.advance(buf, limits)
     }
@@ -108,10 +108,10 @@ impl RequestParser {
     /// Continues parsing. `buf` must start with the first byte of the command and still contain all earlier bytes.
     ///
     /// On failure, the caller must send the error to the client and close the connection.
-    pub fn advance(&mut self, buf: &[u8], limits: &Limits) -> Result<ParseStep, ReplyError> {
+    pub fn advance(&mut self, buf: &[u8], limits: &RequestLimits) -> Result<ParseOutcome, ReplyError> {
         if self.remaining == 0 {
             match buf.first() {
-                None => return Ok(ParseStep::NeedMore),
+                None => return Ok(ParseOutcome::NeedMore),
                 Some(b'*') => {}
                 Some(_) => return self.plain_inline(buf).map_or_else(|| inline(buf), Ok),
             }
@@ -120,14 +120,14 @@ impl RequestParser {
                 [_, digit @ b'1'..=b'9', b'\r', b'\n', ..] => (i64::from(digit - b'0'), 4),
                 _ => match self.array_head(buf)? {
                     Some(head) => head,
-                    None => return Ok(ParseStep::NeedMore),
+                    None => return Ok(ParseOutcome::NeedMore),
                 },
             };
             if limits.unauthenticated && count > UNAUTHENTICATED_ARGS_MAX {
                 return Err(protocol_error("unauthenticated multibulk length"));
             }
             if count <= 0 {
-                return Ok(ParseStep::Nothing { consumed: next });
+                return Ok(ParseOutcome::Nothing { consumed: next });
             }
             self.at = next;
             self.remaining = count;
@@ -138,24 +138,24 @@ impl RequestParser {
                 Some(len) => len,
                 None => match self.bulk_head(buf, limits)? {
                     Some(len) => len,
-                    None => return Ok(ParseStep::NeedMore),
+                    None => return Ok(ParseOutcome::NeedMore),
                 },
             };
             if buf.len() - self.at < len + 2 {
                 self.bulk = Some(len);
-                return Ok(ParseStep::NeedMore);
+                return Ok(ParseOutcome::NeedMore);
             }
             self.ranges.push(range(self.at, len)?);
             self.at += len + 2;
             self.bulk = None;
             self.remaining -= 1;
         }
-        Ok(ParseStep::Command { consumed: self.at })
+        Ok(ParseOutcome::Command { consumed: self.at })
     }
 
     /// Zero-copy fast path for a short inline command whose words are unquoted and separated by single spaces. Returns
     /// `None` for any other input.
-    fn plain_inline(&mut self, buf: &[u8]) -> Option<ParseStep> {
+    fn plain_inline(&mut self, buf: &[u8]) -> Option<ParseOutcome> {
         const SHORT: usize = 256;
         let mut start = 0;
         for (at, &byte) in buf.iter().enumerate().take(SHORT) {
@@ -167,7 +167,7 @@ impl RequestParser {
             self.ranges.push((start as u32, at as u32));
             match buf[at..] {
                 [b' ', ..] if at > start => start = at + 1,
-                [b'\r', b'\n', ..] if at > start => return Some(ParseStep::Command { consumed: at + 2 }),
+                [b'\r', b'\n', ..] if at > start => return Some(ParseOutcome::Command { consumed: at + 2 }),
                 _ => break,
             }
         }
@@ -184,7 +184,7 @@ impl RequestParser {
 
     /// Parses the header of an argument and returns the argument's length.
     #[inline]
-    fn bulk_head(&mut self, buf: &[u8], limits: &Limits) -> Result<Option<usize>, ReplyError> {
+    fn bulk_head(&mut self, buf: &[u8], limits: &RequestLimits) -> Result<Option<usize>, ReplyError> {
         // Fast path: nearly all argument lengths have one or two digits.
         if let Some(&[b'$', a, b, c, d, ..]) = buf.get(self.at..) {
             if b == b'\r' && a.is_ascii_digit() && c == b'\n' {
@@ -236,17 +236,21 @@ fn protocol_error(what: &str) -> ReplyError {
     ReplyError::new(format!("ERR Protocol error: {what}"))
 }
 
-fn inline(buf: &[u8]) -> Result<ParseStep, ReplyError> {
+fn inline(buf: &[u8]) -> Result<ParseOutcome, ReplyError> {
     let Some(end) = memchr::memchr(b'\n', &buf[..buf.len().min(LINE_MAX + 1)]) else {
         if buf.len() > LINE_MAX {
             return Err(protocol_error("too big inline request"));
         }
-        return Ok(ParseStep::NeedMore);
+        return Ok(ParseOutcome::NeedMore);
     };
     let line = buf[..end].strip_suffix(b"\r").unwrap_or(&buf[..end]);
     let args = split_quoted(line).ok_or_else(|| protocol_error("unbalanced quotes in request"))?;
     let consumed = end + 1;
-    Ok(if args.is_empty() { ParseStep::Nothing { consumed } } else { ParseStep::Inline { consumed, args } })
+    Ok(if args.is_empty() {
+        ParseOutcome::Nothing { consumed }
+    } else {
+        ParseOutcome::Inline { consumed, args }
+    })
 }
 
 /// Splits a line of an inline command or of redis.conf into words.
@@ -353,23 +357,23 @@ mod tests {
     use crate::args::Argv;
     use proptest::prelude::*;
 
-    const OPEN: Limits = Limits { bulk_max: 512 << 20, unauthenticated: false };
+    const OPEN: RequestLimits = RequestLimits { bulk_max: 512 << 20, unauthenticated: false };
 
     /// Parses `bytes` as if they arrived in several parts that end at `cuts`.
-    fn parse(bytes: &[u8], cuts: &[usize], limits: &Limits) -> Result<Vec<Vec<Vec<u8>>>, ReplyError> {
+    fn parse(bytes: &[u8], cuts: &[usize], limits: &RequestLimits) -> Result<Vec<Vec<Vec<u8>>>, ReplyError> {
         let mut commands = Vec::new();
         let (mut progress, mut start) = (RequestParser::default(), 0);
         for &end in cuts.iter().chain([&bytes.len()]) {
             loop {
                 let buf = &bytes[start..end];
                 let consumed = match progress.advance(buf, limits)? {
-                    ParseStep::NeedMore => break,
-                    ParseStep::Nothing { consumed } => consumed,
-                    ParseStep::Inline { consumed, args } => {
+                    ParseOutcome::NeedMore => break,
+                    ParseOutcome::Nothing { consumed } => consumed,
+                    ParseOutcome::Inline { consumed, args } => {
                         commands.push(args.as_argv().iter().map(<[u8]>::to_vec).collect());
                         consumed
                     }
-                    ParseStep::Command { consumed } => {
+                    ParseOutcome::Command { consumed } => {
                         commands.push(Argv::new(buf, &progress.ranges).iter().map(<[u8]>::to_vec).collect());
                         consumed
                     }
@@ -381,13 +385,13 @@ mod tests {
         Ok(commands)
     }
 
-    fn error(bytes: &[u8], limits: &Limits) -> String {
+    fn error(bytes: &[u8], limits: &RequestLimits) -> String {
         parse(bytes, &[], limits).unwrap_err().to_string()
     }
 
     #[test]
     fn error_texts_are_those_of_redis() {
-        let unauthenticated = Limits { unauthenticated: true, ..OPEN };
+        let unauthenticated = RequestLimits { unauthenticated: true, ..OPEN };
         assert_eq!(error(b"*x\r\n", &OPEN), "ERR Protocol error: invalid multibulk length");
         assert_eq!(error(b"*3000000000\r\n", &OPEN), "ERR Protocol error: invalid multibulk length");
         assert_eq!(error(b"*1\r\n:1\r\n", &OPEN), "ERR Protocol error: expected '$', got ':'");
@@ -412,19 +416,19 @@ mod tests {
     fn a_large_argument_is_an_empty_one_for_the_parser() {
         let mut progress = RequestParser::default();
         let mut buf = b"*3\r\n$3\r\nSET\r\n$1000\r\n".to_vec();
-        assert_eq!(progress.advance(&buf, &OPEN), Ok(ParseStep::NeedMore));
+        assert_eq!(progress.advance(&buf, &OPEN), Ok(ParseOutcome::NeedMore));
         assert_eq!(progress.take_large(1001), None);
         assert_eq!(progress.take_large(1000), Some(1000));
         assert_eq!(progress.take_large(1000), None);
         assert_eq!(progress.parsed_len(), buf.len());
         for more in [&b"\r"[..], b"\n$1", b"\r\n"] {
-            assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseStep::NeedMore));
+            assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseOutcome::NeedMore));
             buf.extend_from_slice(more);
         }
-        assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseStep::NeedMore));
+        assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseOutcome::NeedMore));
         buf.extend_from_slice(b"v\r\n*1\r\n");
         for _ in 0..2 {
-            assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseStep::Command { consumed: buf.len() - 4 }));
+            assert_eq!(progress.resume(&buf, &OPEN), Ok(ParseOutcome::Command { consumed: buf.len() - 4 }));
         }
         let args: Vec<&[u8]> = Argv::new(&buf, &progress.ranges).iter().collect();
         assert_eq!(args, [&b"SET"[..], b"", b"v"]);

@@ -4,18 +4,18 @@ use std::net::IpAddr;
 
 /// A host to contact in order to discover the other nodes of the cluster (`cluster-seeds`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Seed {
+pub struct SeedHost {
     /// An IP address, or a hostname that may resolve to several addresses.
     pub host: String,
     /// The seed's cluster bus port, or `None` to assume the same port as this node.
     pub bus_port: Option<u16>,
 }
 
-impl Seed {
+impl SeedHost {
     /// Parses `host`, `host:port` or `host:port@bus-port`. An IPv6 address with a port must be in brackets.
-    pub fn parse(text: &str) -> Option<Seed> {
+    pub fn parse(text: &str) -> Option<SeedHost> {
         if text.parse::<IpAddr>().is_ok() {
-            return Some(Seed { host: text.to_owned(), bus_port: None });
+            return Some(SeedHost { host: text.to_owned(), bus_port: None });
         }
         let port = |text: &str| text.parse::<u16>().ok().filter(|port| *port != 0);
         let (host, bus_port) = match text.rsplit_once(':') {
@@ -29,17 +29,17 @@ impl Seed {
             !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
         let in_brackets = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = if is_name { host } else { in_brackets.filter(|ip| ip.parse::<IpAddr>().is_ok())? };
-        Some(Seed { host: host.to_owned(), bus_port })
+        Some(SeedHost { host: host.to_owned(), bus_port })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Seed;
+    use super::SeedHost;
 
     #[test]
     fn seeds_have_a_host_and_optional_ports() {
-        let parse = |text| Seed::parse(text).map(|seed| (seed.host, seed.bus_port));
+        let parse = |text| SeedHost::parse(text).map(|seed| (seed.host, seed.bus_port));
         assert_eq!(parse("redis.default.svc"), Some(("redis.default.svc".into(), None)));
         assert_eq!(parse("10.0.0.1:7000"), Some(("10.0.0.1".into(), Some(17000))));
         assert_eq!(parse("redis_1:7000@7100"), Some(("redis_1".into(), Some(7100))));

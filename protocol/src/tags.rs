@@ -8,10 +8,10 @@ use std::sync::LazyLock;
 const ALPHABET: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
 /// A hash tag of up to three characters, padded with the closing `}`.
-pub type Tag = [u8; 3];
+pub type PaddedHashTag = [u8; 3];
 
-static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
-    let mut tags = vec![Tag::default(); SLOT_COUNT];
+static TAGS: LazyLock<Vec<PaddedHashTag>> = LazyLock::new(|| {
+    let mut tags = vec![PaddedHashTag::default(); SLOT_COUNT];
     // Later tags overwrite earlier ones, so iterate in reverse. Each slot then ends up with its shortest tag, with ties
     // broken by `ALPHABET` order.
     for len in (1..=3).rev() {
@@ -24,7 +24,7 @@ static TAGS: LazyLock<Vec<Tag>> = LazyLock::new(|| {
 });
 
 /// Encodes `number` as a tag of `len` characters, using `ALPHABET` as the digits.
-fn spell(mut number: usize, len: usize) -> Tag {
+fn spell(mut number: usize, len: usize) -> PaddedHashTag {
     let mut tag = [b'}'; 3];
     for character in tag[..len].iter_mut().rev() {
         *character = ALPHABET[number % ALPHABET.len()];
@@ -34,7 +34,7 @@ fn spell(mut number: usize, len: usize) -> Tag {
 }
 
 /// Returns the tag of a slot.
-pub fn of(slot: Slot) -> Tag {
+pub fn of(slot: Slot) -> PaddedHashTag {
     TAGS[slot.index()]
 }
 
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn tags_are_those_of_redis_benchmark() {
-        let first: Vec<Tag> = Slot::all().take(4).map(of).collect();
+        let first: Vec<PaddedHashTag> = Slot::all().take(4).map(of).collect();
         assert_eq!(first, [*b"06S", *b"Qi}", *b"5L5", *b"4Iu"]);
     }
 }

@@ -8,9 +8,9 @@ use std::ops::RangeInclusive;
 pub type Args<'a> = &'a [&'a [u8]];
 
 /// A cursor over the remaining arguments. Methods that take an `option` name use it only in error messages.
-pub(crate) struct Cursor<'a>(pub Args<'a>);
+pub(crate) struct ArgCursor<'a>(pub Args<'a>);
 
-impl<'a> Cursor<'a> {
+impl<'a> ArgCursor<'a> {
     pub(crate) fn next(&mut self) -> Option<&'a [u8]> {
         self.0.split_off_first().copied()
     }

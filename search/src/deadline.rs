@@ -8,14 +8,14 @@ use std::cell::Cell;
 /// condition on one document.
 const INTERVAL: usize = 1024;
 
-pub struct Deadline<'a> {
+pub struct TimeoutChecker<'a> {
     is_timed_out: &'a dyn Fn() -> bool,
     work_left: Cell<usize>,
 }
 
-impl<'a> Deadline<'a> {
-    pub fn new(is_timed_out: &'a dyn Fn() -> bool) -> Deadline<'a> {
-        Deadline { is_timed_out, work_left: Cell::new(0) }
+impl<'a> TimeoutChecker<'a> {
+    pub fn new(is_timed_out: &'a dyn Fn() -> bool) -> TimeoutChecker<'a> {
+        TimeoutChecker { is_timed_out, work_left: Cell::new(0) }
     }
 
     #[inline]

@@ -1,7 +1,7 @@
 //! The values that an index needs from a key. They are extracted while the key's slot is locked, and analyzed
 //! (tokenized or parsed) after the lock is released.
 
-use crate::definition::{Definition, DocumentProperties, Field, FieldKind};
+use crate::definition::{DocumentProperties, FieldKind, IndexDefinition, SchemaField};
 use crate::error::DocumentError;
 use crate::expression::Value;
 use crate::vector::VectorSpace;
@@ -26,7 +26,7 @@ pub enum SourceValue<'a> {
 
 /// A field's value before analysis.
 #[derive(Clone, Debug)]
-pub(crate) enum RawValue {
+pub(crate) enum RawFieldValue {
     Missing,
     /// A hash field's value, or the strings or vectors at a JSON path. Empty for JSON null.
     Strings(Vec<SharedBytes>),
@@ -44,7 +44,7 @@ pub struct Document {
 #[derive(Clone, Debug)]
 enum ExtractedValues {
     /// A hash's values: the schema fields in order, and the inputs for options such as FILTER.
-    Fields(Vec<RawValue>, Vec<Option<SharedBytes>>),
+    Fields(Vec<RawFieldValue>, Vec<Option<SharedBytes>>),
     /// A JSON document that shares memory with the key. Paths are evaluated after the slot lock is released, because a
     /// path with many matches can be slow.
     Json(json::Value),
@@ -53,19 +53,19 @@ enum ExtractedValues {
 impl Document {
     /// Extracts the values to index. For a hash, shares or copies the fields that `definition` uses. For JSON, shares
     /// the whole document.
-    pub fn extract(definition: &Definition, source: SourceValue<'_>) -> Document {
+    pub fn extract(definition: &IndexDefinition, source: SourceValue<'_>) -> Document {
         let mut growth_bytes = GROWTH_PER_FIELD * (1 + definition.fields.len());
         let content = match source {
             SourceValue::Hash { hash, now_ms } => {
-                let value_of = |field: &Field| {
+                let value_of = |field: &SchemaField| {
                     let Some(value) = hash.live(now_ms).share(&field.location.identifier) else {
-                        return RawValue::Missing;
+                        return RawFieldValue::Missing;
                     };
                     growth_bytes += match field.kind {
                         FieldKind::Tag { .. } | FieldKind::Text { .. } => GROWTH_PER_BYTE * value.len(),
                         _ => value.len(),
                     };
-                    RawValue::Strings(vec![value])
+                    RawFieldValue::Strings(vec![value])
                 };
                 let values = definition.fields.iter().map(value_of).collect();
                 let inputs = definition.rules.inputs.iter();
@@ -88,7 +88,7 @@ impl Document {
     }
 
     /// Returns the document's language, score and payload, or `None` if the index's FILTER rejects it.
-    pub(crate) fn properties(&self, definition: &Definition, key: &[u8]) -> Option<DocumentProperties> {
+    pub(crate) fn properties(&self, definition: &IndexDefinition, key: &[u8]) -> Option<DocumentProperties> {
         let row = definition.rules.inputs.iter().enumerate().map(|(place, input)| match &self.content {
             ExtractedValues::Fields(_, inputs) => Some(Value::Text(inputs.get(place)?.as_ref()?.to_vec())),
             ExtractedValues::Json(root) => input.location.select(root).first().map(|&value| value.into()),
@@ -97,7 +97,10 @@ impl Document {
     }
 
     /// Returns the values in the order of the schema.
-    pub(crate) fn into_values(self, definition: &Definition) -> Result<Vec<RawValue>, DocumentError> {
+    pub(crate) fn into_values(
+        self,
+        definition: &IndexDefinition,
+    ) -> Result<Vec<RawFieldValue>, DocumentError> {
         match self.content {
             ExtractedValues::Fields(values, _) => Ok(values),
             ExtractedValues::Json(root) => definition
@@ -109,9 +112,12 @@ impl Document {
     }
 }
 
-fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<RawValue, DocumentError> {
+fn from_json(
+    field: &SchemaField,
+    matches: &[json::JsonValueView<'_>],
+) -> Result<RawFieldValue, DocumentError> {
     if matches.is_empty() {
-        return Ok(RawValue::Missing);
+        return Ok(RawFieldValue::Missing);
     }
     let mut values = Vec::new();
     for &value in matches {
@@ -126,22 +132,25 @@ fn from_json(field: &Field, matches: &[json::View<'_>]) -> Result<RawValue, Docu
         // If the matches are not all arrays, treat them as the components of a single vector.
         let vectors = arrays.collect::<Option<Vec<_>>>().unwrap_or_else(|| vec![values]);
         let vectors = vectors.iter().map(|components| vector_from_json(field, space, components));
-        return vectors.collect::<Result<_, _>>().map(RawValue::Strings);
+        return vectors.collect::<Result<_, _>>().map(RawFieldValue::Strings);
     }
     let values = values.iter().copied().filter(|value| !value.is_null());
     let raw = match field.kind {
         FieldKind::Numeric => {
-            let numbers = values.clone().map(json::View::as_f64).collect::<Option<_>>();
+            let numbers = values.clone().map(json::JsonValueView::as_f64).collect::<Option<_>>();
             numbers.map(|numbers| {
-                RawValue::Numbers(numbers, values.take(1).find_map(|first| Value::from(first).rest()))
+                RawFieldValue::Numbers(numbers, values.take(1).find_map(|first| Value::from(first).rest()))
             })
         }
-        _ => values.map(|value| string_from_json(field, value)).collect::<Option<_>>().map(RawValue::Strings),
+        _ => values
+            .map(|value| string_from_json(field, value))
+            .collect::<Option<_>>()
+            .map(RawFieldValue::Strings),
     };
     raw.ok_or_else(|| DocumentError::JsonType((&field.name).into()))
 }
 
-fn string_from_json(field: &Field, value: json::View<'_>) -> Option<SharedBytes> {
+fn string_from_json(field: &SchemaField, value: json::JsonValueView<'_>) -> Option<SharedBytes> {
     let text = match (value.as_bool(), field.kind) {
         (Some(true), FieldKind::Tag { .. }) => "true",
         (Some(false), FieldKind::Tag { .. }) => "false",
@@ -151,9 +160,9 @@ fn string_from_json(field: &Field, value: json::View<'_>) -> Option<SharedBytes>
 }
 
 fn vector_from_json(
-    field: &Field,
+    field: &SchemaField,
     space: &VectorSpace,
-    components: &[json::View<'_>],
+    components: &[json::JsonValueView<'_>],
 ) -> Result<SharedBytes, DocumentError> {
     if components.len() != space.dimensions {
         return Err(DocumentError::VectorLength(components.len(), space.dimensions));

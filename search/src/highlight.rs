@@ -1,10 +1,10 @@
 //! HIGHLIGHT and SUMMARIZE. Both tokenize the returned text again, so they need no data in the index.
 
-use crate::arguments::{Args, Cursor};
-use crate::deadline::Deadline;
-use crate::definition::Definition;
+use crate::arguments::{ArgCursor, Args};
+use crate::deadline::TimeoutChecker;
+use crate::definition::IndexDefinition;
 use crate::error::Error;
-use crate::query::{Node, Pattern, TextFieldMask};
+use crate::query::{QueryNode, TermPattern, TextFieldMask};
 use crate::words::{self, Language, MIN_STEMMED_BYTES, StopWords, is_word_byte};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ pub(crate) struct QueryTerms<'a> {
     stems: BTreeMap<&'a [u8], usize>,
     sounds: BTreeMap<&'a [u8], usize>,
     phonetic: TextFieldMask,
-    patterns: Vec<(&'a Pattern, usize)>,
+    patterns: Vec<(&'a TermPattern, usize)>,
     clauses: usize,
 }
 
@@ -47,28 +47,28 @@ struct WordMatch {
 }
 
 impl<'a> QueryTerms<'a> {
-    pub(crate) fn new(root: &'a Node, language: Language) -> QueryTerms<'a> {
+    pub(crate) fn new(root: &'a QueryNode, language: Language) -> QueryTerms<'a> {
         let mut query_terms = QueryTerms { language, ..QueryTerms::default() };
         query_terms.add(root);
         query_terms
     }
 
-    fn add(&mut self, node: &'a Node) {
+    fn add(&mut self, node: &'a QueryNode) {
         self.clauses += 1;
         let clause = self.clauses;
         match node {
-            Node::Not(_) => {}
-            Node::Words { pattern: Pattern::Exact(word), .. } => _ = self.words.insert(word, clause),
-            Node::Words { pattern, .. } => self.patterns.push((pattern, clause)),
-            Node::Stemmed { word, stem, .. } => {
+            QueryNode::Not(_) => {}
+            QueryNode::Words { pattern: TermPattern::Exact(word), .. } => _ = self.words.insert(word, clause),
+            QueryNode::Words { pattern, .. } => self.patterns.push((pattern, clause)),
+            QueryNode::Stemmed { word, stem, .. } => {
                 self.words.extend([(&word[..], clause), (stem, clause)]);
                 self.stems.insert(stem, clause);
             }
-            Node::Sounds { fields, sound } => {
+            QueryNode::Sounds { fields, sound } => {
                 self.sounds.insert(sound, clause);
                 self.phonetic |= fields;
             }
-            Node::Phrase { words, .. } => {
+            QueryNode::Phrase { words, .. } => {
                 self.words.extend(words.iter().map(Vec::as_slice).zip(clause..));
                 self.clauses += words.len();
             }
@@ -92,7 +92,7 @@ impl<'a> QueryTerms<'a> {
     }
 }
 
-fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<TextFieldMask, Error> {
+fn parse_fields(definition: &IndexDefinition, cursor: &mut ArgCursor<'_>) -> Result<TextFieldMask, Error> {
     if definition.has_option("NOHL") || definition.has_option("NOOFFSETS") {
         return Err(Error::NoHighlighting);
     }
@@ -104,7 +104,7 @@ fn parse_fields(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Text
 }
 
 impl HighlightOptions {
-    pub(crate) fn new(definition: &Definition) -> HighlightOptions {
+    pub(crate) fn new(definition: &IndexDefinition) -> HighlightOptions {
         HighlightOptions {
             highlighted: 0,
             tags: [b"<b>".to_vec(), b"</b>".to_vec()],
@@ -119,8 +119,8 @@ impl HighlightOptions {
 
     pub(crate) fn parse_highlight(
         &mut self,
-        definition: &Definition,
-        cursor: &mut Cursor<'_>,
+        definition: &IndexDefinition,
+        cursor: &mut ArgCursor<'_>,
     ) -> Result<(), Error> {
         self.highlighted |= parse_fields(definition, cursor)?;
         if cursor.flag("TAGS") {
@@ -131,8 +131,8 @@ impl HighlightOptions {
 
     pub(crate) fn parse_summarize(
         &mut self,
-        definition: &Definition,
-        cursor: &mut Cursor<'_>,
+        definition: &IndexDefinition,
+        cursor: &mut ArgCursor<'_>,
     ) -> Result<(), Error> {
         self.summarized |= parse_fields(definition, cursor)?;
         loop {
@@ -154,7 +154,7 @@ impl HighlightOptions {
         field: TextFieldMask,
         text: &mut Vec<u8>,
         query_terms: &QueryTerms<'_>,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<(), Error> {
         if field & (self.highlighted | self.summarized) == 0 {
             return Ok(());
@@ -188,7 +188,7 @@ impl HighlightOptions {
         field: TextFieldMask,
         text: &[u8],
         query_terms: &QueryTerms<'_>,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<Vec<WordMatch>, Error> {
         let mut marks = Vec::new();
         let mut position = 0;
@@ -213,7 +213,7 @@ impl HighlightOptions {
         text: &[u8],
         bytes: Range<usize>,
         marks: &[WordMatch],
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<Vec<u8>, Error> {
         debug_assert!(marks.is_sorted_by(|a, b| a.bytes.end <= b.bytes.start && a.position < b.position));
         debug_assert!(

@@ -1,6 +1,6 @@
 //! The results of a search, and their order.
 
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -81,7 +81,7 @@ pub(crate) struct RankKey<'a> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Order {
+pub(crate) enum HitOrder {
     /// The highest score first. Ties are broken by the smallest vector distance.
     Score,
     Distance,
@@ -89,15 +89,15 @@ pub(crate) enum Order {
     Descending,
 }
 
-impl Order {
+impl HitOrder {
     /// Compares two hits, defining a total order. On a tie, the older document comes first, or last for `Descending`.
     pub(crate) fn compare(self, a: &RankKey<'_>, b: &RankKey<'_>) -> Ordering {
         let distance = |rank: &RankKey<'_>| rank.distance.unwrap_or(f64::INFINITY);
         let by_age = || (a.sequence, a.key).cmp(&(b.sequence, b.key));
         let by_distance = || distance(a).total_cmp(&distance(b)).then_with(by_age);
         let by_value = match (self, a.sort_value, b.sort_value) {
-            (Order::Score, ..) => return b.score.total_cmp(&a.score).then_with(by_distance),
-            (Order::Distance, ..) => return by_distance(),
+            (HitOrder::Score, ..) => return b.score.total_cmp(&a.score).then_with(by_distance),
+            (HitOrder::Distance, ..) => return by_distance(),
             (_, SortValue::Number(a), SortValue::Number(b)) => a.total_cmp(&b),
             (_, SortValue::Text(a), SortValue::Text(b)) => a.cmp(b),
             (_, SortValue::Missing, SortValue::Missing) => Ordering::Equal,
@@ -106,12 +106,12 @@ impl Order {
             _ => return Ordering::Greater,
         };
         let ascending = by_value.then_with(by_age);
-        if self == Order::Descending { ascending.reverse() } else { ascending }
+        if self == HitOrder::Descending { ascending.reverse() } else { ascending }
     }
 }
 
 #[derive(Clone, Default, PartialEq, Debug)]
-pub struct Hits {
+pub struct SearchHits {
     /// The total number of matches, including those outside LIMIT.
     pub total: u64,
     pub hits: Vec<Hit>,
@@ -119,15 +119,15 @@ pub struct Hits {
     pub max_score: f64,
 }
 
-impl Hits {
+impl SearchHits {
     /// Replaces each hit's score with the score of the same key in `earlier`, if present.
-    pub fn take_scores(&mut self, earlier: &Hits) {
+    pub fn take_scores(&mut self, earlier: &SearchHits) {
         let scores = BTreeMap::from_iter(earlier.hits.iter().map(|hit| (&hit.key, hit.score)));
         self.hits.iter_mut().for_each(|hit| hit.score = scores.get(&hit.key).copied().unwrap_or(hit.score));
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer(vec![VERSION]);
+        let mut out = WireWriter(vec![VERSION]);
         out.number(self.total);
         out.list(&self.hits, write_hit);
         // The maximum score, payloads and explanations go in an optional trailer, which nodes on older releases cannot
@@ -144,20 +144,21 @@ impl Hits {
         out.0
     }
 
-    pub fn decode(bytes: &[u8]) -> Option<Hits> {
-        let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
-        let mut hits = Hits { total: input.number()?, hits: input.list(read_hit)?, max_score: 0.0 };
+    pub fn decode(bytes: &[u8]) -> Option<SearchHits> {
+        let mut input = WireReader(bytes.strip_prefix(&[VERSION])?);
+        let mut hits = SearchHits { total: input.number()?, hits: input.list(read_hit)?, max_score: 0.0 };
         if !input.0.is_empty() {
             hits.max_score = input.double()?;
             for hit in &mut hits.hits {
-                (hit.payload, hit.explanation) = (input.option(Reader::bytes)?, input.list(Reader::bytes)?);
+                (hit.payload, hit.explanation) =
+                    (input.option(WireReader::bytes)?, input.list(WireReader::bytes)?);
             }
         }
         input.0.is_empty().then_some(hits)
     }
 }
 
-fn write_hit(out: &mut Writer, hit: &Hit) {
+fn write_hit(out: &mut WireWriter, hit: &Hit) {
     out.bytes(&hit.key);
     out.number(hit.sequence);
     out.double(hit.score);
@@ -179,7 +180,7 @@ fn write_hit(out: &mut Writer, hit: &Hit) {
     });
 }
 
-fn read_hit(input: &mut Reader<'_>) -> Option<Hit> {
+fn read_hit(input: &mut WireReader<'_>) -> Option<Hit> {
     Some(Hit {
         key: input.bytes()?,
         sequence: input.number()?,
@@ -190,8 +191,8 @@ fn read_hit(input: &mut Reader<'_>) -> Option<Hit> {
             2 => SortValue::Text(input.bytes()?),
             _ => return None,
         },
-        distances: input.list(|input| input.option(Reader::double))?,
-        fields: input.list(|input| Some((input.bytes()?, input.option(Reader::bytes)?)))?,
+        distances: input.list(|input| input.option(WireReader::double))?,
+        fields: input.list(|input| Some((input.bytes()?, input.option(WireReader::bytes)?)))?,
         ..Hit::default()
     })
 }

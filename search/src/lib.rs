@@ -5,8 +5,8 @@
 //!  FT.SEARCH ──▶ Request ──▶ Index::search ──▶ Hits ──▶ Request::page, load, reply
 //! ```
 //!
-//! Start with [`Definition`], an index's schema and options, and [`Index`], which holds one node's documents.
-//! [`Request`] is a parsed FT.SEARCH command, and [`Aggregation`] is a planned FT.AGGREGATE command.
+//! Start with [`IndexDefinition`], an index's schema and options, and [`Index`], which holds one node's documents.
+//! [`SearchRequest`] is a parsed FT.SEARCH command, and [`AggregationPlan`] is a planned FT.AGGREGATE command.
 //!
 //! docs/internals/search.md describes the data structures.
 
@@ -40,16 +40,16 @@ mod index;
 mod aggregate;
 mod vocabulary;
 
-pub use aggregate::{Aggregation, CursorOptions, HybridSearch, ResultTable, RoundPlan, RowQueue};
+pub use aggregate::{AggregationPlan, CursorOptions, HybridSearch, ResultTable, RoundPlan, RowQueue};
 pub use arguments::Args;
-pub use definition::{Definition, KeyType};
+pub use definition::{IndexDefinition, KeyType};
 pub use document::{Document, SourceValue};
 pub use error::Error;
-pub use hits::{Hit, Hits};
+pub use hits::{Hit, SearchHits};
 pub use index::{AnalyzedDocument, DocumentReader, Index, MergeScheduler, VisibilityFilter};
 pub use node_options::NodeOptions;
-pub use request::Request;
+pub use request::SearchRequest;
 pub use shared::transient_bytes;
-pub use stats::{Stats, info};
+pub use stats::{IndexStats, info};
 pub use vocabulary::{SpellCheckRequest, TagValsRequest, TermCounts};
 pub use words::lower_case;

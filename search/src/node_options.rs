@@ -4,7 +4,7 @@
 //! These options are sent as PARAMS whose names no query can refer to. This keeps them compatible with older nodes,
 //! which ignore unused parameters but reject unknown arguments.
 
-use crate::arguments::Cursor;
+use crate::arguments::ArgCursor;
 use crate::error::Error;
 use crate::limits;
 
@@ -56,7 +56,7 @@ impl NodeOptions {
 
     /// Applies a PARAMS pair if it is a node option. Returns false for an ordinary parameter.
     pub(crate) fn take(&mut self, name: &[u8], value: &[u8]) -> Result<bool, Error> {
-        let count = || Cursor(&[value]).count("PARAMS");
+        let count = || ArgCursor(&[value]).count("PARAMS");
         match name {
             MIN_AFFIX => self.min_affix_bytes = count()?,
             MAX_EXPANSIONS => self.max_expansions = count()?,

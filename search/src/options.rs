@@ -1,13 +1,13 @@
 //! The options of FT.SEARCH.
 
-use crate::arguments::{Args, Cursor, keyword};
-use crate::definition::Definition;
+use crate::arguments::{ArgCursor, Args, keyword};
+use crate::definition::IndexDefinition;
 use crate::error::Error;
 use crate::highlight::HighlightOptions;
-use crate::hits::Order;
+use crate::hits::HitOrder;
 use crate::limits;
 use crate::node_options::check_limit;
-use crate::query::{self, Node, ParseOptions};
+use crate::query::{self, ParseOptions, QueryNode};
 use crate::scoring::Scorer;
 use crate::words::Language;
 use keyspace::types::number::parse_double;
@@ -18,10 +18,10 @@ pub(crate) type ReturnField<'a> = (&'a [u8], &'a [u8]);
 
 /// The parsed options, before defaults are applied and names are resolved.
 #[derive(Default)]
-pub(crate) struct Options<'a> {
+pub(crate) struct ParsedSearchOptions<'a> {
     pub context: ParseOptions<'a>,
     pub dialect: Option<usize>,
-    pub sort_by: Option<(&'a [u8], Order)>,
+    pub sort_by: Option<(&'a [u8], HitOrder)>,
     pub limit: Option<(usize, usize)>,
     pub returned: Option<Vec<ReturnField<'a>>>,
     pub no_content: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Options<'a> {
     pub with_payloads: bool,
     pub explains_score: bool,
     /// The extra conditions from the FILTER, GEOFILTER and INKEYS options.
-    pub conditions: Vec<Node>,
+    pub conditions: Vec<QueryNode>,
     pub markup: Option<HighlightOptions>,
     scorer: Option<&'a [u8]>,
     tanh_factor: Option<usize>,
@@ -42,11 +42,14 @@ pub(crate) struct Options<'a> {
     pub timeout_ms: Option<u64>,
 }
 
-impl<'a> Options<'a> {
+impl<'a> ParsedSearchOptions<'a> {
     /// Parses the arguments after the query.
-    pub(crate) fn parse(definition: &Definition, args: Args<'a>) -> Result<Options<'a>, Error> {
-        let mut cursor = Cursor(args);
-        let mut options = Options::default();
+    pub(crate) fn parse(
+        definition: &IndexDefinition,
+        args: Args<'a>,
+    ) -> Result<ParsedSearchOptions<'a>, Error> {
+        let mut cursor = ArgCursor(args);
+        let mut options = ParsedSearchOptions::default();
         while let Some(option) = cursor.next() {
             let position = args.len() - cursor.0.len();
             options.parse_one(definition, option, &mut cursor, position)?;
@@ -67,16 +70,16 @@ impl<'a> Options<'a> {
         self.scorer.map_or(Ok(Scorer::Bm25Std), |name| Scorer::named(name, factor, self.payload))
     }
 
-    fn markup(&mut self, definition: &Definition) -> &mut HighlightOptions {
+    fn markup(&mut self, definition: &IndexDefinition) -> &mut HighlightOptions {
         self.markup.get_or_insert_with(|| HighlightOptions::new(definition))
     }
 
     /// Parses one option. `position` is its argument index, for error messages.
     fn parse_one(
         &mut self,
-        definition: &Definition,
+        definition: &IndexDefinition,
         option: &[u8],
-        cursor: &mut Cursor<'a>,
+        cursor: &mut ArgCursor<'a>,
         position: usize,
     ) -> Result<(), Error> {
         match keyword(option).as_str() {
@@ -113,14 +116,14 @@ impl<'a> Options<'a> {
             "SORTBY" => {
                 let name = cursor.value("SORTBY")?;
                 let is_descending = !cursor.flag("ASC") && cursor.flag("DESC");
-                let order = if is_descending { Order::Descending } else { Order::Ascending };
+                let order = if is_descending { HitOrder::Descending } else { HitOrder::Ascending };
                 self.sort_by = Some((name.strip_prefix(b"@").unwrap_or(name), order));
             }
             "FILTER" => self.conditions.push(parse_filter(definition, cursor)?),
             "GEOFILTER" => self.conditions.push(parse_geo_filter(definition, cursor)?),
             "INKEYS" => {
                 let keys = BTreeSet::from_iter(cursor.list("INKEYS")?);
-                self.conditions.push(Node::Keys(keys.into_iter().map(|key| key.to_vec()).collect()));
+                self.conditions.push(QueryNode::Keys(keys.into_iter().map(|key| key.to_vec()).collect()));
             }
             "HIGHLIGHT" => self.markup(definition).parse_highlight(definition, cursor)?,
             "SUMMARIZE" => self.markup(definition).parse_summarize(definition, cursor)?,
@@ -129,7 +132,7 @@ impl<'a> Options<'a> {
         Ok(())
     }
 
-    fn parse_parameters(&mut self, cursor: &mut Cursor<'a>) -> Result<(), Error> {
+    fn parse_parameters(&mut self, cursor: &mut ArgCursor<'a>) -> Result<(), Error> {
         let (pairs, []) = cursor.list("PARAMS")?.as_chunks() else { return Err(Error::ParameterPairs) };
         for &[name, value] in pairs {
             let is_new = if self.context.node.take(name, value)? {
@@ -145,15 +148,15 @@ impl<'a> Options<'a> {
     }
 }
 
-fn parse_limit(cursor: &mut Cursor<'_>) -> Result<(usize, usize), Error> {
+fn parse_limit(cursor: &mut ArgCursor<'_>) -> Result<(usize, usize), Error> {
     match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
         (1.., 0) => Err(Error::OffsetWithoutResults),
         both => Ok(both),
     }
 }
 
-fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<ReturnField<'a>>, Error> {
-    let mut list = Cursor(cursor.list("RETURN")?);
+fn parse_returned<'a>(cursor: &mut ArgCursor<'a>) -> Result<Vec<ReturnField<'a>>, Error> {
+    let mut list = ArgCursor(cursor.list("RETURN")?);
     let mut returned = Vec::new();
     while let Some(identifier) = list.next() {
         if returned.len() == limits::RETURNED_FIELDS {
@@ -166,8 +169,8 @@ fn parse_returned<'a>(cursor: &mut Cursor<'a>) -> Result<Vec<ReturnField<'a>>, E
 
 /// Reads the name of a field of type `kind`. Returns its schema position, or `None` for a NOINDEX field.
 fn parse_field(
-    definition: &Definition,
-    cursor: &mut Cursor<'_>,
+    definition: &IndexDefinition,
+    cursor: &mut ArgCursor<'_>,
     kind: &'static str,
 ) -> Result<Option<usize>, Error> {
     let name = cursor.value("FILTER")?;
@@ -178,7 +181,7 @@ fn parse_field(
     }
 }
 
-fn parse_filter(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Node, Error> {
+fn parse_filter(definition: &IndexDefinition, cursor: &mut ArgCursor<'_>) -> Result<QueryNode, Error> {
     let field = parse_field(definition, cursor, "NUMERIC")?;
     let mut bound = || {
         let text = cursor.value("FILTER")?;
@@ -189,7 +192,7 @@ fn parse_filter(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Node
     Ok(query::numbers(field, bound()?, bound()?))
 }
 
-fn parse_geo_filter(definition: &Definition, cursor: &mut Cursor<'_>) -> Result<Node, Error> {
+fn parse_geo_filter(definition: &IndexDefinition, cursor: &mut ArgCursor<'_>) -> Result<QueryNode, Error> {
     let field = parse_field(definition, cursor, "GEO")?;
     let mut number = || cursor.number_in("GEOFILTER", f64::MIN..=f64::MAX);
     query::circle(field, [number()?, number()?, number()?], cursor.value("GEOFILTER")?)

@@ -7,30 +7,30 @@ pub(crate) type DocId = u32;
 
 /// A set of documents that needs no allocation in the common case of a single member.
 #[derive(Clone, Default)]
-pub(crate) enum VectorDocs {
+pub(crate) enum SmallDocSet {
     #[default]
     Empty,
     One(DocId),
     Many(Box<RoaringBitmap>),
 }
 
-impl VectorDocs {
+impl SmallDocSet {
     pub(crate) fn is_empty(&self) -> bool {
-        matches!(self, VectorDocs::Empty)
+        matches!(self, SmallDocSet::Empty)
     }
 
     /// Adds `doc`, and returns the estimated number of bytes allocated. Requires: `doc` is not in the set.
     pub(crate) fn insert(&mut self, doc: DocId) -> usize {
         match self {
-            VectorDocs::Empty => {
-                *self = VectorDocs::One(doc);
+            SmallDocSet::Empty => {
+                *self = SmallDocSet::One(doc);
                 0
             }
-            VectorDocs::One(first) => {
-                *self = VectorDocs::Many(Box::new(RoaringBitmap::from_iter([*first, doc])));
+            SmallDocSet::One(first) => {
+                *self = SmallDocSet::Many(Box::new(RoaringBitmap::from_iter([*first, doc])));
                 BITMAP_BYTES
             }
-            VectorDocs::Many(docs) => {
+            SmallDocSet::Many(docs) => {
                 docs.insert(doc);
                 ENTRY_BYTES
             }
@@ -39,14 +39,14 @@ impl VectorDocs {
 
     /// Removes `doc`, and returns the estimated number of bytes freed. Requires: `doc` is in the set.
     pub(crate) fn remove(&mut self, doc: DocId) -> usize {
-        let VectorDocs::Many(docs) = self else {
-            *self = VectorDocs::Empty;
+        let SmallDocSet::Many(docs) = self else {
+            *self = SmallDocSet::Empty;
             return 0;
         };
         docs.remove(doc);
         match docs.min() {
             Some(last) if docs.max() == Some(last) => {
-                *self = VectorDocs::One(last);
+                *self = SmallDocSet::One(last);
                 BITMAP_BYTES
             }
             _ => ENTRY_BYTES,
@@ -56,9 +56,9 @@ impl VectorDocs {
     #[inline]
     pub(crate) fn any(&self, mut test: impl FnMut(DocId) -> bool) -> bool {
         match self {
-            VectorDocs::Empty => false,
-            VectorDocs::One(doc) => test(*doc),
-            VectorDocs::Many(docs) => docs.iter().any(test),
+            SmallDocSet::Empty => false,
+            SmallDocSet::One(doc) => test(*doc),
+            SmallDocSet::Many(docs) => docs.iter().any(test),
         }
     }
 

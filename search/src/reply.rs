@@ -1,14 +1,14 @@
 //! Writes the FT.SEARCH reply.
 
 use crate::expression::significant;
-use crate::hits::{Hit, Hits, SortValue};
-use crate::request::{ReplyFields, Request};
+use crate::hits::{Hit, SearchHits, SortValue};
+use crate::request::{ReplyFields, SearchRequest};
 use keyspace::types::number::double_text;
-use protocol::{Reply, Resp};
+use protocol::{ReplyWriter, RespVersion};
 
-impl Request {
-    /// Appends the reply for the result of [`Request::page`].
-    pub fn reply(&self, page: &Hits, out: &mut Vec<u8>, resp3: bool) {
+impl SearchRequest {
+    /// Appends the reply for the result of [`SearchRequest::page`].
+    pub fn reply(&self, page: &SearchHits, out: &mut Vec<u8>, resp3: bool) {
         let total = i64::try_from(page.total).unwrap_or(i64::MAX);
         let reply = &mut reply_to(out, resp3);
         let parts = 1 + usize::from(self.with_scores) + usize::from(self.with_sort_keys);
@@ -37,9 +37,9 @@ impl Request {
         reply.array(0);
     }
 
-    fn write_hit(&self, hit: &Hit, reply: &mut Reply<'_>) {
-        let label = |reply: &mut Reply<'_>, name| {
-            if reply.resp == Resp::V3 {
+    fn write_hit(&self, hit: &Hit, reply: &mut ReplyWriter<'_>) {
+        let label = |reply: &mut ReplyWriter<'_>, name| {
+            if reply.resp == RespVersion::V3 {
                 reply.simple(name);
             }
         };
@@ -73,11 +73,11 @@ impl Request {
     }
 }
 
-pub(crate) fn reply_to(out: &mut Vec<u8>, resp3: bool) -> Reply<'_> {
-    Reply::new(out, if resp3 { Resp::V3 } else { Resp::V2 })
+pub(crate) fn reply_to(out: &mut Vec<u8>, resp3: bool) -> ReplyWriter<'_> {
+    ReplyWriter::new(out, if resp3 { RespVersion::V3 } else { RespVersion::V2 })
 }
 
-fn write_score(hit: &Hit, reply: &mut Reply<'_>) {
+fn write_score(hit: &Hit, reply: &mut ReplyWriter<'_>) {
     let score = double_text(hit.score);
     let Some((formula, terms)) = hit.explanation.split_first() else { return reply.double_text(&score) };
     reply.array(2);
@@ -88,7 +88,7 @@ fn write_score(hit: &Hit, reply: &mut Reply<'_>) {
     terms.iter().for_each(|term| reply.bulk(term));
 }
 
-fn write_fields(content: &ReplyFields, hit: &Hit, reply: &mut Reply<'_>) {
+fn write_fields(content: &ReplyFields, hit: &Hit, reply: &mut ReplyWriter<'_>) {
     let distances = content.distances.iter().filter_map(|(name, place)| Some((name, hit.distance(*place)?)));
     reply.map(distances.clone().count() + hit.fields.len());
     for (name, distance) in distances {

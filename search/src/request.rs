@@ -1,14 +1,14 @@
 //! A parsed FT.SEARCH request, and how it merges, pages and loads hits.
 
-use crate::arguments::{Args, Cursor};
-use crate::deadline::Deadline;
-use crate::definition::{Definition, FieldPath, KeyType};
+use crate::arguments::{ArgCursor, Args};
+use crate::deadline::TimeoutChecker;
+use crate::definition::{FieldPath, IndexDefinition, KeyType};
 use crate::document::SourceValue;
 use crate::error::Error;
 use crate::highlight::{HighlightOptions, QueryTerms};
-use crate::hits::{Hit, Hits, Order};
+use crate::hits::{Hit, HitOrder, SearchHits};
 use crate::node_options::NodeOptions;
-use crate::options::{Options, ReturnField};
+use crate::options::{ParsedSearchOptions, ReturnField};
 use crate::query::{self, FieldSet, Query, TextFieldMask};
 use crate::scoring::Scorer;
 use crate::words::Language;
@@ -33,10 +33,10 @@ pub(crate) struct ReplyFields {
 }
 
 #[derive(Clone, Debug)]
-pub struct Request {
+pub struct SearchRequest {
     pub(crate) query: Query,
     pub(crate) sort_key: Option<SortKey>,
-    pub(crate) order: Order,
+    pub(crate) order: HitOrder,
     offset: usize,
     limit: usize,
     /// The fields to return, or `None` with NOCONTENT or `RETURN 0`.
@@ -63,7 +63,7 @@ fn distance_named(query: &Query, name: &[u8]) -> Option<usize> {
     query.similarities().position(|to| to.alias.as_deref() == Some(name))
 }
 
-fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
+fn check_aliases(definition: &IndexDefinition, query: &Query) -> Result<(), Error> {
     for (place, to) in query.similarities().enumerate() {
         let Some(alias) = &to.alias else { continue };
         if definition.field(alias).is_some() {
@@ -78,7 +78,7 @@ fn check_aliases(definition: &Definition, query: &Query) -> Result<(), Error> {
 
 impl ReplyFields {
     /// Maps each field name in the reply to the schema's TEXT fields that index its value.
-    fn text_fields<'a>(&'a self, definition: &'a Definition) -> BTreeMap<&'a Vec<u8>, TextFieldMask> {
+    fn text_fields<'a>(&'a self, definition: &'a IndexDefinition) -> BTreeMap<&'a Vec<u8>, TextFieldMask> {
         let all = definition.fields.iter().map(|field| (&field.location.identifier, &field.location));
         let named =
             all.filter(|_| self.has_all).chain(self.stored.iter().map(|(name, location)| (name, location)));
@@ -87,7 +87,7 @@ impl ReplyFields {
             .collect()
     }
 
-    fn everything(definition: &Definition, query: &Query, sort_key: Option<SortKey>) -> ReplyFields {
+    fn everything(definition: &IndexDefinition, query: &Query, sort_key: Option<SortKey>) -> ReplyFields {
         let aliases =
             query.similarities().enumerate().filter_map(|(place, to)| Some((to.alias.clone()?, place)));
         let mut content = ReplyFields { distances: aliases.collect(), stored: Vec::new(), has_all: true };
@@ -98,7 +98,7 @@ impl ReplyFields {
         content
     }
 
-    fn listed(definition: &Definition, query: &Query, returned: &[ReturnField<'_>]) -> ReplyFields {
+    fn listed(definition: &IndexDefinition, query: &Query, returned: &[ReturnField<'_>]) -> ReplyFields {
         let mut content = ReplyFields::default();
         let mut names = BTreeSet::new();
         for &(identifier, name) in returned.iter().filter(|(_, name)| names.insert(*name)) {
@@ -116,12 +116,12 @@ impl ReplyFields {
     }
 }
 
-impl Request {
+impl SearchRequest {
     /// Parses the arguments after `FT.SEARCH name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Request, Error> {
-        let mut cursor = Cursor(args);
+    pub fn parse(definition: &IndexDefinition, args: Args<'_>) -> Result<SearchRequest, Error> {
+        let mut cursor = ArgCursor(args);
         let text = cursor.value("the query")?;
-        let mut options = Options::parse(definition, cursor.0)?;
+        let mut options = ParsedSearchOptions::parse(definition, cursor.0)?;
         let mut query = query::parse(text, definition, &options.context)?;
         query.restrict(std::mem::take(&mut options.conditions));
         check_aliases(definition, &query)?;
@@ -145,10 +145,10 @@ impl Request {
             return Err(Error::Unsupported("HIGHLIGHT or SUMMARIZE of JSON in this dialect".into()));
         }
         let (offset, limit) = options.limit.unwrap_or((0, 10));
-        Ok(Request {
+        Ok(SearchRequest {
             query,
             sort_key,
-            order: options.sort_by.map_or(Order::Score, |(_, order)| order),
+            order: options.sort_by.map_or(HitOrder::Score, |(_, order)| order),
             offset,
             limit,
             content,
@@ -172,7 +172,7 @@ impl Request {
         self.timeout_ms
     }
 
-    /// Whether the reply includes document fields or payloads. If so, each hit needs [`Request::load`].
+    /// Whether the reply includes document fields or payloads. If so, each hit needs [`SearchRequest::load`].
     pub fn wants_content(&self) -> bool {
         self.with_payloads
             || self.content.as_ref().is_some_and(|content| content.has_all || !content.stored.is_empty())
@@ -180,12 +180,12 @@ impl Request {
 
     /// Whether matching and sorting use only the first `count` schema fields. If so, the request need not wait for
     /// fields appended by FT.ALTER to be indexed.
-    pub fn needs_only(&self, definition: &Definition, count: usize) -> bool {
+    pub fn needs_only(&self, definition: &IndexDefinition, count: usize) -> bool {
         self.fields(definition).last().is_none_or(|&last| last < count)
     }
 
     /// Returns the fields used for matching and sorting. Fields that only affect scores are excluded.
-    pub(crate) fn fields(&self, definition: &Definition) -> FieldSet {
+    pub(crate) fn fields(&self, definition: &IndexDefinition) -> FieldSet {
         let mut fields = FieldSet::from_iter(self.query.similarities().map(|to| to.field));
         let mut texts = 0;
         self.query.filter.add_fields(&mut fields, &mut texts);
@@ -240,7 +240,7 @@ impl Request {
     }
 
     /// Formats a JSON path's matches for the reply. Returns `None` if there are none, and `Some(None)` for null.
-    pub(crate) fn json_value(&self, matches: &[json::View<'_>]) -> Option<Option<Vec<u8>>> {
+    pub(crate) fn json_value(&self, matches: &[json::JsonValueView<'_>]) -> Option<Option<Vec<u8>>> {
         let first = *matches.first()?;
         let mut text = Vec::new();
         if self.returns_arrays {
@@ -265,7 +265,7 @@ impl Request {
     }
 
     /// Merges the shards' hits into the requested page. A key returned by several shards counts once.
-    pub fn page(&self, shards: Vec<Hits>) -> Hits {
+    pub fn page(&self, shards: Vec<SearchHits>) -> SearchHits {
         let mut total = shards.iter().fold(0, |total: u64, shard| total.saturating_add(shard.total));
         let max_score = shards.iter().fold(0.0, |max, shard| shard.max_score.max(max));
         let may_have_duplicates = shards.len() > 1;
@@ -277,7 +277,7 @@ impl Request {
             total = total.saturating_sub((len - hits.len()) as u64);
         }
         if let Some(knn) = &self.query.knn {
-            hits.sort_by(|a, b| Order::Distance.compare(&a.rank(), &b.rank()));
+            hits.sort_by(|a, b| HitOrder::Distance.compare(&a.rank(), &b.rank()));
             hits.truncate(knn.k);
             total = total.min(knn.k as u64);
         }
@@ -287,20 +287,20 @@ impl Request {
         if self.scorer == Scorer::Bm25Norm && max_score > 0.0 {
             hits.iter_mut().for_each(|hit| hit.score = (hit.score / max_score).min(1.0));
         }
-        Hits { total, hits, max_score: 0.0 }
+        SearchHits { total, hits, max_score: 0.0 }
     }
 
     /// Applies HIGHLIGHT and SUMMARIZE to the TEXT fields of a loaded page.
     pub fn mark_up(
         &self,
-        definition: &Definition,
-        page: &mut Hits,
+        definition: &IndexDefinition,
+        page: &mut SearchHits,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
         let (Some(markup), Some(content)) = (&self.markup, &self.content) else { return Ok(()) };
         let texts = content.text_fields(definition);
         let query_terms = QueryTerms::new(&self.query.filter, self.language);
-        let deadline = Deadline::new(is_timed_out);
+        let deadline = TimeoutChecker::new(is_timed_out);
         for (name, value) in page.hits.iter_mut().flat_map(|hit| &mut hit.fields) {
             if let (Some(&field), Some(text)) = (texts.get(name), value) {
                 markup.apply(field, text, &query_terms, &deadline)?;
@@ -310,8 +310,12 @@ impl Request {
     }
 
     /// Formats the query for FT.EXPLAIN.
-    pub fn explain(&self, definition: &Definition, is_timed_out: &dyn Fn() -> bool) -> Result<String, Error> {
-        self.query.explain(definition, &Deadline::new(is_timed_out))
+    pub fn explain(
+        &self,
+        definition: &IndexDefinition,
+        is_timed_out: &dyn Fn() -> bool,
+    ) -> Result<String, Error> {
+        self.query.explain(definition, &TimeoutChecker::new(is_timed_out))
     }
 
     pub fn sort(&self, hits: &mut [Hit]) {

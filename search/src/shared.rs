@@ -15,11 +15,11 @@ pub fn transient_bytes() -> usize {
 
 /// A guard that adds a byte count to `transient_bytes` until it is dropped.
 #[derive(Default)]
-pub(crate) struct TransientMemory(AtomicUsize);
+pub(crate) struct TransientMemoryGuard(AtomicUsize);
 
-impl TransientMemory {
-    pub(crate) fn new(bytes: usize) -> TransientMemory {
-        let transient = TransientMemory::default();
+impl TransientMemoryGuard {
+    pub(crate) fn new(bytes: usize) -> TransientMemoryGuard {
+        let transient = TransientMemoryGuard::default();
         transient.set(bytes);
         transient
     }
@@ -30,7 +30,7 @@ impl TransientMemory {
     }
 }
 
-impl Drop for TransientMemory {
+impl Drop for TransientMemoryGuard {
     fn drop(&mut self) {
         if *self.0.get_mut() > 0 {
             self.set(0);
@@ -40,11 +40,11 @@ impl Drop for TransientMemory {
 
 /// A reference-counted, copy-on-write value.
 #[derive(Default)]
-pub(crate) struct CowArc<T>(Arc<(T, TransientMemory)>);
+pub(crate) struct CowArc<T>(Arc<(T, TransientMemoryGuard)>);
 
 impl<T> CowArc<T> {
     pub(crate) fn new(value: T) -> CowArc<T> {
-        CowArc(Arc::new((value, TransientMemory::default())))
+        CowArc(Arc::new((value, TransientMemoryGuard::default())))
     }
 
     pub(crate) fn is(&self, other: &CowArc<T>) -> bool {

@@ -1,7 +1,7 @@
 //! A sparse array indexed by small IDs. Items are stored in fixed ranges of IDs called pages, which are grouped into
 //! branches. Unused IDs take no memory, and clones share unmodified pages.
 
-use crate::shared::{CowArc, TransientMemory};
+use crate::shared::{CowArc, TransientMemoryGuard};
 use std::ops::{Index, IndexMut};
 use triomphe::{Arc, HeaderSlice};
 
@@ -14,14 +14,14 @@ const PAGE_BYTES: usize = 40;
 /// The items for `FAN` consecutive IDs. This header is stored inline in its branch, so that a lookup usually incurs a
 /// cache miss only for the item itself.
 #[derive(Clone)]
-struct Page<T> {
+struct SlabPage<T> {
     /// A bitmask of the IDs in use.
     used: u64,
     /// Sorted by ID. Spare capacity at the end holds default values.
-    items: Arc<HeaderSlice<TransientMemory, [T]>>,
+    items: Arc<HeaderSlice<TransientMemoryGuard, [T]>>,
 }
 
-impl<T> Page<T> {
+impl<T> SlabPage<T> {
     fn len(&self) -> usize {
         self.used.count_ones() as usize
     }
@@ -38,13 +38,13 @@ impl<T> Page<T> {
     }
 }
 
-impl<T: Clone + Default> Page<T> {
+impl<T: Clone + Default> SlabPage<T> {
     /// Returns the items for modification, first copying them if a clone shares them.
     fn edit(&mut self, item_bytes: usize) -> &mut [T] {
         if !self.items.is_unique() {
             self.items.header.set(self.items.slice.len() * item_bytes);
             self.items =
-                Arc::from_header_and_iter(TransientMemory::default(), self.items.slice.iter().cloned());
+                Arc::from_header_and_iter(TransientMemoryGuard::default(), self.items.slice.iter().cloned());
         }
         &mut Arc::get_mut(&mut self.items).expect("it has one owner").slice
     }
@@ -52,20 +52,20 @@ impl<T: Clone + Default> Page<T> {
     fn set_room(&mut self, room: usize, item_bytes: usize) {
         let old = self.edit(item_bytes);
         let items = (0..room).map(|place| old.get_mut(place).map_or_else(T::default, std::mem::take));
-        self.items = Arc::from_header_and_iter(TransientMemory::default(), items);
+        self.items = Arc::from_header_and_iter(TransientMemoryGuard::default(), items);
     }
 }
 
 #[derive(Clone)]
-struct Branch<T> {
+struct PageDirectory<T> {
     /// A bitmask of the pages that are full.
     full: u64,
-    pages: CowArc<Vec<Option<Page<T>>>>,
+    pages: CowArc<Vec<Option<SlabPage<T>>>>,
 }
 
 #[derive(Clone)]
 pub(crate) struct Slab<T> {
-    branches: Vec<Branch<T>>,
+    branches: Vec<PageDirectory<T>>,
     len: usize,
     pages: usize,
     /// The size of an item, including the heap memory that cloning it allocates.
@@ -150,18 +150,21 @@ impl<T> Slab<T> {
 }
 
 impl<T: Clone + Default> Slab<T> {
-    fn page_mut(&mut self, id: u32) -> &mut Page<T> {
+    fn page_mut(&mut self, id: u32) -> &mut SlabPage<T> {
         let (branch, page) = path(id);
         while self.branches.len() <= branch {
-            self.branches.push(Branch { full: 0, pages: CowArc::default() });
+            self.branches.push(PageDirectory { full: 0, pages: CowArc::default() });
         }
         let pages = self.branches[branch].pages.edit_list();
         pages.resize_with(pages.len().max(page + 1), || None);
         pages[page].get_or_insert_with(|| {
             self.pages += 1;
-            Page {
+            SlabPage {
                 used: 0,
-                items: Arc::from_header_and_iter(TransientMemory::default(), std::iter::once(T::default())),
+                items: Arc::from_header_and_iter(
+                    TransientMemoryGuard::default(),
+                    std::iter::once(T::default()),
+                ),
             }
         })
     }

@@ -1,11 +1,11 @@
 //! Index statistics, and the FT.INFO reply.
 
-use crate::definition::{Definition, Field, FieldKind, KeyType};
+use crate::definition::{FieldKind, IndexDefinition, KeyType, SchemaField};
 use crate::reply::reply_to;
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 use crate::words::{Language, StopWords};
 use keyspace::types::number::double_text;
-use protocol::{Reply, Resp};
+use protocol::{ReplyWriter, RespVersion};
 
 /// The format version, sent as the first byte. Increment it when the encoding changes.
 const VERSION: u8 = 1;
@@ -13,7 +13,7 @@ const GC_STATS: &str = "bytes_collected total_ms_run total_cycles average_cycle_
     gc_numeric_trees_missed gc_blocks_denied";
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Stats {
+pub struct IndexStats {
     pub documents: u64,
     /// The number of documents ever added.
     pub additions: u64,
@@ -31,7 +31,7 @@ pub struct Stats {
     pub last_failure: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Stats {
+impl IndexStats {
     fn counters(&mut self) -> [&mut u64; 8] {
         [
             &mut self.documents,
@@ -46,7 +46,7 @@ impl Stats {
     }
 
     /// Adds another shard's statistics.
-    pub fn add(&mut self, other: &Stats) {
+    pub fn add(&mut self, other: &IndexStats) {
         let mut other = other.clone();
         for (own, other) in self.counters().into_iter().zip(other.counters()) {
             *own = own.saturating_add(*other);
@@ -55,7 +55,7 @@ impl Stats {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer(vec![VERSION]);
+        let mut out = WireWriter(vec![VERSION]);
         self.clone().counters().into_iter().for_each(|counter| out.number(*counter));
         out.option(&self.last_failure, |out, (reason, key)| {
             out.bytes(reason);
@@ -64,9 +64,9 @@ impl Stats {
         out.0
     }
 
-    pub fn decode(bytes: &[u8]) -> Option<Stats> {
-        let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
-        let mut stats = Stats::default();
+    pub fn decode(bytes: &[u8]) -> Option<IndexStats> {
+        let mut input = WireReader(bytes.strip_prefix(&[VERSION])?);
+        let mut stats = IndexStats::default();
         for counter in stats.counters() {
             *counter = input.number()?;
         }
@@ -107,8 +107,8 @@ impl<'a> InfoValue<'a> {
         InfoValue::Map(names.split(' ').map(|name| (name, InfoValue::Count(0))).collect())
     }
 
-    fn write(&self, reply: &mut Reply<'_>) {
-        let write_pairs = |pairs: &[(&str, InfoValue<'_>)], reply: &mut Reply<'_>| {
+    fn write(&self, reply: &mut ReplyWriter<'_>) {
+        let write_pairs = |pairs: &[(&str, InfoValue<'_>)], reply: &mut ReplyWriter<'_>| {
             for (name, item) in pairs {
                 reply.simple(name);
                 item.write(reply);
@@ -127,7 +127,7 @@ impl<'a> InfoValue<'a> {
                 write_pairs(pairs, reply);
             }
             InfoValue::Flagged(pairs, flags) => {
-                if reply.resp == Resp::V3 {
+                if reply.resp == RespVersion::V3 {
                     reply.map(pairs.len() + 1);
                     write_pairs(pairs, reply);
                     reply.simple("flags");
@@ -145,7 +145,13 @@ impl<'a> InfoValue<'a> {
 /// Appends the FT.INFO reply to `out`. Despite its name, `percent_indexed` is a fraction between 0 and 1.
 ///
 /// The order matters, because node-redis 4 reads the fields by position. Fields that describe Redis internals are 0.
-pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &mut Vec<u8>, resp3: bool) {
+pub fn info(
+    definition: &IndexDefinition,
+    stats: &IndexStats,
+    percent_indexed: f64,
+    out: &mut Vec<u8>,
+    resp3: bool,
+) {
     let (reason, key) =
         stats.last_failure.as_ref().map_or((&b"N/A"[..], &b"N/A"[..]), |(reason, key)| (reason, key));
     let mut pairs = vec![
@@ -195,7 +201,7 @@ pub fn info(definition: &Definition, stats: &Stats, percent_indexed: f64, out: &
     InfoValue::Map(pairs).write(&mut reply_to(out, resp3));
 }
 
-fn describe_keys(definition: &Definition) -> InfoValue<'_> {
+fn describe_keys(definition: &IndexDefinition) -> InfoValue<'_> {
     let prefixes = match definition.prefixes() {
         [] => InfoValue::List(vec![InfoValue::word("")]),
         prefixes => InfoValue::texts(prefixes),
@@ -220,7 +226,7 @@ fn describe_keys(definition: &Definition) -> InfoValue<'_> {
     InfoValue::Map(pairs.into_iter().filter_map(|(name, item)| Some((name, item?))).collect())
 }
 
-fn describe_field(field: &Field) -> InfoValue<'_> {
+fn describe_field(field: &SchemaField) -> InfoValue<'_> {
     let mut pairs = vec![
         ("identifier", InfoValue::Text(&field.location.identifier)),
         ("attribute", InfoValue::Text(&field.name)),

@@ -6,9 +6,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 type SynonymLookup = Box<dyn Fn(&[u8]) -> Vec<Vec<u8>> + Send + Sync>;
 
 #[derive(Clone, Default)]
-pub struct Synonyms(Arc<RwLock<Option<SynonymLookup>>>);
+pub struct SharedSynonymLookup(Arc<RwLock<Option<SynonymLookup>>>);
 
-impl Synonyms {
+impl SharedSynonymLookup {
     /// Returns the other members of the synonym groups that contain the lowercase `word`.
     pub fn of(&self, word: &[u8]) -> Vec<Vec<u8>> {
         self.0
@@ -23,7 +23,7 @@ impl Synonyms {
     }
 }
 
-impl fmt::Debug for Synonyms {
+impl fmt::Debug for SharedSynonymLookup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Synonyms")
     }

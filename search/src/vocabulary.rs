@@ -1,14 +1,14 @@
 //! FT.TAGVALS and FT.SPELLCHECK. Each shard counts terms in the documents that the client may read.
 
-use crate::arguments::{Args, Cursor, keyword};
-use crate::deadline::Deadline;
-use crate::definition::{Definition, Field, FieldKind};
+use crate::arguments::{ArgCursor, Args, keyword};
+use crate::deadline::TimeoutChecker;
+use crate::definition::{FieldKind, IndexDefinition, SchemaField};
 use crate::error::Error;
 use crate::index::{Index, VisibilityFilter};
-use crate::options::Options;
-use crate::query::{self, Node, Pattern, TermSource, TextFieldMask};
+use crate::options::ParsedSearchOptions;
+use crate::query::{self, QueryNode, TermPattern, TermSource, TextFieldMask};
 use crate::reply::reply_to;
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 use keyspace::types::number::double_text;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +37,7 @@ impl TermCounts {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::default();
+        let mut out = WireWriter::default();
         out.number(self.documents);
         for ((number, term), documents) in &self.terms {
             out.number(*number);
@@ -48,7 +48,7 @@ impl TermCounts {
     }
 
     pub fn decode(bytes: &[u8]) -> Option<TermCounts> {
-        let mut input = Reader(bytes);
+        let mut input = WireReader(bytes);
         let mut counts = TermCounts { documents: input.number()?, terms: BTreeMap::new() };
         while !input.0.is_empty() {
             counts.add((input.number()?, input.bytes()?), input.number()?);
@@ -63,9 +63,9 @@ pub struct TagValsRequest {
 
 impl TagValsRequest {
     /// Parses the arguments after `FT.TAGVALS name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<TagValsRequest, Error> {
-        match definition.field(Cursor(args).value("the field")?) {
-            Some((field, Field { kind: FieldKind::Tag { .. }, .. })) => Ok(TagValsRequest { field }),
+    pub fn parse(definition: &IndexDefinition, args: Args<'_>) -> Result<TagValsRequest, Error> {
+        match definition.field(ArgCursor(args).value("the field")?) {
+            Some((field, SchemaField { kind: FieldKind::Tag { .. }, .. })) => Ok(TagValsRequest { field }),
             Some(_) => Err(Error::NoTagField),
             None => Err(Error::NoSuchField),
         }
@@ -84,7 +84,7 @@ impl TagValsRequest {
             None,
             1,
             is_visible,
-            &Deadline::new(is_timed_out),
+            &TimeoutChecker::new(is_timed_out),
             add,
         )?;
         Ok(counts)
@@ -102,7 +102,7 @@ impl TagValsRequest {
 pub struct SpellCheckRequest {
     /// The query's distinct words, each with the fields to search and a fuzzy pattern that matches its possible
     /// corrections.
-    words: Vec<(Vec<u8>, TextFieldMask, Pattern)>,
+    words: Vec<(Vec<u8>, TextFieldMask, TermPattern)>,
     /// The dictionaries named by TERMS INCLUDE and TERMS EXCLUDE.
     pub included: BTreeSet<Vec<u8>>,
     pub excluded: BTreeSet<Vec<u8>>,
@@ -110,8 +110,8 @@ pub struct SpellCheckRequest {
 
 impl SpellCheckRequest {
     /// Parses the arguments after `FT.SPELLCHECK name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<SpellCheckRequest, Error> {
-        let mut cursor = Cursor(args);
+    pub fn parse(definition: &IndexDefinition, args: Args<'_>) -> Result<SpellCheckRequest, Error> {
+        let mut cursor = ArgCursor(args);
         let mut check = SpellCheckRequest::default();
         let mut edits = 1;
         let text = cursor.value("the query")?;
@@ -129,18 +129,19 @@ impl SpellCheckRequest {
                 _ => return Err(Error::UnknownArgument(option.into())),
             }
         }
-        let mut query = query::parse(text, definition, &Options::parse(definition, &options)?.context)?;
+        let mut query =
+            query::parse(text, definition, &ParsedSearchOptions::parse(definition, &options)?.context)?;
         let mut seen = BTreeSet::new();
         query.filter.walk(&mut |node| {
             let (fields, words) = match &*node {
-                Node::Words { fields, pattern: Pattern::Exact(word) } => {
+                QueryNode::Words { fields, pattern: TermPattern::Exact(word) } => {
                     (*fields, std::slice::from_ref(word))
                 }
-                Node::Phrase { fields, words } => (*fields, &words[..]),
+                QueryNode::Phrase { fields, words } => (*fields, &words[..]),
                 _ => return Ok(()),
             };
             for word in words.iter().filter(|word| !word.is_empty() && seen.insert(word.to_vec())) {
-                check.words.push((word.clone(), fields, Pattern::fuzzy(word, edits)?));
+                check.words.push((word.clone(), fields, TermPattern::fuzzy(word, edits)?));
             }
             Ok(())
         })?;
@@ -153,14 +154,14 @@ impl SpellCheckRequest {
         is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<TermCounts, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let mut counts = TermCounts { documents: index.len() as u64, terms: BTreeMap::new() };
         if let Some(is_visible) = is_visible {
             let add = |sum, key| deadline.spend(1).map(|()| sum + u64::from(is_visible(key)));
             counts.documents = index.keys().try_fold(0, add)?;
         }
         for (number, (word, fields, corrections)) in (0..).zip(&self.words) {
-            let exact = Pattern::Exact(word.clone());
+            let exact = TermPattern::Exact(word.clone());
             for (fields, pattern, most) in [(TextFieldMask::MAX, &exact, 1), (*fields, corrections, u64::MAX)]
             {
                 if !counts.terms.contains_key(&(number, word.clone())) {
@@ -191,7 +192,7 @@ impl SpellCheckRequest {
         resp3: bool,
     ) -> Result<(), Error> {
         let mut counts = TermCounts::sum(shards);
-        let deadline = Deadline::new(is_timed_out);
+        let deadline = TimeoutChecker::new(is_timed_out);
         let mut wrong = Vec::from_iter((0..).zip(&self.words));
         wrong.retain(|&(number, (word, ..))| {
             !counts.terms.contains_key(&(number, word.clone())) && !is_excluded(word)

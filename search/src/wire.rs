@@ -2,9 +2,9 @@
 //! strings and lists are length-prefixed.
 
 #[derive(Clone, Default)]
-pub(crate) struct Writer(pub Vec<u8>);
+pub(crate) struct WireWriter(pub Vec<u8>);
 
-impl Writer {
+impl WireWriter {
     pub(crate) fn number(&mut self, number: u64) {
         self.0.extend_from_slice(&number.to_le_bytes());
     }
@@ -18,20 +18,20 @@ impl Writer {
         self.0.extend_from_slice(bytes);
     }
 
-    pub(crate) fn list<T>(&mut self, items: &[T], mut write: impl FnMut(&mut Writer, &T)) {
+    pub(crate) fn list<T>(&mut self, items: &[T], mut write: impl FnMut(&mut WireWriter, &T)) {
         self.number(items.len() as u64);
         items.iter().for_each(|item| write(self, item));
     }
 
-    pub(crate) fn option<T>(&mut self, item: &Option<T>, write: impl FnMut(&mut Writer, &T)) {
+    pub(crate) fn option<T>(&mut self, item: &Option<T>, write: impl FnMut(&mut WireWriter, &T)) {
         self.list(item.as_slice(), write);
     }
 }
 
 /// Decodes untrusted input. Allocations are bounded by the bytes actually present, not by length prefixes.
-pub(crate) struct Reader<'a>(pub &'a [u8]);
+pub(crate) struct WireReader<'a>(pub &'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> WireReader<'a> {
     pub(crate) fn number(&mut self) -> Option<u64> {
         Some(u64::from_le_bytes(self.0.split_off(..8)?.try_into().ok()?))
     }

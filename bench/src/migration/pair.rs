@@ -6,7 +6,7 @@ use crate::error::BenchError;
 use crate::memory::{self, KEY_BYTES};
 use crate::proc;
 use crate::server::{Server, Setup};
-use client::{Client, Info};
+use client::{Client, InfoReply};
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -135,7 +135,7 @@ impl Pair {
             Interface::Import => (&["CLUSTER", "MIGRATION", "STATUS", "ALL"], "completed", "last_error"),
         };
         let jobs = call(command)?;
-        let Some(newest) = jobs.items().first().map(Info::from_pairs) else { return Ok(false) };
+        let Some(newest) = jobs.items().first().map(InfoReply::from_pairs) else { return Ok(false) };
         // The node's previous migration had the other direction.
         if newest.text("operation").eq_ignore_ascii_case("import") == is_source {
             return Ok(false);
@@ -143,7 +143,7 @@ impl Pair {
         match newest.text("state") {
             "failed" => Err(BenchError::Failed(format!("the migration has failed: {}", newest.text(reason)))),
             state if state == success => {
-                let info = Info::parse(&call(&["INFO", "memory", "keyspace"])?.text());
+                let info = InfoReply::parse(&call(&["INFO", "memory", "keyspace"])?.text());
                 Ok(info.number("lazyfree_pending_objects").unwrap_or(0) == 0
                     && !(is_source && info.keys() > 1))
             }

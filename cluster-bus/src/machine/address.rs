@@ -2,12 +2,12 @@
 
 use super::links::Link;
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine, notice};
+use super::{BusStateMachine, Cx, LinkId, notice};
 use crate::flags::NodeFlags;
-use crate::id::Address;
-use crate::wire::Header;
+use crate::id::NodeAddress;
+use crate::wire::MessageHeader;
 
-impl Machine {
+impl BusStateMachine {
     /// Returns `(port, second_port)` for messages. The first is the client port for the transport that the bus uses.
     pub(super) fn ports_for_wire(&self, tcp_port: u16, tls_port: u16) -> (u16, u16) {
         if self.config.tls_cluster { (tls_port, tcp_port) } else { (tcp_port, tls_port) }
@@ -19,16 +19,16 @@ impl Machine {
     }
 
     /// Returns the client port for the transport that the bus uses (TLS or plain TCP).
-    pub(super) fn client_port(&self, address: &Address) -> u16 {
+    pub(super) fn client_port(&self, address: &NodeAddress) -> u16 {
         if self.config.tls_cluster { address.tls_port } else { address.tcp_port }
     }
 
     /// Returns the address that the sender of a message announces. The IP defaults to the connection's peer address.
-    pub(super) fn announced_address(&self, link: LinkId, header: &Header<'_>) -> Option<Address> {
+    pub(super) fn announced_address(&self, link: LinkId, header: &MessageHeader<'_>) -> Option<NodeAddress> {
         let seen = self.links.get(link)?.peer_ip;
         let ip = if header.ip.is_empty() { seen } else { header.ip };
         let (tcp_port, tls_port) = self.ports_from_wire(header.port, header.second_port);
-        let address = Address { ip, tcp_port, tls_port, bus_port: header.bus_port };
+        let address = NodeAddress { ip, tcp_port, tls_port, bus_port: header.bus_port };
         (!ip.is_empty() && address.bus_port != 0).then_some(address)
     }
 
@@ -39,7 +39,7 @@ impl Machine {
         cx: &mut Cx<'_>,
         idx: NodeIdx,
         link: LinkId,
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
     ) {
         if self.nodes[idx].link == Some(link) || idx == self.me {
             return;
@@ -51,7 +51,7 @@ impl Machine {
 
     /// Updates the sender's address, unless the sender is reachable at its known address. Called when a node replies on
     /// a link that was not opened to reach that node.
-    pub(super) fn locate_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    pub(super) fn locate_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) {
         if let Some(idx) = self.nodes.find(&header.sender).filter(|idx| self.answered_link_to(*idx).is_none())
         {
             self.nodes[idx].data_received_ms = cx.now_ms;
@@ -59,7 +59,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn set_address(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, address: Address) {
+    pub(super) fn set_address(&mut self, cx: &mut Cx<'_>, idx: NodeIdx, address: NodeAddress) {
         if self.nodes[idx].address == address {
             return;
         }

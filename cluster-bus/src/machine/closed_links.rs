@@ -15,13 +15,13 @@
 //! requires both the replica and the voters to have seen the link close.
 
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine};
+use super::{BusStateMachine, Cx, LinkId};
 
 /// The maximum time that a peer stays in doubt, in node timeouts: one for a replica's evidence of the exit to expire,
 /// and one for a lease to expire.
 const DOUBT_TIMEOUTS: i64 = 2;
 
-impl Machine {
+impl BusStateMachine {
     /// Records that a link was closed gracefully, or by this node. Requires: the link has not been removed yet.
     pub(super) fn note_close(&mut self, cx: &Cx<'_>, link: LinkId) {
         // An idle link is an extra, silent connection that exists only to detect a process exit. Its closing puts the

@@ -3,21 +3,21 @@
 use super::node::NodeIdx;
 use super::send::PongRecipients;
 use super::slot_table::ImportProtection;
-use super::{Action, BumpOutcome, CommandError, Cx, Machine, notice};
+use super::{BumpEpochOutcome, BusAction, BusStateMachine, CommandError, Cx, notice};
 use crate::flags::NodeFlags;
-use crate::id::{Address, Epoch, NodeId, NodeIp, ShardId};
+use crate::id::{Epoch, NodeAddress, NodeId, NodeIp, ShardId};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::net::IpAddr;
 
 /// How long a newly imported slot is protected, in node timeouts. The former owner may keep claiming the slot, even
 /// with a greater epoch, until it learns that the migration has ended. During this time, this node responds by [bumping
-/// its own epoch](Machine::reclaim_imported_slots) instead of giving up the slot.
+/// its own epoch](BusStateMachine::reclaim_imported_slots) instead of giving up the slot.
 const IMPORT_PROTECTION_TIMEOUTS: i64 = 2;
 /// The maximum number of times that this node reclaims an imported slot.
 const IMPORT_RECLAIMS: u8 = 16;
 
-impl Machine {
+impl BusStateMachine {
     /// CLUSTER MEET. `ip` must be numeric. Has no effect if a handshake with that address is already in progress.
     pub fn meet(&mut self, cx: &mut Cx<'_>, ip: &str, port: i64, bus_port: i64) -> Result<(), CommandError> {
         let invalid = || CommandError::InvalidAddress { ip: ip.to_owned(), port };
@@ -26,7 +26,7 @@ impl Machine {
         let bus_port = u16::try_from(bus_port).ok().filter(|p| *p > 0).ok_or_else(invalid)?;
         let (tcp_port, tls_port) = self.ports_from_wire(port, 0);
         let start = cx.out.len();
-        let address = Address { ip: NodeIp::from(parsed), tcp_port, tls_port, bus_port };
+        let address = NodeAddress { ip: NodeIp::from(parsed), tcp_port, tls_port, bus_port };
         self.start_handshake(cx, address, NodeFlags::MEET);
         self.finish_call(cx, start);
         Ok(())
@@ -111,7 +111,7 @@ impl Machine {
     /// Turns this replica into an empty master in a new shard.
     fn leave_shard(&mut self, cx: &mut Cx<'_>) {
         self.become_master(cx);
-        cx.out.push(Action::FlushData);
+        cx.out.push(BusAction::FlushData);
         self.master_open_slots.clear();
         self.transfers.clear();
         // Use a new shard ID, so that peers do not mistake this node for a former master of its old shard.
@@ -120,7 +120,7 @@ impl Machine {
 
     /// CLUSTER ADDSLOTS and ADDSLOTSRANGE. If one slot cannot be added, none is.
     pub fn add_slots(&mut self, cx: &mut Cx<'_>, slots: &[Slot]) -> Result<(), CommandError> {
-        let busy = |machine: &Machine, slot| machine.slots.owner(slot).is_some();
+        let busy = |machine: &BusStateMachine, slot| machine.slots.owner(slot).is_some();
         self.check_slots(slots, |machine, slot| busy(machine, slot).then_some(CommandError::SlotBusy(slot)))?;
         slots.iter().try_for_each(|slot| self.require_no_transfer(*slot))?;
         let start = cx.out.len();
@@ -135,9 +135,10 @@ impl Machine {
 
     /// CLUSTER DELSLOTS and DELSLOTSRANGE, for slots of any owner. If one slot has no owner, none is deleted.
     pub fn del_slots(&mut self, cx: &mut Cx<'_>, slots: &[Slot]) -> Result<(), CommandError> {
-        let free = |machine: &Machine, slot| machine.slots.owner(slot).is_none();
-        let error =
-            |machine: &Machine, slot| free(machine, slot).then_some(CommandError::SlotUnassigned(slot));
+        let free = |machine: &BusStateMachine, slot| machine.slots.owner(slot).is_none();
+        let error = |machine: &BusStateMachine, slot| {
+            free(machine, slot).then_some(CommandError::SlotUnassigned(slot))
+        };
         self.check_slots(slots, error)?;
         let start = cx.out.len();
         for slot in slots {
@@ -152,7 +153,7 @@ impl Machine {
     fn check_slots(
         &self,
         slots: &[Slot],
-        error: impl Fn(&Machine, Slot) -> Option<CommandError>,
+        error: impl Fn(&BusStateMachine, Slot) -> Option<CommandError>,
     ) -> Result<(), CommandError> {
         let mut seen = SlotSet::default();
         for &slot in slots {
@@ -297,12 +298,12 @@ impl Machine {
     }
 
     /// CLUSTER BUMPEPOCH.
-    pub fn bump_epoch(&mut self, cx: &mut Cx<'_>) -> BumpOutcome {
+    pub fn bump_epoch(&mut self, cx: &mut Cx<'_>) -> BumpEpochOutcome {
         let start = cx.out.len();
         let bumped = self.bump_without_consensus(cx);
         self.finish_call(cx, start);
         let epoch = self.me().config_epoch;
-        if bumped { BumpOutcome::Bumped(epoch) } else { BumpOutcome::Still(epoch) }
+        if bumped { BumpEpochOutcome::Bumped(epoch) } else { BumpEpochOutcome::Still(epoch) }
     }
 
     /// CLUSTER SET-CONFIG-EPOCH. Fails if other nodes are known.

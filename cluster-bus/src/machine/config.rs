@@ -3,14 +3,14 @@
 //! Several timings concern *leases*. A lease is a time-limited promise from a *voter* (a master with slots) to another
 //! master not to vote for that master's replicas.
 
-use super::Seed;
+use super::SeedHost;
 use crate::for_clients::ClientFacingInfo;
 use crate::id::NodeIp;
 
 /// The settings of the cluster bus. All can be changed at runtime with
-/// [`Machine::reconfigure`](super::Machine::reconfigure).
+/// [`BusStateMachine::reconfigure`](super::BusStateMachine::reconfigure).
 #[derive(Clone, Debug, PartialEq)]
-pub struct Config {
+pub struct BusConfig {
     /// `cluster-node-timeout`: a node that does not reply within this time is marked as PFAIL.
     pub node_timeout_ms: i64,
     /// `cluster-ping-interval`, which Redis does not document. 0 means half the node timeout.
@@ -60,7 +60,7 @@ pub struct Config {
     /// master, as in Valkey.
     pub shows_open_slots_of_master: bool,
     /// `cluster-seeds`.
-    pub seeds: Vec<Seed>,
+    pub seeds: Vec<SeedHost>,
     /// Disables all Balas extensions to the bus protocol: leases, short messages and additional fields. The simulator
     /// uses this to model mixed clusters.
     pub speaks_like_redis: bool,
@@ -72,9 +72,9 @@ const MIN_TIMEOUT_FOR_LEASES_MS: i64 = 500;
 /// margin.
 const LEASE_MARGIN_MS: i64 = 350;
 
-impl Default for Config {
-    fn default() -> Config {
-        Config {
+impl Default for BusConfig {
+    fn default() -> BusConfig {
+        BusConfig {
             node_timeout_ms: 15_000,
             ping_interval_ms: 0,
             replica_validity_factor: 10,
@@ -105,10 +105,10 @@ impl Default for Config {
     }
 }
 
-impl Config {
+impl BusConfig {
     /// Returns the default settings for a node timeout.
-    pub fn for_node_timeout(node_timeout_ms: i64) -> Config {
-        Config { node_timeout_ms, ..Config::default() }
+    pub fn for_node_timeout(node_timeout_ms: i64) -> BusConfig {
+        BusConfig { node_timeout_ms, ..BusConfig::default() }
     }
 
     pub(crate) fn ping_interval_ms(&self) -> i64 {

@@ -7,11 +7,11 @@
 //! **Invariant:** a probe never adds a node, because the address may belong to another cluster.
 
 use super::node::{Node, NodeIdx};
-use super::{Action, Cx, LinkId, Machine};
+use super::{BusAction, BusStateMachine, Cx, LinkId};
 use crate::flags::NodeFlags;
 use crate::id::{NodeId, NodeIp};
-use crate::wire::Header;
-use protocol::Seed;
+use crate::wire::MessageHeader;
+use protocol::SeedHost;
 use std::net::IpAddr;
 
 /// A node counts as missing if it has not replied on a new link within this time.
@@ -38,7 +38,7 @@ struct AddressProbe {
     answered_by: Option<NodeId>,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns how long a node has been unreachable, or `None` if it is not missing.
     pub(super) fn missing_for_ms(&self, cx: &Cx<'_>, idx: NodeIdx) -> Option<i64> {
         let node = &self.nodes[idx];
@@ -70,8 +70,8 @@ impl Machine {
         seeds.sort();
         seeds.dedup();
         self.discovery.last_search_ms = now_ms;
-        for Seed { host, bus_port } in seeds {
-            cx.out.push(Action::Resolve { host, bus_port: bus_port.unwrap_or(self.config.bus_port) });
+        for SeedHost { host, bus_port } in seeds {
+            cx.out.push(BusAction::Resolve { host, bus_port: bus_port.unwrap_or(self.config.bus_port) });
         }
     }
 
@@ -108,12 +108,12 @@ impl Machine {
                 started_ms: cx.now_ms,
                 answered_by: None,
             });
-            cx.out.push(Action::Connect { link, ip, bus_port });
+            cx.out.push(BusAction::Connect { link, ip, bus_port });
         }
     }
 
     /// Processes the reply to a probe, and closes its link.
-    pub(super) fn finish_probe(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    pub(super) fn finish_probe(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) {
         if let Some(probe) = self.discovery.probes.iter_mut().find(|probe| probe.link == link) {
             probe.answered_by = Some(header.sender);
         }
@@ -123,7 +123,7 @@ impl Machine {
 }
 
 /// Returns the host name and port at which to look for a missing node.
-fn seed_of(node: &Node) -> Option<Seed> {
+fn seed_of(node: &Node) -> Option<SeedHost> {
     let address = if node.has(NodeFlags::NOADDR) { node.former_address } else { node.address };
     let ip = address.ip.as_str();
     // A host name in the IP field is resolved on every connection attempt, so it needs a lookup here only after the
@@ -131,5 +131,5 @@ fn seed_of(node: &Node) -> Option<Seed> {
     let is_former_name = node.has(NodeFlags::NOADDR) && ip.parse::<IpAddr>().is_err();
     let host = if node.hostname.is_empty() && is_former_name { ip } else { &node.hostname };
     let bus_port = Some(address.bus_port).filter(|port| *port != 0);
-    (!host.is_empty()).then(|| Seed { host: host.to_owned(), bus_port })
+    (!host.is_empty()).then(|| SeedHost { host: host.to_owned(), bus_port })
 }

@@ -15,8 +15,8 @@
 
 use super::discovery::MISSING_AFTER_MS;
 use super::node::NodeIdx;
-use super::{Cx, LinkId, LogLevel, Machine, log};
-use crate::wire::{Header, HeartbeatKind, ShortMessage};
+use super::{BusStateMachine, Cx, LinkId, LogLevel, log};
+use crate::wire::{HeartbeatKind, MessageHeader, ShortMessage};
 
 /// The original process must reply within this time or a quarter of the node timeout, whichever is shorter.
 const ANSWER_MAX_MS: i64 = 2000;
@@ -33,9 +33,14 @@ pub(super) struct DuplicateIdCheck {
     is_logged: bool,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Whether a message on a new link must be ignored, because another process may still have the ID of its sender.
-    pub(super) fn may_be_from_copy(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) -> bool {
+    pub(super) fn may_be_from_copy(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: LinkId,
+        header: &MessageHeader<'_>,
+    ) -> bool {
         let is_new = |idx: &NodeIdx| {
             *idx != self.me && self.links.get(link).is_some_and(|link| link.node != Some(*idx))
         };

@@ -18,10 +18,10 @@
 use super::node::{Node, NodeIdx};
 use super::reelection::ReelectionReason;
 use super::send::PongRecipients;
-use super::{Cx, DatasetOrigin, Machine, MasterLinkState, notice};
+use super::{BusStateMachine, Cx, DatasetOrigin, MasterLinkState, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
-use crate::wire::Header;
+use crate::wire::MessageHeader;
 
 /// The delay that lets a master's replicas exchange their offsets.
 pub(super) const EXCHANGE_DELAY_MS: i64 = 200;
@@ -78,7 +78,7 @@ pub(crate) struct Election {
     rank_delay_ms: i64,
     /// Whether this election was already postponed for another replica of the same master.
     has_yielded: bool,
-    phase: Phase,
+    phase: ElectionPhase,
     /// The most recent reason for not failing over, kept to limit repeated log lines.
     obstacle: Option<FailoverBlocker>,
     logged_ms: i64,
@@ -86,7 +86,7 @@ pub(crate) struct Election {
 
 /// The phase of an election. See the diagram in the module documentation.
 #[derive(Default)]
-enum Phase {
+enum ElectionPhase {
     #[default]
     Scheduled,
     Asking {
@@ -118,37 +118,37 @@ impl Election {
     }
 
     fn attempts(&self) -> &[EpochVotes] {
-        if let Phase::Asking { attempts, .. } = &self.phase { attempts } else { &[] }
+        if let ElectionPhase::Asking { attempts, .. } = &self.phase { attempts } else { &[] }
     }
 
     fn attempts_mut(&mut self) -> &mut [EpochVotes] {
-        if let Phase::Asking { attempts, .. } = &mut self.phase { attempts } else { &mut [] }
+        if let ElectionPhase::Asking { attempts, .. } = &mut self.phase { attempts } else { &mut [] }
     }
 
     /// Whether votes must be requested, for the first time or again. Requires: the election has started.
     fn is_request_due(&self, now_ms: i64) -> bool {
         match self.phase {
-            Phase::Scheduled => true,
-            Phase::Asking { retry_ms, repeat_ms, .. } => {
+            ElectionPhase::Scheduled => true,
+            ElectionPhase::Asking { retry_ms, repeat_ms, .. } => {
                 retry_ms.into_iter().chain(repeat_ms).any(|at_ms| at_ms <= now_ms)
             }
-            Phase::Expired => false,
+            ElectionPhase::Expired => false,
         }
     }
 
     /// Records a vote request in a new epoch.
     fn ask(&mut self, epoch: Epoch, repeat_ms: Option<i64>) {
         let mut attempts = match std::mem::take(&mut self.phase) {
-            Phase::Asking { attempts, .. } => attempts,
-            Phase::Scheduled | Phase::Expired => Vec::new(),
+            ElectionPhase::Asking { attempts, .. } => attempts,
+            ElectionPhase::Scheduled | ElectionPhase::Expired => Vec::new(),
         };
         attempts.push(EpochVotes { epoch, voters: Vec::new() });
-        self.phase = Phase::Asking { attempts, retry_ms: None, repeat_ms };
+        self.phase = ElectionPhase::Asking { attempts, retry_ms: None, repeat_ms };
     }
 
     /// Discards the votes, and delays the start until at least `until_ms`.
     fn postpone(&mut self, until_ms: i64) {
-        (self.phase, self.starts_ms) = (Phase::Scheduled, self.starts_ms.max(until_ms));
+        (self.phase, self.starts_ms) = (ElectionPhase::Scheduled, self.starts_ms.max(until_ms));
     }
 
     pub(super) fn forget_node(&mut self, idx: NodeIdx) {
@@ -160,14 +160,14 @@ impl Election {
     /// Reschedules an in-sync member's next vote request. Called when the master is flagged FAIL, because voters that
     /// do not support in-sync sets refuse all earlier requests.
     pub(super) fn repeat_at(&mut self, at_ms: i64) {
-        if let Phase::Asking { repeat_ms: Some(repeat_ms), .. } = &mut self.phase {
+        if let ElectionPhase::Asking { repeat_ms: Some(repeat_ms), .. } = &mut self.phase {
             *repeat_ms = at_ms;
         }
     }
 
     /// Whether this replica has requested votes, and can still win with them.
     pub(super) fn is_candidate(&self) -> bool {
-        matches!(self.phase, Phase::Asking { .. })
+        matches!(self.phase, ElectionPhase::Asking { .. })
     }
 }
 
@@ -194,7 +194,7 @@ impl FailoverBlocker {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Runs the next step of the election, if it is due. Called on every tick and after relevant state changes.
     pub(super) fn advance_election(&mut self, cx: &mut Cx<'_>) {
         self.expire_manual_failover(cx);
@@ -233,7 +233,7 @@ impl Machine {
         } else if age_ms > timeout_ms {
             self.log_obstacle(cx, master, FailoverBlocker::Expired);
             let was_candidate = self.election.is_candidate();
-            self.election.phase = Phase::Expired;
+            self.election.phase = ElectionPhase::Expired;
             if was_candidate && self.is_synchronous() {
                 self.announce_withdrawal(cx);
             }
@@ -450,7 +450,7 @@ impl Machine {
     /// Extends the election delay if this replica's rank has worsened.
     fn update_rank(&mut self, cx: &mut Cx<'_>, master: NodeIdx, cause: ElectionCause) {
         let added_ms = self.rank_delay_ms(master) - self.election.rank_delay_ms;
-        let has_started = !matches!(self.election.phase, Phase::Scheduled);
+        let has_started = !matches!(self.election.phase, ElectionPhase::Scheduled);
         if has_started
             || matches!(cause, ElectionCause::Manual | ElectionCause::Silent | ElectionCause::Opposed(_))
             || added_ms <= 0
@@ -488,7 +488,12 @@ impl Machine {
 
     /// Schedules a retry if a message suggests that the voters refused the latest attempt: another node has requested
     /// votes in the same epoch or won it, or a greater epoch exists.
-    pub(super) fn watch_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, is_vote_request: bool) {
+    pub(super) fn watch_epochs(
+        &mut self,
+        cx: &mut Cx<'_>,
+        header: &MessageHeader<'_>,
+        is_vote_request: bool,
+    ) {
         let Some(epoch) = self.election.attempts().last().map(|attempt| attempt.epoch) else { return };
         let is_taken = header.config_epoch == epoch || (is_vote_request && header.current_epoch == epoch);
         if is_taken || header.current_epoch > epoch {
@@ -498,7 +503,7 @@ impl Machine {
 
     /// Schedules a retry with randomized exponential backoff, so that competing candidates stop colliding.
     pub(super) fn retry_election(&mut self, cx: &mut Cx<'_>) {
-        if let Phase::Asking { attempts, retry_ms: retry_ms @ None, .. } = &mut self.election.phase {
+        if let ElectionPhase::Asking { attempts, retry_ms: retry_ms @ None, .. } = &mut self.election.phase {
             let delay_ms = RETRY_DELAY_MS << ((attempts.len() - 1) / 2).min(6);
             *retry_ms = Some(cx.now_ms + cx.rng.i64(delay_ms..delay_ms * 3));
         }

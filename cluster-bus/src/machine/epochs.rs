@@ -1,11 +1,11 @@
 //! Changes to configuration epochs that need no election.
 
 use super::node::NodeIdx;
-use super::{Cx, LogLevel, Machine, log, notice};
+use super::{BusStateMachine, Cx, LogLevel, log, notice};
 use crate::id::Epoch;
-use crate::wire::Header;
+use crate::wire::MessageHeader;
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the greatest known epoch.
     pub(super) fn max_epoch(&self) -> Epoch {
         self.nodes.iter().map(|(_, node)| node.config_epoch).fold(self.current_epoch, Epoch::max)
@@ -13,7 +13,7 @@ impl Machine {
 
     /// Takes a new configuration epoch without votes, for CLUSTER BUMPEPOCH, a migration or a takeover. Returns false
     /// if this node already has the greatest epoch. Another master may take the same epoch: see
-    /// [`resolve_epoch_collision`](Machine::resolve_epoch_collision).
+    /// [`resolve_epoch_collision`](BusStateMachine::resolve_epoch_collision).
     pub(super) fn bump_without_consensus(&mut self, cx: &mut Cx<'_>) -> bool {
         let mine = self.me().config_epoch;
         if mine != Epoch(0) && mine == self.max_epoch() {
@@ -39,7 +39,12 @@ impl Machine {
 
     /// If this node and another master have the same epoch, the one with the smaller ID takes a new epoch. The node
     /// with the greatest ID never changes its epoch, so the process terminates.
-    pub(super) fn resolve_epoch_collision(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn resolve_epoch_collision(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: NodeIdx,
+        header: &MessageHeader<'_>,
+    ) {
         let other = &self.nodes[sender];
         let me = self.me();
         let collides = other.is_master()

@@ -135,16 +135,16 @@ impl std::error::Error for CommandError {}
 
 /// The result of CLUSTER BUMPEPOCH.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BumpOutcome {
+pub enum BumpEpochOutcome {
     Bumped(Epoch),
     Still(Epoch),
 }
 
-impl fmt::Display for BumpOutcome {
+impl fmt::Display for BumpEpochOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BumpOutcome::Bumped(epoch) => write!(f, "BUMPED {epoch}"),
-            BumpOutcome::Still(epoch) => write!(f, "STILL {epoch}"),
+            BumpEpochOutcome::Bumped(epoch) => write!(f, "BUMPED {epoch}"),
+            BumpEpochOutcome::Still(epoch) => write!(f, "STILL {epoch}"),
         }
     }
 }

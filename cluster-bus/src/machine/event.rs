@@ -15,17 +15,17 @@ pub struct Cx<'a> {
     pub steady_ms: i64,
     pub rng: &'a mut fastrand::Rng,
     /// The actions are appended here. The caller must carry them out in this order.
-    pub out: &'a mut Vec<Action>,
+    pub out: &'a mut Vec<BusAction>,
 }
 
 impl<'a> Cx<'a> {
     /// Creates a context that also uses `now_ms` as the monotonic time. Requires: the clock never jumps.
-    pub fn new(now_ms: i64, rng: &'a mut fastrand::Rng, out: &'a mut Vec<Action>) -> Cx<'a> {
+    pub fn new(now_ms: i64, rng: &'a mut fastrand::Rng, out: &'a mut Vec<BusAction>) -> Cx<'a> {
         Cx { now_ms, steady_ms: now_ms, rng, out }
     }
 }
 
-/// Identifies a connection between two nodes. The state machine assigns outgoing IDs ([`Action::Connect`]), and the
+/// Identifies a connection between two nodes. The state machine assigns outgoing IDs ([`BusAction::Connect`]), and the
 /// caller assigns incoming IDs ([`LinkId::incoming`]). The two ranges do not overlap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(u64);
@@ -56,7 +56,7 @@ impl fmt::Debug for LinkId {
 
 /// An input to the state machine. Events for closed links are ignored.
 #[derive(Debug)]
-pub enum Event<'a> {
+pub enum BusEvent<'a> {
     /// Triggers periodic work. Send it every 100 ms, as Redis does. A longer interval is safe, but slows the node's
     /// reactions.
     Tick,
@@ -72,17 +72,17 @@ pub enum Event<'a> {
     LinkAborted { link: LinkId },
     /// Another node has connected. The addresses come from the socket.
     IncomingOpened { link: LinkId, peer_ip: NodeIp, local_ip: NodeIp, endpoints: EndpointsDigest },
-    /// A result of [`Action::Resolve`]. Send one event per resolved address.
+    /// A result of [`BusAction::Resolve`]. Send one event per resolved address.
     Resolved { ip: NodeIp, bus_port: u16 },
     /// A complete message has arrived, as returned by [`Deframer`](crate::wire::Deframer).
     Packet { link: LinkId, frame: &'a [u8] },
     /// Reports the server's replication state. Send it before each tick. While
-    /// [`Machine::wants_polling`](super::Machine::wants_polling) returns true, also send it whenever the offset
+    /// [`BusStateMachine::wants_polling`](super::BusStateMachine::wants_polling) returns true, also send it whenever the offset
     /// changes.
     Replication(ReplicationStatus),
-    /// The response to [`Action::PauseWrites`]: all running writes have finished, and `repl_offset` is final.
+    /// The response to [`BusAction::PauseWrites`]: all running writes have finished, and `repl_offset` is final.
     WritesPaused { repl_offset: u64 },
-    /// nodes.conf is on disk. `set_changes` is the value of [`Machine::set_changes`](super::Machine::set_changes) when
+    /// nodes.conf is on disk. `set_changes` is the value of [`BusStateMachine::set_changes`](super::BusStateMachine::set_changes) when
     /// the text was generated.
     Saved { set_changes: u64 },
 }
@@ -169,13 +169,13 @@ pub enum LogLevel {
 
 /// An output of the state machine. The caller must execute actions in the order given.
 ///
-/// **Invariant:** the actions of one call begin with [`SaveConfig`](Action::SaveConfig), so that a vote or a new epoch
-/// is on disk before it is sent. Role changes follow, then [`RoutingChanged`](Action::RoutingChanged), then
-/// [`ResumeWrites`](Action::ResumeWrites), then messages. The order matters because clients can run commands between
+/// **Invariant:** the actions of one call begin with [`SaveConfig`](BusAction::SaveConfig), so that a vote or a new epoch
+/// is on disk before it is sent. Role changes follow, then [`RoutingChanged`](BusAction::RoutingChanged), then
+/// [`ResumeWrites`](BusAction::ResumeWrites), then messages. The order matters because clients can run commands between
 /// two actions: if a replaced master resumed writes first, it could accept a write that is then lost.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Action {
-    /// Write [`Machine::nodes_conf`](super::Machine::nodes_conf) to disk. With `fsync`, this must be complete before
+pub enum BusAction {
+    /// Write [`BusStateMachine::nodes_conf`](super::BusStateMachine::nodes_conf) to disk. With `fsync`, this must be complete before
     /// the actions that follow.
     SaveConfig {
         fsync: bool,
@@ -195,8 +195,8 @@ pub enum Action {
     ResumeAsMaster,
     /// Delete all keys, because this replica has left its shard (CLUSTER RESET or CLUSTER REPLICATE NO ONE).
     FlushData,
-    /// Pause writes for a manual failover until [`Action::ResumeWrites`], or until the monotonic clock reaches
-    /// `until_ms`. Respond with [`Event::WritesPaused`] once all running writes have finished.
+    /// Pause writes for a manual failover until [`BusAction::ResumeWrites`], or until the monotonic clock reaches
+    /// `until_ms`. Respond with [`BusEvent::WritesPaused`] once all running writes have finished.
     PauseWrites {
         until_ms: i64,
     },
@@ -211,9 +211,9 @@ pub enum Action {
         /// written during the wait.
         was_postponed: bool,
     },
-    /// Get the new [`RoutingTable`](crate::RoutingTable) with [`Machine::routing`](super::Machine::routing).
+    /// Get the new [`RoutingTable`](crate::RoutingTable) with [`BusStateMachine::routing`](super::BusStateMachine::routing).
     RoutingChanged,
-    /// Look up the addresses of a host, and answer with [`Event::Resolved`].
+    /// Look up the addresses of a host, and answer with [`BusEvent::Resolved`].
     Resolve {
         host: String,
         bus_port: u16,
@@ -231,7 +231,7 @@ pub enum Action {
     /// Close the link. The caller reports no event for this.
     ///
     /// **Invariant:** the caller always closes a link with a TCP reset, whatever the reason. Other nodes interpret
-    /// [`Event::LinkClosed`] as the exit of this process.
+    /// [`BusEvent::LinkClosed`] as the exit of this process.
     Close {
         link: LinkId,
     },
@@ -247,23 +247,23 @@ pub enum Action {
     },
 }
 
-impl Action {
+impl BusAction {
     /// The sort key of the actions that run last, such as sending messages and logging.
     pub(crate) const LAST_PHASE: u8 = 5;
 
     /// Returns the sort key that orders the actions of one call.
     pub(crate) fn phase(&self) -> u8 {
         match self {
-            Action::SaveConfig { .. } => 0,
-            Action::ReplicateFrom { .. }
-            | Action::BecomeMaster
-            | Action::ResumeAsMaster
-            | Action::FlushData => 1,
-            Action::RoutingChanged => 2,
+            BusAction::SaveConfig { .. } => 0,
+            BusAction::ReplicateFrom { .. }
+            | BusAction::BecomeMaster
+            | BusAction::ResumeAsMaster
+            | BusAction::FlushData => 1,
+            BusAction::RoutingChanged => 2,
             // The sort is stable, so pauses and resumes keep their relative order.
-            Action::PauseWrites { .. } | Action::ResumeWrites => 3,
-            Action::DeleteSlotKeys { .. } => 4,
-            _ => Action::LAST_PHASE,
+            BusAction::PauseWrites { .. } | BusAction::ResumeWrites => 3,
+            BusAction::DeleteSlotKeys { .. } => 4,
+            _ => BusAction::LAST_PHASE,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Failure detection: an unreachable node is flagged PFAIL, and then FAIL once a majority of the masters report it.
 
 use super::node::NodeIdx;
-use super::{Cx, LogLevel, Machine, log, notice};
+use super::{BusStateMachine, Cx, LogLevel, log, notice};
 use crate::flags::NodeFlags;
 use crate::wire::HeartbeatKind;
 
@@ -15,7 +15,7 @@ const PFAIL_ANNOUNCEMENT_INTERVAL_MS: i64 = 1000;
 /// would delay replies to pings and so trigger further announcements.
 const PFAIL_ANNOUNCEMENT_MS_PER_MASTER: i64 = 200;
 
-impl Machine {
+impl BusStateMachine {
     pub(super) fn quorum(&self) -> usize {
         self.state.size / 2 + 1
     }

@@ -5,14 +5,19 @@
 //! because a node can restart with different server software.
 
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine};
+use super::{BusStateMachine, Cx, LinkId};
 use crate::for_clients::ClientFacingInfo;
 use crate::id::NodeIp;
-use crate::wire::{Extension, Header, HeartbeatKind};
+use crate::wire::{HeartbeatKind, MessageHeader, PingExtension};
 
-impl Machine {
+impl BusStateMachine {
     /// Records which extensions a link's peer supports.
-    pub(super) fn note_valkey_extensions(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    pub(super) fn note_valkey_extensions(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: LinkId,
+        header: &MessageHeader<'_>,
+    ) {
         let Some(entry) = self.links.get_mut(link) else { return };
         let was_known = std::mem::replace(&mut entry.has_valkey_extensions, header.has_valkey_extensions());
         // Send the extensions right away. The first ping on this link omitted them, which made the peer clear its
@@ -23,31 +28,31 @@ impl Machine {
     }
 
     /// Returns the extensions that carry this node's client-facing addresses and zone in a heartbeat on `link`.
-    pub(super) fn extensions_for_clients(&self, link: LinkId) -> Vec<Extension<'_>> {
+    pub(super) fn extensions_for_clients(&self, link: LinkId) -> Vec<PingExtension<'_>> {
         if !self.links.get(link).is_some_and(|link| link.has_valkey_extensions) {
             return Vec::new();
         }
         let ClientFacingInfo { ipv4, ipv6, tcp_port, tls_port, zone } = &self.me().for_clients;
         let extensions = [
-            (!ipv4.is_empty()).then_some(Extension::ClientIpv4(ipv4.as_str().as_bytes())),
-            (!ipv6.is_empty()).then_some(Extension::ClientIpv6(ipv6.as_str().as_bytes())),
-            (*tcp_port != 0).then_some(Extension::ClientTcpPort(*tcp_port)),
-            (*tls_port != 0).then_some(Extension::ClientTlsPort(*tls_port)),
-            (!zone.is_empty()).then_some(Extension::Zone(zone.as_bytes())),
+            (!ipv4.is_empty()).then_some(PingExtension::ClientIpv4(ipv4.as_str().as_bytes())),
+            (!ipv6.is_empty()).then_some(PingExtension::ClientIpv6(ipv6.as_str().as_bytes())),
+            (*tcp_port != 0).then_some(PingExtension::ClientTcpPort(*tcp_port)),
+            (*tls_port != 0).then_some(PingExtension::ClientTlsPort(*tls_port)),
+            (!zone.is_empty()).then_some(PingExtension::Zone(zone.as_bytes())),
         ];
         extensions.into_iter().flatten().collect()
     }
 
     /// Stores the client-facing addresses and zone from a heartbeat.
-    pub(super) fn process_for_clients(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
+    pub(super) fn process_for_clients(&mut self, sender: NodeIdx, extensions: &[PingExtension<'_>]) {
         let mut announced = ClientFacingInfo::default();
         for extension in extensions {
             match extension {
-                Extension::ClientIpv4(ip) => announced.ipv4 = NodeIp::from_bytes(ip).unwrap_or_default(),
-                Extension::ClientIpv6(ip) => announced.ipv6 = NodeIp::from_bytes(ip).unwrap_or_default(),
-                Extension::ClientTcpPort(port) => announced.tcp_port = *port,
-                Extension::ClientTlsPort(port) => announced.tls_port = *port,
-                Extension::Zone(zone) => announced.zone = String::from_utf8_lossy(zone).into_owned(),
+                PingExtension::ClientIpv4(ip) => announced.ipv4 = NodeIp::from_bytes(ip).unwrap_or_default(),
+                PingExtension::ClientIpv6(ip) => announced.ipv6 = NodeIp::from_bytes(ip).unwrap_or_default(),
+                PingExtension::ClientTcpPort(port) => announced.tcp_port = *port,
+                PingExtension::ClientTlsPort(port) => announced.tls_port = *port,
+                PingExtension::Zone(zone) => announced.zone = String::from_utf8_lossy(zone).into_owned(),
                 _ => {}
             }
         }

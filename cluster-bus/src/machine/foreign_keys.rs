@@ -7,13 +7,13 @@
 //! owner sends a reply that claims the slot and reports no migration to this shard.
 
 use super::node::NodeIdx;
-use super::{Cx, Machine, notice};
-use crate::wire::{Extension, HeartbeatKind, MigrationDirection};
+use super::{BusStateMachine, Cx, notice};
+use crate::wire::{HeartbeatKind, MigrationDirection, PingExtension};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::collections::BTreeSet;
 
-impl Machine {
+impl BusStateMachine {
     /// Checks the slots of the keys that this master loaded at startup, and claims any that have no owner. Returns the
     /// slots whose keys will be deleted once other masters confirm that they own them.
     pub fn account_for_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
@@ -31,7 +31,7 @@ impl Machine {
     }
 
     /// Checks the slots of the keys that this node holds after its promotion. Returns the slots whose keys will be
-    /// deleted once other masters confirm that they own them. Unlike [`Machine::account_for_keys`], does not claim
+    /// deleted once other masters confirm that they own them. Unlike [`BusStateMachine::account_for_keys`], does not claim
     /// unowned slots.
     pub fn account_for_inherited_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
         // Redis does not tell its replicas which slots it imports, so these keys may be the only copy. Marking their
@@ -87,13 +87,15 @@ impl Machine {
 
     /// Resolves the unconfirmed slots that `sender` owns: marks each as importing if `sender` is migrating it, and as
     /// lost otherwise. Requires: the slot claims in the sender's reply have been processed.
-    pub(super) fn confirm_foreign_slots(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
+    pub(super) fn confirm_foreign_slots(&mut self, sender: NodeIdx, extensions: &[PingExtension<'_>]) {
         if self.lost.unconfirmed.is_empty() {
             return;
         }
         let mut migrating = SlotSet::default();
         for extension in extensions {
-            if let Extension::OpenSlots { direction: MigrationDirection::Migrating, slots, .. } = extension {
+            if let PingExtension::OpenSlots { direction: MigrationDirection::Migrating, slots, .. } =
+                extension
+            {
                 migrating.extend(slots.iter().copied());
             }
         }

@@ -1,9 +1,9 @@
 //! Gossip: which nodes a heartbeat describes, and how received entries are processed.
 
 use super::node::{Node, NodeIdx};
-use super::{Cx, LogLevel, Machine, log};
+use super::{BusStateMachine, Cx, LogLevel, log};
 use crate::flags::NodeFlags;
-use crate::id::{Address, ShardId};
+use crate::id::{NodeAddress, ShardId};
 use crate::wire::GossipEntry;
 
 /// The minimum number of entries per heartbeat, if the cluster has enough nodes.
@@ -12,7 +12,7 @@ const MIN_ENTRIES: usize = 3;
 /// How far in the future a gossiped pong time may be. A later time is ignored, because the sender's clock is wrong.
 const CLOCK_TOLERANCE_MS: i64 = 500;
 
-impl Machine {
+impl BusStateMachine {
     /// Returns entries for a random tenth of the nodes, plus all PFAIL nodes. A tenth is enough for a majority of the
     /// masters to learn of a failure within twice the node timeout.
     pub(super) fn pick_gossip(&mut self, cx: &mut Cx<'_>) -> Vec<GossipEntry> {
@@ -147,9 +147,9 @@ impl Machine {
         self.todo.routing = true;
     }
 
-    fn gossiped_address(&self, entry: &GossipEntry) -> Address {
+    fn gossiped_address(&self, entry: &GossipEntry) -> NodeAddress {
         let (tcp_port, tls_port) = self.ports_from_wire(entry.port, entry.second_port);
-        Address { ip: entry.ip, tcp_port, tls_port, bus_port: entry.bus_port }
+        NodeAddress { ip: entry.ip, tcp_port, tls_port, bus_port: entry.bus_port }
     }
 }
 

@@ -10,7 +10,7 @@
 use super::election::EXCHANGE_DELAY_MS;
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
-use super::{Cx, LinkId, Machine, MasterLinkState, notice};
+use super::{BusStateMachine, Cx, LinkId, MasterLinkState, notice};
 use crate::flags::NodeFlags;
 use crate::wire::ShortMessage;
 
@@ -50,7 +50,7 @@ enum ShutdownStage {
 }
 
 #[derive(Default)]
-pub(crate) struct Handover {
+pub(crate) struct ShutdownHandover {
     departure: ShutdownStage,
     /// On a master: when the handover began. `asked_ms` is the time of its latest request to the replicas.
     began_ms: Option<i64>,
@@ -61,7 +61,7 @@ pub(crate) struct Handover {
     loss_noticed_ms: Option<i64>,
 }
 
-impl Handover {
+impl ShutdownHandover {
     pub(super) fn is_leaving(&self) -> bool {
         self.departure != ShutdownStage::No
     }
@@ -86,7 +86,7 @@ impl Handover {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Sets whether this node is shutting down. During a shutdown, it starts no automatic failover.
     pub fn set_leaving(&mut self, is_leaving: bool) {
         self.handover.departure = if is_leaving { ShutdownStage::Leaving } else { ShutdownStage::No };
@@ -95,7 +95,7 @@ impl Machine {
 
     /// Asks this master's replicas to take over. Call repeatedly until the result is `Done` or `Impossible`.
     ///
-    /// Requires: [`set_leaving`](Machine::set_leaving) has been called, and writes are paused at `repl_offset`.
+    /// Requires: [`set_leaving`](BusStateMachine::set_leaving) has been called, and writes are paused at `repl_offset`.
     pub fn hand_over(&mut self, cx: &mut Cx<'_>, repl_offset: u64) -> HandoverProgress {
         if !self.me().is_voter() && !self.slots.has_open() {
             return HandoverProgress::Done;

@@ -1,23 +1,23 @@
 //! Processing of PING, PONG and MEET: handshakes, failure flags, roles, slots and extensions.
 
 use super::node::{Node, NodeIdx, SupportedExtensions};
-use super::{Cx, LinkId, LogLevel, Machine, log};
+use super::{BusStateMachine, Cx, LinkId, LogLevel, log};
 use crate::flags::NodeFlags;
-use crate::id::{Address, NodeId, ShardId};
-use crate::wire::{Extension, GossipEntry, Header, HeartbeatKind};
+use crate::id::{NodeAddress, NodeId, ShardId};
+use crate::wire::{GossipEntry, HeartbeatKind, MessageHeader, PingExtension};
 use protocol::slot_set::bitmap_len;
 
-impl Machine {
+impl BusStateMachine {
     #[expect(clippy::too_many_arguments, reason = "the parts of one message")]
     pub(super) fn process_heartbeat(
         &mut self,
         cx: &mut Cx<'_>,
         link: LinkId,
         sender: Option<NodeIdx>,
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
         kind: HeartbeatKind,
         gossip: &[GossipEntry],
-        extensions: &[Extension<'_>],
+        extensions: &[PingExtension<'_>],
     ) {
         self.update_supported_extensions(sender, extensions);
         self.note_valkey_extensions(cx, link, header);
@@ -71,7 +71,7 @@ impl Machine {
 
     /// Whether a message was sent before the sender took its current configuration epoch. Each pair of nodes has two
     /// connections, so an old message can arrive after newer ones.
-    fn is_from_before_election(&self, sender: NodeIdx, header: &Header<'_>) -> bool {
+    fn is_from_before_election(&self, sender: NodeIdx, header: &MessageHeader<'_>) -> bool {
         let node = &self.nodes[sender];
         // The epoch alone does not reveal a message sent during the election, because a candidate already uses the
         // election's epoch. Such a message still names the sender's former master, so check for that too.
@@ -82,16 +82,16 @@ impl Machine {
         header.current_epoch < node.config_epoch || names_predecessor
     }
 
-    fn update_supported_extensions(&mut self, sender: Option<NodeIdx>, extensions: &[Extension<'_>]) {
+    fn update_supported_extensions(&mut self, sender: Option<NodeIdx>, extensions: &[PingExtension<'_>]) {
         let Some(sender) = sender else { return };
-        let full = extensions.iter().any(|ext| matches!(ext, Extension::ShardId(_)));
+        let full = extensions.iter().any(|ext| matches!(ext, PingExtension::ShardId(_)));
         self.nodes[sender].supported_extensions =
             if full { SupportedExtensions::All } else { SupportedExtensions::HostnameOnly };
     }
 
     /// Starts a handshake with an unknown node that sent a MEET. Its ID is accepted only from its reply to this node's
     /// PING.
-    fn accept_meet(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    fn accept_meet(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) {
         if header.sender == self.me().id {
             return;
         }
@@ -102,7 +102,12 @@ impl Machine {
 
     /// Adds a node with a random ID, which is replaced when the node replies. Returns false if there is already a
     /// handshake with this address, or if there are too many nodes.
-    pub(super) fn start_handshake(&mut self, cx: &mut Cx<'_>, address: Address, extra: NodeFlags) -> bool {
+    pub(super) fn start_handshake(
+        &mut self,
+        cx: &mut Cx<'_>,
+        address: NodeAddress,
+        extra: NodeFlags,
+    ) -> bool {
         let port = self.client_port(&address);
         let in_progress = self.nodes.iter().any(|(_, node)| {
             node.in_handshake()
@@ -130,8 +135,8 @@ impl Machine {
         cx: &mut Cx<'_>,
         link: LinkId,
         sender: Option<NodeIdx>,
-        header: &Header<'_>,
-        extensions: &[Extension<'_>],
+        header: &MessageHeader<'_>,
+        extensions: &[PingExtension<'_>],
     ) -> bool {
         let Some(idx) = self.links.get(link).and_then(|entry| entry.node) else { return false };
         if self.nodes[idx].in_handshake() {
@@ -163,7 +168,7 @@ impl Machine {
         link: LinkId,
         idx: NodeIdx,
         sender: Option<NodeIdx>,
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
     ) -> bool {
         if sender.is_some() || header.sender == self.me().id {
             if let Some(sender) = sender {
@@ -190,8 +195,8 @@ impl Machine {
     }
 
     /// Updates the NOFAILOVER flag, which the sender can change at any time. Such replicas do not count in
-    /// [`rank`](Machine::rank).
-    fn copy_no_failover(&mut self, sender: NodeIdx, header: &Header<'_>) {
+    /// [`rank`](BusStateMachine::rank).
+    fn copy_no_failover(&mut self, sender: NodeIdx, header: &MessageHeader<'_>) {
         let node = &mut self.nodes[sender];
         node.flags.remove(NodeFlags::NOFAILOVER);
         node.flags.insert(header.flags.only(NodeFlags::NOFAILOVER));
@@ -212,7 +217,7 @@ impl Machine {
 
     /// Marks a replaced master as a replica when it requests votes. The request can arrive before the heartbeat that
     /// announces its new role.
-    pub(super) fn process_role_of_candidate(&mut self, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn process_role_of_candidate(&mut self, sender: NodeIdx, header: &MessageHeader<'_>) {
         let node = &self.nodes[sender];
         let is_successor = |master: &Node| master.shard == node.shard && master.is_voter();
         let master = header.master.and_then(|id| self.nodes.find(&id));
@@ -221,7 +226,7 @@ impl Machine {
         }
     }
 
-    fn process_role(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    fn process_role(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &MessageHeader<'_>) {
         let Some(master) = header.master else {
             // A replica that becomes a master without claiming slots was reset, not promoted. Give it a new
             // `succession` ID, so that it is not mistaken for its former master's successor. Only Redis and Valkey
@@ -248,22 +253,25 @@ impl Machine {
     }
 
     /// Updates the shard of the sender. A node that sends no shard ID is in the shard of its master.
-    fn process_shard(&mut self, sender: NodeIdx, extensions: &[Extension<'_>]) {
-        let sent =
-            extensions.iter().find_map(|ext| if let Extension::ShardId(id) = ext { Some(*id) } else { None });
+    fn process_shard(&mut self, sender: NodeIdx, extensions: &[PingExtension<'_>]) {
+        let sent = extensions
+            .iter()
+            .find_map(|ext| if let PingExtension::ShardId(id) = ext { Some(*id) } else { None });
         let master = self.nodes[sender].master.unwrap_or(sender);
         self.set_shard(sender, sent.unwrap_or(self.nodes[master].shard));
     }
 
-    fn process_extensions(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, extensions: &[Extension<'_>]) {
+    fn process_extensions(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, extensions: &[PingExtension<'_>]) {
         let mut hostname = "";
         let mut human_nodename = "";
         for extension in extensions {
             match extension {
-                Extension::Hostname(name) => hostname = printable(name),
-                Extension::HumanNodename(name) => human_nodename = printable(name),
-                Extension::ForgottenNode { node, ttl_s } => self.process_forgotten(cx, sender, node, *ttl_s),
-                Extension::Unknown { extension_type } => {
+                PingExtension::Hostname(name) => hostname = printable(name),
+                PingExtension::HumanNodename(name) => human_nodename = printable(name),
+                PingExtension::ForgottenNode { node, ttl_s } => {
+                    self.process_forgotten(cx, sender, node, *ttl_s)
+                }
+                PingExtension::Unknown { extension_type } => {
                     let text = format!("Received unknown extension type {extension_type}");
                     log(cx, LogLevel::Debug, text);
                 }

@@ -6,15 +6,15 @@
 //! the link.
 
 use super::node::NodeIdx;
-use super::{Action, Cx, LinkId, Machine};
-use crate::wire::{Header, HeartbeatKind};
+use super::{BusAction, BusStateMachine, Cx, LinkId};
+use crate::wire::{HeartbeatKind, MessageHeader};
 use std::ops::RangeInclusive;
 
 /// Idle links are used only if the number of masters is in this range. Failover needs at least three masters. With more
 /// than 16, a quorum is likely to see a FIN even without the extra connections.
 const MASTERS: RangeInclusive<usize> = 3..=16;
 
-impl Machine {
+impl BusStateMachine {
     /// Opens the idle link to a node. Replaces a link that gets no reply, or that predates the node's restart.
     pub(super) fn keep_idle_link(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let node = &self.nodes[idx];
@@ -38,7 +38,7 @@ impl Machine {
         }
         let link = self.links.open_outgoing(Some(idx), ip, cx.now_ms);
         self.nodes[idx].idle_link = Some(link);
-        cx.out.push(Action::Connect { link, ip, bus_port });
+        cx.out.push(BusAction::Connect { link, ip, bus_port });
     }
 
     /// Returns the number of idle links. CLUSTER LINKS leaves them out, because tools expect two links for each node.
@@ -54,7 +54,7 @@ impl Machine {
     }
 
     /// Processes the PING or the PONG of an idle link.
-    pub(super) fn process_on_idle_link(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    pub(super) fn process_on_idle_link(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) {
         let Some(idx) = self.nodes.find(&header.sender).filter(|idx| *idx != self.me) else { return };
         let Some((entry, fields)) = self.links.get_mut(link).zip(header.balas) else { return };
         let is_new = entry.node.is_none();

@@ -28,7 +28,7 @@
 //! * With fewer than three masters, no replica can be elected, so no lease is needed.
 
 use super::node::{Node, NodeIdx};
-use super::{Cx, LinkId, Machine};
+use super::{BusStateMachine, Cx, LinkId};
 use crate::flags::NodeFlags;
 use crate::wire::{HeartbeatKind, ShortMessage};
 use std::cmp::Reverse;
@@ -78,7 +78,7 @@ fn usable_ms(promise_ms: i64) -> i64 {
     promise_ms - (promise_ms / 25 + 150).min(promise_ms / 5)
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the monotonic time until which this node may accept writes. Relevant only if
     /// [`RoutingTable::needs_lease`](crate::RoutingTable::needs_lease) is true.
     pub fn writes_until_ms(&self) -> i64 {

@@ -5,10 +5,10 @@
 //! exit, which can [force a master to stop accepting writes](super::closed_links).
 
 use super::node::NodeIdx;
-use super::{Action, Cx, LinkId, LogLevel, Machine, log};
+use super::{BusAction, BusStateMachine, Cx, LinkId, LogLevel, log};
 use crate::flags::NodeFlags;
 use crate::id::NodeIp;
-use crate::wire::{Header, HeartbeatKind, MessageType};
+use crate::wire::{HeartbeatKind, MessageHeader, MessageType};
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
 use std::collections::HashMap;
 
@@ -42,7 +42,7 @@ pub(crate) struct Link {
     pongs_until_drained: u32,
     /// The run ID of the process on the other side, if it sends one.
     pub peer_run: Option<u64>,
-    /// Whether the peer runs Valkey or Balas. See [`Header::has_valkey_extensions`].
+    /// Whether the peer runs Valkey or Balas. See [`MessageHeader::has_valkey_extensions`].
     pub has_valkey_extensions: bool,
     /// On a link to a replica: the last offset that this master announced.
     pub announced_offset: Option<u64>,
@@ -155,7 +155,7 @@ impl LinkTable {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the outgoing link to a node if it is established.
     pub(super) fn link_to(&self, idx: NodeIdx) -> Option<LinkId> {
         self.nodes[idx].link.filter(|link| self.links.is_up(*link))
@@ -192,7 +192,7 @@ impl Machine {
     }
 
     /// Updates a link with the run ID and endpoints from its peer's heartbeat.
-    pub(super) fn learn_about_link(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) {
+    pub(super) fn learn_about_link(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) {
         let Some(entry) = self.links.get_mut(link) else { return };
         entry.peer_run = header.balas.map(|fields| fields.run_id);
         entry.peer_endpoints = header.balas.and_then(|fields| fields.endpoints);
@@ -221,7 +221,7 @@ impl Machine {
         let address = node.address;
         let link = self.links.open_outgoing(Some(idx), address.ip, cx.now_ms);
         node.link = Some(link);
-        cx.out.push(Action::Connect { link, ip: address.ip, bus_port: address.bus_port });
+        cx.out.push(BusAction::Connect { link, ip: address.ip, bus_port: address.bus_port });
     }
 
     /// Sends the first message on a new link: MEET if the operator has called CLUSTER MEET for this node and it has not
@@ -261,7 +261,7 @@ impl Machine {
     pub(super) fn close_link(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         self.note_close(cx, link);
         if self.remove_link(link) {
-            cx.out.push(Action::Close { link });
+            cx.out.push(BusAction::Close { link });
         }
     }
 
@@ -303,7 +303,7 @@ impl Machine {
                 self.note_close(cx, link);
             }
             self.remove_link(link);
-            cx.out.push(Action::Close { link });
+            cx.out.push(BusAction::Close { link });
         }
     }
 

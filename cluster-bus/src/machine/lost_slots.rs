@@ -9,7 +9,7 @@
 
 use super::node::NodeIdx;
 use super::send::PongRecipients;
-use super::{Action, Cx, Machine};
+use super::{BusAction, BusStateMachine, Cx};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -37,7 +37,7 @@ impl LostSlots {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Deletes the keys in slots that `claimer` has taken from this master. The deletion is deferred if this master may
     /// have been replaced.
     pub(super) fn give_up_keys(&mut self, cx: &mut Cx<'_>, claimer: NodeIdx, slots: Vec<Slot>) {
@@ -46,7 +46,7 @@ impl Machine {
             || self.needs_lease() && self.writes_until_ms <= cx.steady_ms
             || !self.lost.slots.is_empty();
         if !may_be_replaced {
-            return cx.out.push(Action::DeleteSlotKeys { slots, was_postponed: false });
+            return cx.out.push(BusAction::DeleteSlotKeys { slots, was_postponed: false });
         }
         self.lost.slots.extend(slots);
         self.lost.restart_wait(cx.steady_ms);
@@ -88,7 +88,7 @@ impl Machine {
         let (due, kept): (Vec<Slot>, Vec<Slot>) = foreign.into_iter().partition(is_due);
         self.lost.slots.extend(kept);
         if !due.is_empty() {
-            cx.out.push(Action::DeleteSlotKeys { slots: due, was_postponed: true });
+            cx.out.push(BusAction::DeleteSlotKeys { slots: due, was_postponed: true });
         }
     }
 

@@ -15,9 +15,9 @@
 
 use super::node::NodeIdx;
 use super::send::PongRecipients;
-use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
+use super::{BusAction, BusStateMachine, CommandError, Cx, LogLevel, log, notice};
 use crate::in_sync::InSyncSetVersion;
-use crate::wire::{Header, HeartbeatKind};
+use crate::wire::{HeartbeatKind, MessageHeader};
 
 /// The options of CLUSTER FAILOVER.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,7 +89,7 @@ impl ManualFailover {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// CLUSTER FAILOVER, on a replica.
     pub fn failover(&mut self, cx: &mut Cx<'_>, mode: FailoverMode) -> Result<(), CommandError> {
         if self.me().is_master() {
@@ -163,7 +163,7 @@ impl Machine {
     /// Ends a manual failover, successful or not. The master resumes writes.
     pub(super) fn reset_manual_failover(&mut self, cx: &mut Cx<'_>) {
         if self.manual.replica.is_some() {
-            cx.out.push(Action::ResumeWrites);
+            cx.out.push(BusAction::ResumeWrites);
         }
         self.manual = ManualFailover::default();
     }
@@ -186,7 +186,7 @@ impl Machine {
     }
 
     /// Handles MFSTART, with which a replica asks this master to begin a manual failover.
-    pub(super) fn process_mf_start(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn process_mf_start(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &MessageHeader<'_>) {
         if self.nodes[sender].master != Some(self.me)
             || !self.me().is_master()
             || self.is_behind_predecessor(sender)
@@ -202,7 +202,7 @@ impl Machine {
         self.manual.replica = Some(sender);
         self.manual.replica_run = header.balas.map(|fields| fields.run_id);
         self.manual.is_rescue = header.balas.is_some_and(|fields| fields.is_rescuer);
-        cx.out.push(Action::PauseWrites {
+        cx.out.push(BusAction::PauseWrites {
             until_ms: cx.steady_ms + 2 * self.config.manual_failover_timeout_ms,
         });
         notice(cx, format!("Manual failover requested by replica {}.", self.label(sender)));
@@ -238,7 +238,12 @@ impl Machine {
     }
 
     /// On the replica: notes the offset at which the master paused writes.
-    pub(super) fn process_paused_offset(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn process_paused_offset(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: NodeIdx,
+        header: &MessageHeader<'_>,
+    ) {
         let awaited = self.manual.is_active()
             && self.me().is_replica()
             && self.me().master == Some(sender)

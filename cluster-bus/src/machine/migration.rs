@@ -1,7 +1,7 @@
 //! Replica migration: moves a spare replica to an orphaned master (one without working replicas).
 
 use super::node::{Node, NodeIdx};
-use super::{Cx, Machine, MasterLinkState, notice};
+use super::{BusStateMachine, Cx, MasterLinkState, notice};
 use crate::flags::NodeFlags;
 
 /// How long a master must be orphaned before a replica migrates to it. The delay gives replicas time to announce their
@@ -10,7 +10,7 @@ const ORPHANED_MS: i64 = 5000;
 
 /// A summary of how working replicas are distributed across the masters.
 #[derive(Clone, Copy, Default)]
-pub(super) struct ReplicaCounts {
+pub(super) struct ReplicaDistribution {
     pub orphaned_masters: usize,
     /// The greatest number of working replicas of one master.
     pub most: usize,
@@ -18,7 +18,7 @@ pub(super) struct ReplicaCounts {
     pub mine: usize,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns a master's replicas. If this shard is synchronous, omits replicas that cannot join an in-sync set.
     fn useful_replicas(&self, master: NodeIdx) -> impl Iterator<Item = NodeIdx> {
         let can_join =
@@ -43,8 +43,8 @@ impl Machine {
         self.useful_replicas(master).filter(stays).count() >= self.config.migration_barrier.max(members)
     }
 
-    pub(super) fn count_replicas(&self) -> ReplicaCounts {
-        let mut counts = ReplicaCounts::default();
+    pub(super) fn count_replicas(&self) -> ReplicaDistribution {
+        let mut counts = ReplicaDistribution::default();
         let masters = self.nodes.iter().filter(|(_, node)| {
             let is_excluded = node.has(NodeFlags::NOADDR.with(NodeFlags::HANDSHAKE));
             node.is_master() && !node.is_failed() && !is_excluded

@@ -1,5 +1,5 @@
-//! The state machine of one node on the cluster bus. It does no IO: the caller passes [`Event`]s and carries out the
-//! resulting [`Action`]s.
+//! The state machine of one node on the cluster bus. It does no IO: the caller passes [`BusEvent`]s and carries out the
+//! resulting [`BusAction`]s.
 //!
 //! ```text
 //!   sockets ──Packet, LinkUp…──▶ ┌─────────┐ ──Send, Connect, Close──▶ sockets
@@ -67,21 +67,23 @@ mod transfers;
 mod views;
 mod vote;
 
-pub use config::Config;
-pub use error::{BumpOutcome, CommandError};
-pub use event::{Action, Cx, DatasetOrigin, Event, LinkId, LogLevel, MasterLinkState, ReplicationStatus};
+pub use config::BusConfig;
+pub use error::{BumpEpochOutcome, CommandError};
+pub use event::{
+    BusAction, BusEvent, Cx, DatasetOrigin, LinkId, LogLevel, MasterLinkState, ReplicationStatus,
+};
 pub use handover::HandoverProgress;
 pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
-pub use open_slots::{ReplicaSoftware, SlotChange};
-pub use protocol::Seed;
-pub use stats::{ClusterSummary, FailoverStats, FailoverTiming, Stats};
+pub use open_slots::{ReplicaSoftware, SetSlotAction};
+pub use protocol::SeedHost;
+pub use stats::{BusStats, ClusterSummary, FailoverStats, FailoverTiming};
 pub use views::{LinkView, NodeView, ShardView, SlotRangeView};
 
 use crate::id::{Epoch, NodeId, NodeIp};
 use discovery::AddressDiscovery;
 use election::Election;
-use handover::Handover;
+use handover::ShutdownHandover;
 use in_sync::InSyncState;
 use links::LinkTable;
 use manual::ManualFailover;
@@ -89,15 +91,15 @@ use node::{Node, NodeIdx, NodeTable};
 use obligations::VoterObligations;
 use open_slots::MasterOpenSlots;
 use open_slots::PendingAnnouncements;
-use process_end::SyncEvidence;
+use process_end::CaughtUpEvidence;
 use slot_table::SlotTable;
-use state::ClusterState;
+use state::ClusterHealth;
 use std::collections::BTreeMap;
 use transfers::TransferTable;
 
 /// The state machine of one node on the cluster bus.
-pub struct Machine {
-    config: Config,
+pub struct BusStateMachine {
+    config: BusConfig,
     me: NodeIdx,
     /// A random ID that distinguishes this process from other runs of the same node.
     run_id: u64,
@@ -108,11 +110,11 @@ pub struct Machine {
     lost: lost_slots::LostSlots,
     links: LinkTable,
     current_epoch: Epoch,
-    state: ClusterState,
+    state: ClusterHealth,
     election: Election,
     obligations: VoterObligations,
     manual: ManualFailover,
-    handover: Handover,
+    handover: ShutdownHandover,
     discovery: AddressDiscovery,
     challenges: Vec<duplicates::DuplicateIdCheck>,
     /// Another process is running with this node's ID, so the local process stays out of the cluster.
@@ -120,25 +122,25 @@ pub struct Machine {
     master_open_slots: MasterOpenSlots,
     transfers: TransferTable,
     announcements: PendingAnnouncements,
-    sync: SyncEvidence,
+    sync: CaughtUpEvidence,
     in_sync: InSyncState,
     /// This replica's master is in the same shard as its previous master.
     follows_successor: bool,
     /// When this master noticed that another shard's master has the same shard ID, in monotonic time.
     shard_shared_since_ms: Option<i64>,
     replication: ReplicationStatus,
-    /// The master and its address in the last [`Action::ReplicateFrom`].
+    /// The master and its address in the last [`BusAction::ReplicateFrom`].
     replicates_from: Option<(NodeId, NodeIp, u16)>,
     /// Forgotten nodes, each with the time until which gossip may not add it again.
     blacklist: BTreeMap<NodeId, i64>,
-    stats: Stats,
+    stats: BusStats,
     /// The number of heartbeats sent. With [`Node::gossiped_in`], it prevents two entries about one node in one
     /// heartbeat.
     heartbeats_sent: u64,
     last_sample_ms: i64,
     /// The number of nodes in PFAIL at the last tick.
     pfail_nodes: usize,
-    /// When new PFAIL nodes were last announced to the masters. See [`announce_pfail`](Machine::announce_pfail).
+    /// When new PFAIL nodes were last announced to the masters. See [`announce_pfail`](BusStateMachine::announce_pfail).
     last_pfail_announcement_ms: i64,
     pfail_announcement_pending: bool,
     /// The monotonic time until which this master may accept writes.
@@ -181,35 +183,37 @@ impl DeferredTasks {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Processes one event, and appends the resulting actions to `cx.out`.
-    pub fn step(&mut self, cx: &mut Cx<'_>, event: Event<'_>) {
+    pub fn step(&mut self, cx: &mut Cx<'_>, event: BusEvent<'_>) {
         let start = cx.out.len();
         match event {
-            Event::Tick | Event::Resolved { .. } if self.is_duplicate => {}
-            Event::IncomingOpened { link, .. } if self.is_duplicate => cx.out.push(Action::Close { link }),
-            Event::Tick => self.tick(cx),
-            Event::LinkUp { link, endpoints } => self.link_up(cx, link, endpoints),
-            Event::LinkDown { link } => {
+            BusEvent::Tick | BusEvent::Resolved { .. } if self.is_duplicate => {}
+            BusEvent::IncomingOpened { link, .. } if self.is_duplicate => {
+                cx.out.push(BusAction::Close { link })
+            }
+            BusEvent::Tick => self.tick(cx),
+            BusEvent::LinkUp { link, endpoints } => self.link_up(cx, link, endpoints),
+            BusEvent::LinkDown { link } => {
                 self.remove_link(link);
             }
-            Event::LinkClosed { link } => self.link_closed(cx, link),
-            Event::LinkOverflowed { link } => self.link_overflowed(cx, link),
-            Event::LinkAborted { link } => self.link_aborted(cx, link),
-            Event::IncomingOpened { link, peer_ip, local_ip, endpoints } => {
+            BusEvent::LinkClosed { link } => self.link_closed(cx, link),
+            BusEvent::LinkOverflowed { link } => self.link_overflowed(cx, link),
+            BusEvent::LinkAborted { link } => self.link_aborted(cx, link),
+            BusEvent::IncomingOpened { link, peer_ip, local_ip, endpoints } => {
                 self.links.open_incoming(link, peer_ip, local_ip, endpoints, cx.now_ms);
             }
-            Event::Resolved { ip, bus_port } => self.probe(cx, ip, bus_port),
-            Event::Packet { link, frame } => self.process_packet(cx, link, frame),
-            Event::Replication(facts) => self.set_replication(cx, facts),
-            Event::WritesPaused { repl_offset } => self.writes_paused(cx, repl_offset),
-            Event::Saved { set_changes } => self.sets_saved(cx, set_changes),
+            BusEvent::Resolved { ip, bus_port } => self.probe(cx, ip, bus_port),
+            BusEvent::Packet { link, frame } => self.process_packet(cx, link, frame),
+            BusEvent::Replication(facts) => self.set_replication(cx, facts),
+            BusEvent::WritesPaused { repl_offset } => self.writes_paused(cx, repl_offset),
+            BusEvent::Saved { set_changes } => self.sets_saved(cx, set_changes),
         }
         self.finish_call(cx, start);
     }
 
     /// Applies new settings.
-    pub fn reconfigure(&mut self, cx: &mut Cx<'_>, config: Config) {
+    pub fn reconfigure(&mut self, cx: &mut Cx<'_>, config: BusConfig) {
         let start = cx.out.len();
         let before = std::mem::replace(&mut self.config, config);
         if self.config.promise_ms() < before.promise_ms() {
@@ -270,13 +274,13 @@ impl Machine {
         }
         let todo = std::mem::take(&mut self.todo);
         if todo.save {
-            cx.out.push(Action::SaveConfig { fsync: todo.fsync });
+            cx.out.push(BusAction::SaveConfig { fsync: todo.fsync });
         }
         if todo.routing {
-            cx.out.push(Action::RoutingChanged);
+            cx.out.push(BusAction::RoutingChanged);
         }
-        if cx.out[start..].iter().any(|action| action.phase() < Action::LAST_PHASE) {
-            cx.out[start..].sort_by_key(Action::phase);
+        if cx.out[start..].iter().any(|action| action.phase() < BusAction::LAST_PHASE) {
+            cx.out[start..].sort_by_key(BusAction::phase);
         }
         if cfg!(debug_assertions) {
             self.obligations.assert_invariants();
@@ -363,7 +367,7 @@ impl Machine {
 }
 
 fn log(cx: &mut Cx<'_>, level: LogLevel, text: String) {
-    cx.out.push(Action::Log { level, text });
+    cx.out.push(BusAction::Log { level, text });
 }
 
 fn notice(cx: &mut Cx<'_>, text: String) {

@@ -2,12 +2,12 @@
 
 use crate::flags::NodeFlags;
 use crate::for_clients::ClientFacingInfo;
-use crate::id::{Address, Epoch, NodeId, ShardId};
+use crate::id::{Epoch, NodeAddress, NodeId, ShardId};
 use crate::machine::LinkId;
-use crate::machine::in_sync::PeerState;
+use crate::machine::in_sync::InSyncPeerState;
 use crate::machine::lease::Lease;
-use crate::machine::process_end::MasterProcess;
-use crate::wire::Header;
+use crate::machine::process_end::MasterProcessStatus;
+use crate::wire::MessageHeader;
 use protocol::slot_set::SlotSet;
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
@@ -31,8 +31,8 @@ pub(crate) enum SupportedExtensions {
 
 /// The protocol features that a node supports, according to its last message.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Capabilities {
-    /// The node's messages contain [`BalasFields`](crate::wire::BalasFields).
+pub(crate) struct NodeCapabilities {
+    /// The node's messages contain [`BalasHeaderFields`](crate::wire::BalasHeaderFields).
     pub is_balas: bool,
     /// The node runs Valkey 8 or later.
     pub is_valkey: bool,
@@ -46,9 +46,9 @@ pub(crate) struct Capabilities {
     pub knows_transfers: bool,
 }
 
-impl Capabilities {
-    fn of(header: &Header<'_>) -> Capabilities {
-        Capabilities {
+impl NodeCapabilities {
+    fn of(header: &MessageHeader<'_>) -> NodeCapabilities {
+        NodeCapabilities {
             is_balas: header.balas.is_some(),
             is_valkey: header.flags.any(NodeFlags::VALKEY),
             grants_leases: header.grants_leases,
@@ -89,9 +89,9 @@ pub(crate) struct Node {
     pub repl_offset: u64,
     /// The node's `cluster-replica-priority`, or 0 if it does not run Balas.
     pub priority: u32,
-    pub address: Address,
+    pub address: NodeAddress,
     /// If NOADDR is set: the peer's old address, at which a different node has replied.
-    pub former_address: Address,
+    pub former_address: NodeAddress,
     pub hostname: String,
     pub human_nodename: String,
     pub for_clients: ClientFacingInfo,
@@ -102,14 +102,14 @@ pub(crate) struct Node {
     /// The masters that reported this node as failing, and when each did so last.
     pub fail_reports: Vec<(NodeIdx, i64)>,
     pub supported_extensions: SupportedExtensions,
-    pub abilities: Capabilities,
+    pub abilities: NodeCapabilities,
     /// Set while the peer is loading its files at startup, and between failed attempts.
-    pub startup: Option<Startup>,
+    pub startup: Option<PeerLoadAttempts>,
     /// The `currentEpoch` in the peer's last message.
     pub heard_epoch: Epoch,
-    pub process: MasterProcess,
+    pub process: MasterProcessStatus,
     pub lease: Lease,
-    pub in_sync: PeerState,
+    pub in_sync: InSyncPeerState,
     /// When the peer may have mistaken a [closed link](super::closed_links) for the local process exiting, in monotonic
     /// time.
     pub in_doubt_since_ms: Option<i64>,
@@ -122,13 +122,13 @@ pub(crate) struct Node {
     pub has_failed_unseen: bool,
     /// When the last MEET was sent to the peer, if it has not connected back yet.
     pub unanswered_meet_ms: Option<i64>,
-    /// The sequence number of the last heartbeat that gossiped about the peer. See `Machine::heartbeats_sent`.
+    /// The sequence number of the last heartbeat that gossiped about the peer. See `BusStateMachine::heartbeats_sent`.
     pub gossiped_in: u64,
 }
 
 /// A peer's attempts to load its files. Times are in Unix milliseconds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Startup {
+pub(crate) struct PeerLoadAttempts {
     pub since_ms: i64,
     /// The process that made the first attempt.
     first_run_id: u64,
@@ -163,8 +163,8 @@ impl Node {
             orphaned_ms: 0,
             repl_offset: 0,
             priority: 0,
-            address: Address::default(),
-            former_address: Address::default(),
+            address: NodeAddress::default(),
+            former_address: NodeAddress::default(),
             hostname: String::new(),
             human_nodename: String::new(),
             for_clients: ClientFacingInfo::default(),
@@ -172,12 +172,12 @@ impl Node {
             inbound: None,
             fail_reports: Vec::new(),
             supported_extensions: SupportedExtensions::default(),
-            abilities: Capabilities::default(),
+            abilities: NodeCapabilities::default(),
             startup: None,
             heard_epoch: Epoch(0),
-            process: MasterProcess::default(),
+            process: MasterProcessStatus::default(),
             lease: Lease::default(),
-            in_sync: PeerState::default(),
+            in_sync: InSyncPeerState::default(),
             in_doubt_since_ms: None,
             has_closed_idle_link: false,
             idle_link: None,
@@ -189,11 +189,11 @@ impl Node {
     }
 
     /// Marks the node as seen, and records the capabilities and status in its message header.
-    pub(super) fn note_sender(&mut self, now_ms: i64, header: &Header<'_>) {
+    pub(super) fn note_sender(&mut self, now_ms: i64, header: &MessageHeader<'_>) {
         self.seen_alive = true;
-        self.abilities = Capabilities::of(header);
+        self.abilities = NodeCapabilities::of(header);
         self.startup = header.balas.filter(|fields| fields.is_starting).map(|fields| {
-            let first = Startup { since_ms: now_ms, first_run_id: fields.run_id, failed_ms: None };
+            let first = PeerLoadAttempts { since_ms: now_ms, first_run_id: fields.run_id, failed_ms: None };
             let mut startup = self.startup.unwrap_or(first);
             // If the first process is still there, only its links have failed.
             startup.failed_ms.take_if(|_| fields.run_id == startup.first_run_id);
@@ -310,7 +310,7 @@ impl NodeTable {
 impl Index<NodeIdx> for NodeTable {
     type Output = Node;
 
-    /// Panics if the node has been removed. Stored indices never dangle, because `Machine::delete_node` removes them
+    /// Panics if the node has been removed. Stored indices never dangle, because `BusStateMachine::delete_node` removes them
     /// along with the node.
     fn index(&self, idx: NodeIdx) -> &Node {
         self.slab[usize::from(idx.0)].as_deref().expect("an index outlived its node")

@@ -8,9 +8,9 @@
 
 use super::node::NodeIdx;
 use super::send::PongRecipients;
-use super::{Cx, LinkId, Machine, notice};
+use super::{BusStateMachine, Cx, LinkId, notice};
 use crate::id::NodeId;
-use crate::wire::{Extension, HeartbeatKind, MigrationDirection};
+use crate::wire::{HeartbeatKind, MigrationDirection, PingExtension};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub(crate) type MasterOpenSlots = BTreeMap<Slot, (MigrationDirection, NodeId)>;
 
 /// A CLUSTER SETSLOT action. The arguments are unparsed node IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SlotChange<'a> {
+pub enum SetSlotAction<'a> {
     Migrating(&'a [u8]),
     Importing(&'a [u8]),
     Stable,
@@ -50,8 +50,8 @@ pub(super) struct PendingAnnouncements {
     last_ms: Option<i64>,
 }
 
-impl Machine {
-    /// Whether the caller should report the replication offset (`Event::Replication`) every few milliseconds, instead
+impl BusStateMachine {
+    /// Whether the caller should report the replication offset (`BusEvent::Replication`) every few milliseconds, instead
     /// of once per tick.
     pub fn wants_polling(&self) -> bool {
         self.wants_offsets() || self.announcements.claims || self.announcements.open_slots
@@ -99,7 +99,7 @@ impl Machine {
     ///
     /// A reply on an incoming link lists the slots that are migrating to the peer's shard, so that the peer [keeps the
     /// keys in those slots](super::foreign_keys).
-    pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
+    pub(super) fn open_slots_for(&self, link: LinkId, peer: NodeIdx) -> Vec<PingExtension<'static>> {
         let node = &self.nodes[peer];
         let is_follower = self.leads_to_follower(link, peer);
         if node.seen_alive && !node.abilities.is_balas {
@@ -120,7 +120,7 @@ impl Machine {
         }
         groups
             .into_iter()
-            .map(|((direction, node), slots)| Extension::OpenSlots { direction, node, slots })
+            .map(|((direction, node), slots)| PingExtension::OpenSlots { direction, node, slots })
             .collect()
     }
 
@@ -133,7 +133,12 @@ impl Machine {
     }
 
     /// Handles the open slots in a heartbeat. A replica stores its master's open slots.
-    pub(super) fn process_open_slots(&mut self, link: LinkId, sender: NodeIdx, extensions: &[Extension<'_>]) {
+    pub(super) fn process_open_slots(
+        &mut self,
+        link: LinkId,
+        sender: NodeIdx,
+        extensions: &[PingExtension<'_>],
+    ) {
         if !link.is_incoming() {
             return self.confirm_foreign_slots(sender, extensions);
         }
@@ -143,7 +148,7 @@ impl Machine {
         let imports = self.master_imports();
         let before = std::mem::take(&mut self.master_open_slots);
         for extension in extensions {
-            if let Extension::OpenSlots { direction, node, slots } = extension {
+            if let PingExtension::OpenSlots { direction, node, slots } = extension {
                 self.master_open_slots.extend(slots.iter().map(|slot| (*slot, (*direction, *node))));
             }
         }
@@ -168,7 +173,7 @@ impl Machine {
 
     /// Applies a CLUSTER SETSLOT from the replication stream. Valkey replicates the command before applying it, so this
     /// replica knows the new owner even if the master fails before announcing it.
-    pub fn follow_slot_change(&mut self, cx: &mut Cx<'_>, slot: Slot, change: SlotChange<'_>) {
+    pub fn follow_slot_change(&mut self, cx: &mut Cx<'_>, slot: Slot, change: SetSlotAction<'_>) {
         if !self.me().is_replica() {
             return;
         }
@@ -177,14 +182,14 @@ impl Machine {
         self.todo.save = true;
         let open = |direction, id| NodeId::parse(id).map(|id| (slot, (direction, id)));
         match change {
-            SlotChange::Migrating(id) => {
+            SetSlotAction::Migrating(id) => {
                 self.master_open_slots.extend(open(MigrationDirection::Migrating, id))
             }
-            SlotChange::Importing(id) => {
+            SetSlotAction::Importing(id) => {
                 self.master_open_slots.extend(open(MigrationDirection::Importing, id))
             }
-            SlotChange::Stable => {}
-            SlotChange::Node(id) => {
+            SetSlotAction::Stable => {}
+            SetSlotAction::Node(id) => {
                 if let Some(owner) = self.lookup(id).filter(|owner| self.nodes[*owner].is_master()) {
                     self.unassign(slot);
                     self.assign(slot, owner);

@@ -10,7 +10,7 @@
 //! master's *lease* (their temporary promise not to replace it) to expire.
 
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine, MasterLinkState, ReplicationStatus, notice};
+use super::{BusStateMachine, Cx, LinkId, MasterLinkState, ReplicationStatus, notice};
 use crate::wire::{HeartbeatKind, ShortMessage};
 use protocol::link::grace_period_ms;
 
@@ -25,7 +25,7 @@ const AFTER_STALL_MS: i64 = 1000;
 
 /// What this node knows about the process of another master.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct MasterProcess {
+pub(crate) struct MasterProcessStatus {
     /// The run ID of the latest process that was ready to serve.
     serving_run: Option<u64>,
     /// When that process ended, in Unix milliseconds.
@@ -35,7 +35,7 @@ pub(crate) struct MasterProcess {
 /// The observations from which a replica decides whether it has all of its master's writes. Times are Unix
 /// milliseconds.
 #[derive(Default)]
-pub(crate) struct SyncEvidence {
+pub(crate) struct CaughtUpEvidence {
     /// The latest offset that the master has announced.
     announced_offset: u64,
     /// When a link that carried offset announcements was closed. By then, all announcements have arrived.
@@ -49,7 +49,7 @@ pub(crate) struct SyncEvidence {
     resumed_ms: Option<i64>,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Records that the master on `link` is ready to serve, because it requested a lease or announced an offset.
     /// Returns false if the message may predate the exit of its process.
     pub(super) fn note_serving(&mut self, cx: &Cx<'_>, master: NodeIdx, link: LinkId) -> bool {
@@ -63,7 +63,7 @@ impl Machine {
         if is_same_run && before.ended_ms.is_some_and(is_from_before) {
             return false;
         }
-        self.nodes[master].process = MasterProcess { serving_run, ended_ms: None };
+        self.nodes[master].process = MasterProcessStatus { serving_run, ended_ms: None };
         self.nodes[master].startup = None;
         if self.me().master == Some(master) {
             self.sync.master_ended_ms = None;

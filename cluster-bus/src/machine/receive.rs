@@ -1,15 +1,15 @@
 //! Processing of received messages, by type.
 
 use super::node::NodeIdx;
-use super::{Action, Cx, LinkId, LogLevel, Machine, log, notice};
+use super::{BusAction, BusStateMachine, Cx, LinkId, LogLevel, log, notice};
 use crate::id::{Epoch, NodeId};
-use crate::wire::{Body, Header, Message, ShortMessage};
+use crate::wire::{Message, MessageBody, MessageHeader, ShortMessage};
 use protocol::slot_set::SlotBitmap;
 
 /// How much a single message can raise the current epoch.
 const EPOCH_STEP_MAX: u64 = 1 << 20;
 
-impl Machine {
+impl BusStateMachine {
     /// Adds a message dropped by DEBUG DROP-CLUSTER-PACKET-FILTER to the received count.
     pub fn count_dropped(&mut self, frame: &[u8]) {
         if let Ok(message) = Message::decode(frame) {
@@ -50,44 +50,44 @@ impl Machine {
                 self.resume_forgotten_role(cx, header.config_epoch, header.slots);
             }
             self.process_header(cx, sender, header);
-            self.watch_epochs(cx, header, message.body == Body::AuthRequest);
+            self.watch_epochs(cx, header, message.body == MessageBody::AuthRequest);
         }
         match &message.body {
-            Body::Heartbeat { kind, gossip, extensions } => {
+            MessageBody::Heartbeat { kind, gossip, extensions } => {
                 self.process_heartbeat(cx, link, sender, header, *kind, gossip, extensions);
             }
-            Body::Fail { node } => self.process_fail(cx, sender, header, node),
-            Body::Publish { channel, message, sharded } => {
+            MessageBody::Fail { node } => self.process_fail(cx, sender, header, node),
+            MessageBody::Publish { channel, message, sharded } => {
                 if sender.is_some() {
                     let channel = channel.to_vec();
                     let message = message.to_vec();
-                    cx.out.push(Action::DeliverPublish { channel, message, sharded: *sharded });
+                    cx.out.push(BusAction::DeliverPublish { channel, message, sharded: *sharded });
                 }
             }
-            Body::AuthRequest => {
+            MessageBody::AuthRequest => {
                 if let Some(sender) = sender {
                     self.process_role_of_candidate(sender, header);
                     self.yield_to_candidate(cx, sender);
                     self.vote_if_allowed(cx, sender, header, frame);
                 }
             }
-            Body::AuthAck => {
+            MessageBody::AuthAck => {
                 if let Some(sender) = sender {
                     self.count_vote(sender, header.current_epoch);
                 }
             }
-            Body::MfStart => {
+            MessageBody::MfStart => {
                 if let Some(sender) = sender {
                     self.process_mf_start(cx, sender, header);
                 }
             }
-            Body::Update { config_epoch, node, slots } => {
+            MessageBody::Update { config_epoch, node, slots } => {
                 if sender.is_some() {
                     self.process_update(cx, *config_epoch, node, slots);
                 }
             }
             // Modules are not supported. Redis ignores these messages too if the module is not loaded.
-            Body::Module { .. } => {}
+            MessageBody::Module { .. } => {}
         }
     }
 
@@ -118,9 +118,15 @@ impl Machine {
     /// `EPOCH_STEP_MAX` and returns false, and the caller must ignore the message. A node that joins an old cluster
     /// still catches up quickly, but a single message cannot push the epoch to its maximum, which would make elections
     /// impossible.
-    fn accepts_epochs(&mut self, cx: &mut Cx<'_>, header: &Header<'_>, body: &Body<'_>) -> bool {
+    fn accepts_epochs(
+        &mut self,
+        cx: &mut Cx<'_>,
+        header: &MessageHeader<'_>,
+        body: &MessageBody<'_>,
+    ) -> bool {
         let limit = Epoch(self.current_epoch.0.saturating_add(EPOCH_STEP_MAX));
-        let updated = if let Body::Update { config_epoch, .. } = body { *config_epoch } else { Epoch(0) };
+        let updated =
+            if let MessageBody::Update { config_epoch, .. } = body { *config_epoch } else { Epoch(0) };
         let greatest = header.current_epoch.max(header.config_epoch).max(updated);
         // Apply the limit only to cluster members, because epochs from unknown nodes are never adopted.
         let is_member =
@@ -135,7 +141,7 @@ impl Machine {
     }
 
     /// Looks up a message's sender by the ID in the header, and associates an incoming link with that sender.
-    fn find_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &Header<'_>) -> Option<NodeIdx> {
+    fn find_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) -> Option<NodeIdx> {
         let sender = self.nodes.find(&header.sender).filter(|idx| *idx != self.me)?;
         let bound_to = self.links.get(link)?.node;
         match bound_to {
@@ -151,7 +157,7 @@ impl Machine {
     }
 
     /// Records the epochs and replication offset from a known node's header, and that the node is alive.
-    fn process_header(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    fn process_header(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &MessageHeader<'_>) {
         let node = &mut self.nodes[sender];
         node.data_received_ms = cx.now_ms;
         let knew_reelection = node.abilities.knows_reelection;
@@ -177,7 +183,13 @@ impl Machine {
         self.process_withdrawal(cx, sender, header);
     }
 
-    fn process_fail(&mut self, cx: &mut Cx<'_>, sender: Option<NodeIdx>, header: &Header<'_>, node: &NodeId) {
+    fn process_fail(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: Option<NodeIdx>,
+        header: &MessageHeader<'_>,
+        node: &NodeId,
+    ) {
         let Some(sender) = sender else {
             let from = header.sender;
             return notice(cx, format!("Ignoring FAIL message from unknown node {from} about {node}"));

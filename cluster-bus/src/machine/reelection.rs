@@ -22,7 +22,7 @@
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
 use super::vote::MEMBER_VOTE_MS;
-use super::{Cx, Machine};
+use super::{BusStateMachine, Cx};
 use crate::in_sync::VotePledge;
 
 /// Why a master needs re-election. Each variant names an operation that is blocked while voters hold pledges for a
@@ -47,7 +47,7 @@ fn can_step_down(winner: &Node) -> bool {
     winner.abilities.knows_reelection || !winner.seen_alive
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the newest pledge for a candidate to replace `master`, if that candidate should have won by now.
     pub(crate) fn overdue_pledge(&self, cx: &Cx<'_>, master: NodeIdx) -> Option<VotePledge> {
         let node = &self.nodes[master];

@@ -7,35 +7,35 @@ use super::manual::ManualFailover;
 use super::node::{Node, NodeIdx, NodeTable};
 use super::obligations::{OpenVote, VoterObligations};
 use super::slot_table::SlotTable;
-use super::state::ClusterState;
-use super::{Action, Config, Cx, DeferredTasks, Machine, ReplicationStatus, Stats, notice};
+use super::state::ClusterHealth;
+use super::{BusAction, BusConfig, BusStateMachine, BusStats, Cx, DeferredTasks, ReplicationStatus, notice};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, NodeId, ShardId};
 use crate::nodes_conf::{NodeRecord, NodesConf};
 use std::collections::BTreeMap;
 
-impl Machine {
+impl BusStateMachine {
     /// Creates a node with a random ID that knows no other node.
-    pub fn new(cx: &mut Cx<'_>, config: Config) -> Machine {
+    pub fn new(cx: &mut Cx<'_>, config: BusConfig) -> BusStateMachine {
         let id = NodeId::random(cx.rng);
-        Machine::with_id(cx, config, id)
+        BusStateMachine::with_id(cx, config, id)
     }
 
     /// Creates a node that knows no other node.
-    pub fn with_id(cx: &mut Cx<'_>, config: Config, id: NodeId) -> Machine {
+    pub fn with_id(cx: &mut Cx<'_>, config: BusConfig, id: NodeId) -> BusStateMachine {
         let shard = ShardId::random(cx.rng);
         let flags = NodeFlags::MYSELF.with(NodeFlags::MASTER);
         let mut nodes = NodeTable::default();
         let me = nodes.add(Node::new(id, shard, flags, cx.now_ms));
-        let mut machine = Machine::assemble(cx, nodes, me, config);
+        let mut machine = BusStateMachine::assemble(cx, nodes, me, config);
         notice(cx, format!("No cluster configuration found, I'm {id}"));
-        cx.out.push(Action::SaveConfig { fsync: true });
+        cx.out.push(BusAction::SaveConfig { fsync: true });
         machine.apply_config();
         machine
     }
 
     /// Creates the node that `conf` describes.
-    pub fn restore(cx: &mut Cx<'_>, config: Config, conf: &NodesConf) -> Machine {
+    pub fn restore(cx: &mut Cx<'_>, config: BusConfig, conf: &NodesConf) -> BusStateMachine {
         let mut nodes = NodeTable::default();
         let mut me = None;
         for record in &conf.nodes {
@@ -50,7 +50,7 @@ impl Machine {
             let shard = ShardId::random(cx.rng);
             nodes.add(Node::new(id, shard, NodeFlags::MYSELF.with(NodeFlags::MASTER), cx.now_ms))
         });
-        let mut machine = Machine::assemble(cx, nodes, me, config);
+        let mut machine = BusStateMachine::assemble(cx, nodes, me, config);
         machine.current_epoch = conf.current_epoch;
         for record in &conf.nodes {
             machine.restore_relations(cx, record);
@@ -72,8 +72,8 @@ impl Machine {
         machine
     }
 
-    fn assemble(cx: &mut Cx<'_>, nodes: NodeTable, me: NodeIdx, config: Config) -> Machine {
-        Machine {
+    fn assemble(cx: &mut Cx<'_>, nodes: NodeTable, me: NodeIdx, config: BusConfig) -> BusStateMachine {
+        BusStateMachine {
             config,
             me,
             run_id: cx.rng.u64(..),
@@ -83,7 +83,7 @@ impl Machine {
             lost: Default::default(),
             links: LinkTable::default(),
             current_epoch: Epoch(0),
-            state: ClusterState::default(),
+            state: ClusterHealth::default(),
             election: Election::default(),
             obligations: VoterObligations::default(),
             manual: ManualFailover::default(),
@@ -101,7 +101,7 @@ impl Machine {
             replication: ReplicationStatus::default(),
             replicates_from: None,
             blacklist: BTreeMap::new(),
-            stats: Stats::default(),
+            stats: BusStats::default(),
             heartbeats_sent: 0,
             last_sample_ms: 0,
             pfail_nodes: 0,

@@ -1,12 +1,12 @@
 //! The roles of nodes: masters, replicas and their shards.
 
 use super::node::NodeIdx;
-use super::process_end::{MasterProcess, SyncEvidence};
-use super::{Action, Cx, Machine, ReplicationStatus, notice};
+use super::process_end::{CaughtUpEvidence, MasterProcessStatus};
+use super::{BusAction, BusStateMachine, Cx, ReplicationStatus, notice};
 use crate::flags::NodeFlags;
-use crate::id::{Address, ShardId};
+use crate::id::{NodeAddress, ShardId};
 
-impl Machine {
+impl BusStateMachine {
     /// Changes a replica to a master.
     pub(super) fn set_node_as_master(&mut self, idx: NodeIdx) {
         if self.nodes[idx].is_master() {
@@ -24,7 +24,7 @@ impl Machine {
         node.flags.insert(NodeFlags::MASTER);
         node.master = None;
         node.orphaned_ms = 0;
-        node.process = MasterProcess::default();
+        node.process = MasterProcessStatus::default();
         // Votes for this node, or for replacing it, are now obsolete.
         self.close_votes(|vote| vote.candidate == idx || vote.master == idx);
         self.todo.save_and_update();
@@ -95,7 +95,7 @@ impl Machine {
             is_starting: self.replication.is_starting,
             ..ReplicationStatus::default()
         };
-        self.sync = SyncEvidence::default();
+        self.sync = CaughtUpEvidence::default();
         self.forget_watch(cx, next);
         self.handover.forget_master();
         self.master_open_slots.clear();
@@ -110,7 +110,7 @@ impl Machine {
         // A process with a duplicate node ID must not replicate, because the master would mistake its acknowledgments
         // for the original's.
         let node = &self.nodes[if self.is_duplicate { self.me } else { master }];
-        let address = if self.is_duplicate { Address::default() } else { node.address };
+        let address = if self.is_duplicate { NodeAddress::default() } else { node.address };
         let ip = address.ip;
         let port = address.client_port(self.config.tls_replication);
         let is_same_node = self.replicates_from.is_some_and(|(id, ..)| id == node.id);
@@ -120,7 +120,12 @@ impl Machine {
             return;
         }
         self.replicates_from = Some((node.id, ip, port));
-        cx.out.push(Action::ReplicateFrom { node: node.id, ip, port, is_successor: self.follows_successor });
+        cx.out.push(BusAction::ReplicateFrom {
+            node: node.id,
+            ip,
+            port,
+            is_successor: self.follows_successor,
+        });
     }
 
     /// Makes this node a replica of `sender` if `sender` has replaced this shard's master, and that master has no
@@ -164,7 +169,7 @@ impl Machine {
     /// Makes this node a master and stops its replication.
     pub(super) fn become_master(&mut self, cx: &mut Cx<'_>) {
         self.take_master_role();
-        cx.out.push(Action::BecomeMaster);
+        cx.out.push(BusAction::BecomeMaster);
     }
 
     /// Makes this node a master without emitting an action. The caller must tell the server to stop replicating.

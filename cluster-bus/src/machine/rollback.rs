@@ -2,9 +2,9 @@
 
 use super::node::NodeIdx;
 use super::send::PongRecipients;
-use super::{Action, CommandError, Cx, LogLevel, Machine, log, notice};
+use super::{BusAction, BusStateMachine, CommandError, Cx, LogLevel, log, notice};
 use crate::id::Epoch;
-use crate::wire::Header;
+use crate::wire::MessageHeader;
 use protocol::Slot;
 use protocol::slot_set::{SlotBitmap, bitmap_slots};
 
@@ -12,11 +12,16 @@ use protocol::slot_set::{SlotBitmap, bitmap_slots};
 /// any elections known only to offline nodes, but far below the maximum step that peers accept.
 const RECOVERY_EPOCHS: u64 = 1000;
 
-impl Machine {
+impl BusStateMachine {
     /// If a known master reports itself as a replica, sends it an UPDATE with the epoch in which it was elected. The
     /// node may have restarted from a nodes.conf that predates its promotion. The UPDATE is harmless if the report was
     /// merely a delayed message.
-    pub(super) fn remind_of_election(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn remind_of_election(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: NodeIdx,
+        header: &MessageHeader<'_>,
+    ) {
         let node = &self.nodes[sender];
         if header.master.is_some()
             && node.is_voter()
@@ -51,7 +56,7 @@ impl Machine {
         self.reset_manual_failover(cx);
         self.election.forget();
         self.take_master_role();
-        cx.out.push(Action::ResumeAsMaster);
+        cx.out.push(BusAction::ResumeAsMaster);
         self.current_epoch = self.current_epoch.max(epoch);
         self.me_mut().config_epoch = epoch;
         // Do not vote in the forgotten epochs, because this node may already have voted in them.

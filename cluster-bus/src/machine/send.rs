@@ -2,10 +2,11 @@
 
 use super::election::ElectionCause;
 use super::node::{NodeIdx, SupportedExtensions};
-use super::{Action, Cx, DatasetOrigin, LinkId, Machine};
+use super::{BusAction, BusStateMachine, Cx, DatasetOrigin, LinkId};
 use crate::flags::NodeFlags;
 use crate::wire::{
-    BalasFields, Body, Extension, Header, HeartbeatKind, Message, MessageFlags, MessageType, ShortMessage,
+    BalasHeaderFields, HeartbeatKind, Message, MessageBody, MessageFlags, MessageHeader, MessageType,
+    PingExtension, ShortMessage,
 };
 use protocol::link::EndpointsDigest;
 use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
@@ -21,14 +22,14 @@ pub(super) enum PongRecipients {
     MyShard,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the header for a message from this node. A replica sends the slots and the configuration epoch of its
     /// master.
-    fn header(&self, message_flags: MessageFlags, endpoints: Option<EndpointsDigest>) -> Header<'_> {
+    fn header(&self, message_flags: MessageFlags, endpoints: Option<EndpointsDigest>) -> MessageHeader<'_> {
         let me = self.me();
         let shard_master = me.master.filter(|_| me.is_replica()).map_or(me, |master| &self.nodes[master]);
         let (port, second_port) = self.ports_for_wire(self.config.tcp_port, self.config.tls_port);
-        Header {
+        MessageHeader {
             sender: me.id,
             master: me.master.map(|master| self.nodes[master].id),
             current_epoch: self.current_epoch,
@@ -39,7 +40,7 @@ impl Machine {
             port,
             second_port,
             grants_leases: self.config.grants_leases(),
-            balas: (!self.config.speaks_like_redis).then_some(BalasFields {
+            balas: (!self.config.speaks_like_redis).then_some(BalasHeaderFields {
                 run_id: self.run_id,
                 priority: self.config.replica_priority,
                 endpoints,
@@ -69,7 +70,7 @@ impl Machine {
         MessageFlags { paused: is_for_successor && self.manual.writes_paused(), ..USUAL_FLAGS }
     }
 
-    fn frame(&self, body: Body<'_>, message_flags: MessageFlags) -> Arc<[u8]> {
+    fn frame(&self, body: MessageBody<'_>, message_flags: MessageFlags) -> Arc<[u8]> {
         Message { header: self.header(message_flags, None), body }.encode_shared()
     }
 
@@ -78,7 +79,7 @@ impl Machine {
         if let Some(entry) = self.links.get_mut(link) {
             entry.note_sent(message_type);
         }
-        cx.out.push(Action::Send { link, frame });
+        cx.out.push(BusAction::Send { link, frame });
     }
 
     /// Sends PING, PONG or MEET with gossip and extensions, if the link is established.
@@ -91,7 +92,7 @@ impl Machine {
         cx: &mut Cx<'_>,
         link: LinkId,
         kind: HeartbeatKind,
-        more: Vec<Extension<'static>>,
+        more: Vec<PingExtension<'static>>,
     ) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
         // Omit the socket addresses for an unknown peer. With them, the peer would treat a close of this link as
@@ -110,9 +111,10 @@ impl Machine {
         extensions.extend(peer.into_iter().flat_map(|peer| self.transfers_for(link, peer)));
         extensions.extend(self.extensions_for_clients(link));
         let reelectable = peer.filter(|peer| self.nodes[*peer].abilities.knows_reelection);
-        extensions.extend(reelectable.and_then(|peer| self.overdue_pledge(cx, peer)).map(Extension::Overdue));
+        extensions
+            .extend(reelectable.and_then(|peer| self.overdue_pledge(cx, peer)).map(PingExtension::Overdue));
         extensions.extend(more);
-        let body = Body::Heartbeat { kind, gossip, extensions };
+        let body = MessageBody::Heartbeat { kind, gossip, extensions };
         let message_type = body.message_type();
         let mut header = self.header(self.heartbeat_flags(peer), endpoints);
         if let Some(fields) = &mut header.balas {
@@ -123,28 +125,28 @@ impl Machine {
     }
 
     pub(super) fn send_short(&self, cx: &mut Cx<'_>, link: LinkId, message: ShortMessage) {
-        cx.out.push(Action::Send { link, frame: message.encode().into() });
+        cx.out.push(BusAction::Send { link, frame: message.encode().into() });
     }
 
     /// Returns the ping extensions for a node. Redis 7.0 gets only the host name, because it logs a warning for each
     /// other extension.
-    fn extensions_for(&self, peer: Option<NodeIdx>, now_ms: i64) -> Vec<Extension<'_>> {
+    fn extensions_for(&self, peer: Option<NodeIdx>, now_ms: i64) -> Vec<PingExtension<'_>> {
         let me = self.me();
         let mut extensions = Vec::new();
         if !me.hostname.is_empty() {
-            extensions.push(Extension::Hostname(me.hostname.as_bytes()));
+            extensions.push(PingExtension::Hostname(me.hostname.as_bytes()));
         }
         if peer.is_some_and(|idx| self.nodes[idx].supported_extensions == SupportedExtensions::HostnameOnly) {
             return extensions;
         }
         if !me.human_nodename.is_empty() {
-            extensions.push(Extension::HumanNodename(me.human_nodename.as_bytes()));
+            extensions.push(PingExtension::HumanNodename(me.human_nodename.as_bytes()));
         }
         for (node, until_ms) in self.blacklist.iter().filter(|(_, until_ms)| **until_ms > now_ms) {
             let ttl_s = (until_ms - now_ms).unsigned_abs().div_ceil(1000);
-            extensions.push(Extension::ForgottenNode { node: *node, ttl_s });
+            extensions.push(PingExtension::ForgottenNode { node: *node, ttl_s });
         }
-        extensions.push(Extension::ShardId(me.shard));
+        extensions.push(PingExtension::ShardId(me.shard));
         extensions
     }
 
@@ -182,23 +184,23 @@ impl Machine {
     }
 
     pub(super) fn broadcast_fail(&mut self, cx: &mut Cx<'_>, failing: NodeIdx) {
-        let frame = self.frame(Body::Fail { node: self.nodes[failing].id }, USUAL_FLAGS);
+        let frame = self.frame(MessageBody::Fail { node: self.nodes[failing].id }, USUAL_FLAGS);
         self.broadcast(cx, MessageType::Fail, &frame);
     }
 
     /// Requests votes for this replica. Only masters with slots answer.
     pub(super) fn broadcast_auth_request(&mut self, cx: &mut Cx<'_>) {
         let flags = MessageFlags { force_ack: self.manual.can_start(), ..USUAL_FLAGS };
-        let frame = self.frame(Body::AuthRequest, flags);
+        let frame = self.frame(MessageBody::AuthRequest, flags);
         self.broadcast(cx, MessageType::AuthRequest, &frame);
     }
 
     pub(super) fn send_auth_ack(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx) {
-        self.send_to(cx, candidate, Body::AuthAck);
+        self.send_to(cx, candidate, MessageBody::AuthAck);
     }
 
     pub(super) fn send_mf_start(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
-        self.send_to(cx, master, Body::MfStart);
+        self.send_to(cx, master, MessageBody::MfStart);
     }
 
     /// Sends an UPDATE to `to`, with the slots that `owner` has and still claims.
@@ -209,11 +211,11 @@ impl Machine {
             std::array::from_fn::<u8, SLOT_BITMAP_LEN, _>(|i| node.slots.bitmap()[i] & !unclaimed[i]);
         let config_epoch = node.config_epoch;
         let node = node.id;
-        self.send_to(cx, to, Body::Update { config_epoch, node, slots: &claimed });
+        self.send_to(cx, to, MessageBody::Update { config_epoch, node, slots: &claimed });
     }
 
-    fn send_to(&mut self, cx: &mut Cx<'_>, to: NodeIdx, body: Body<'_>) {
-        let link = if body == Body::AuthAck { self.election_link(to) } else { self.any_link(to) };
+    fn send_to(&mut self, cx: &mut Cx<'_>, to: NodeIdx, body: MessageBody<'_>) {
+        let link = if body == MessageBody::AuthAck { self.election_link(to) } else { self.any_link(to) };
         let Some(link) = link else { return };
         let message_type = body.message_type();
         let frame = self.frame(body, USUAL_FLAGS);
@@ -222,7 +224,7 @@ impl Machine {
 
     /// Sends a published message to all nodes, or only within the shard if `sharded`.
     pub fn publish(&mut self, cx: &mut Cx<'_>, channel: &[u8], message: &[u8], sharded: bool) {
-        let body = Body::Publish { channel, message, sharded };
+        let body = MessageBody::Publish { channel, message, sharded };
         let message_type = body.message_type();
         let frame = self.frame(body, USUAL_FLAGS);
         if !sharded {

@@ -9,11 +9,11 @@
 
 use super::node::{Node, NodeIdx};
 use super::send::PongRecipients;
-use super::{Cx, Machine, notice};
+use super::{BusStateMachine, Cx, notice};
 use crate::id::ShardId;
-use crate::transfer::Transfer;
+use crate::transfer::SlotTransfer;
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the current master of a node's shard. This is the node itself, unless it is a replica or has been
     /// replaced.
     pub(super) fn successor(&self, idx: NodeIdx) -> NodeIdx {
@@ -40,7 +40,7 @@ impl Machine {
     /// A master without slots gets the value of the newest slotless master with the same shard ID. On a replica, a
     /// saved migration may name a peer that has since been replaced, so for such a peer, masters with slots are
     /// considered too.
-    pub(super) fn restore_successions(&mut self, transfers: &[Transfer]) {
+    pub(super) fn restore_successions(&mut self, transfers: &[SlotTransfer]) {
         for idx in self.nodes.indices() {
             let may_be_outdated = self.me().is_replica()
                 && transfers.iter().any(|transfer| transfer.peer == self.nodes[idx].id);

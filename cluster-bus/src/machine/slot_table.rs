@@ -7,7 +7,7 @@ use protocol::{SLOT_COUNT, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// This node's view of slot ownership. [`Machine`](super::Machine) keeps it consistent with the per-node sets in
+/// This node's view of slot ownership. [`BusStateMachine`](super::BusStateMachine) keeps it consistent with the per-node sets in
 /// `Node::slots`.
 pub(crate) struct SlotTable {
     /// The owner of each slot. Shared with routing tables, and copied on write.
@@ -26,7 +26,7 @@ pub(crate) struct SlotTable {
 }
 
 /// Protects a recently imported slot from its former owner's stale claims. See
-/// [`reclaim_imported_slots`](super::Machine::reclaim_imported_slots).
+/// [`reclaim_imported_slots`](super::BusStateMachine::reclaim_imported_slots).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ImportProtection {
     /// When the protection expires. By then, no message from before the migration is still in flight.

@@ -3,14 +3,14 @@
 use super::node::NodeIdx;
 use super::send::PongRecipients;
 use super::slot_table::ImportProtection;
-use super::{Cx, LogLevel, Machine, log, notice};
+use super::{BusStateMachine, Cx, LogLevel, log, notice};
 use crate::flags::NodeFlags;
 use crate::id::Epoch;
-use crate::wire::Header;
+use crate::wire::MessageHeader;
 use protocol::Slot;
 use protocol::slot_set::{SlotBitmap, bitmap_has, bitmap_len, bitmap_without};
 
-impl Machine {
+impl BusStateMachine {
     /// Assigns an unowned slot to `owner`. Returns false if the slot already has an owner.
     pub(super) fn assign(&mut self, slot: Slot, owner: NodeIdx) -> bool {
         if self.slots.owner(slot).is_some() {
@@ -54,7 +54,7 @@ impl Machine {
     }
 
     /// Processes the slots in a heartbeat: applies new claims, and answers outdated ones with an UPDATE.
-    pub(super) fn process_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn process_slots(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &MessageHeader<'_>) {
         let node = &self.nodes[sender];
         let Some(claimer) = (if node.is_master() { Some(sender) } else { node.master }) else { return };
         if self.nodes[claimer].slots.bitmap() == header.slots {
@@ -68,7 +68,7 @@ impl Machine {
 
     /// Sends an UPDATE if the sender claims slots whose owner has a greater epoch. This node does not leave that to the
     /// new owner, which may still be unable to reach the sender after a partition.
-    fn answer_outdated_claims(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    fn answer_outdated_claims(&mut self, cx: &mut Cx<'_>, sender: NodeIdx, header: &MessageHeader<'_>) {
         let newer_owner = bitmap_without(header.slots, self.nodes[sender].slots.bitmap()).find_map(|slot| {
             let owner = self.slots.owner(slot)?;
             let is_newer =
@@ -89,11 +89,11 @@ impl Machine {
     ///
     /// If this shard's master loses its last slot, this node becomes a replica of the claimer, provided that the
     /// claimer is that master's successor or `cluster-allow-replica-migration` is enabled. A node that remains a master
-    /// [deletes the keys](Machine::give_up_keys) in the slots that it lost.
+    /// [deletes the keys](BusStateMachine::give_up_keys) in the slots that it lost.
     ///
     /// A slot stays in the IMPORTING state when its owner changes, so that a repair tool can find the keys imported so
     /// far. Recently imported slots are protected from stale claims; see
-    /// [`reclaim_imported_slots`](Machine::reclaim_imported_slots).
+    /// [`reclaim_imported_slots`](BusStateMachine::reclaim_imported_slots).
     pub(super) fn apply_slot_claims(
         &mut self,
         cx: &mut Cx<'_>,

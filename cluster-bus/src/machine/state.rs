@@ -3,7 +3,7 @@
 //! On a master, the state also depends on its *lease*: a time-limited promise from other nodes not to replace it.
 
 use super::node::{Node, NodeIdx};
-use super::{Cx, LogLevel, Machine, log};
+use super::{BusStateMachine, Cx, LogLevel, log};
 use crate::flags::NodeFlags;
 use protocol::restart_wait::RestartWaitReason;
 
@@ -15,7 +15,7 @@ const MIN_REJOIN_DELAY_MS: i64 = 500;
 const MAX_REJOIN_DELAY_MS: i64 = 5000;
 
 #[derive(Default)]
-pub(super) struct ClusterState {
+pub(super) struct ClusterHealth {
     pub ok: bool,
     /// The number of masters with at least one slot. Only these masters vote.
     pub size: usize,
@@ -31,7 +31,7 @@ pub(super) struct ClusterState {
     pub is_restarted_master: bool,
     /// This node restarted as a master that may lack data. The flag stays set even after the node accepts new writes.
     pub has_lacked_data: bool,
-    /// This process was assigned its epoch as part of creating a cluster; see [`ClusterState::found_cluster`].
+    /// This process was assigned its epoch as part of creating a cluster; see [`ClusterHealth::found_cluster`].
     is_founder: bool,
     /// When this node last saw only a minority of the masters.
     in_minority_ms: Option<i64>,
@@ -41,7 +41,7 @@ pub(super) struct ClusterState {
     logged_missing: Vec<String>,
 }
 
-impl ClusterState {
+impl ClusterHealth {
     /// Marks this node as a founder of a new cluster, so that it need not wait to learn whether it was replaced.
     /// Requires: it knows no other node.
     pub(super) fn found_cluster(&mut self) {
@@ -64,7 +64,7 @@ impl ClusterState {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     pub(super) fn update_state(&mut self, cx: &mut Cx<'_>) {
         self.todo.update_state = false;
         if self.state.is_restarted_master && !self.replication.is_starting {

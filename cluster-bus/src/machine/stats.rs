@@ -6,7 +6,7 @@ use std::fmt;
 
 /// Counters for messages, errors and failovers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stats {
+pub struct BusStats {
     sent: [u64; MESSAGE_TYPES],
     received: [u64; MESSAGE_TYPES],
     /// Links that were closed because their output buffer exceeded `cluster-link-sendbuf-limit`.
@@ -16,7 +16,7 @@ pub struct Stats {
     pub failovers: FailoverStats,
 }
 
-impl Stats {
+impl BusStats {
     pub fn sent(&self, message_type: MessageType) -> u64 {
         self.sent[message_type as usize]
     }

@@ -9,7 +9,7 @@ mod transfers;
 
 use super::*;
 use crate::id::NodeIp;
-use crate::wire::{Body, HeartbeatKind, Message, MessageType, ShortMessage};
+use crate::wire::{HeartbeatKind, Message, MessageBody, MessageType, ShortMessage};
 use crate::{NodeFlags, NodesConf};
 use protocol::Slot;
 use protocol::link::EndpointsDigest;
@@ -21,10 +21,10 @@ type Filter = dyn Fn(usize, usize, &mut Message<'_>) -> bool;
 struct Cluster {
     now_ms: i64,
     rng: fastrand::Rng,
-    machines: Vec<Machine>,
+    machines: Vec<BusStateMachine>,
     /// The two ends of each connection, as (machine, link).
     links: Vec<((usize, LinkId), (usize, LinkId))>,
-    actions: Vec<(usize, Action)>,
+    actions: Vec<(usize, BusAction)>,
     incoming: u64,
     /// The attempts of this machine to connect fail.
     cannot_connect: Option<usize>,
@@ -57,18 +57,19 @@ impl Cluster {
         };
         for at in 0..count {
             let mut out = Vec::new();
-            let config = Config {
+            let config = BusConfig {
                 tcp_port: 7000 + at as u16,
                 bus_port: 17000 + at as u16,
-                ..Config::for_node_timeout(1000)
+                ..BusConfig::for_node_timeout(1000)
             };
-            let machine = Machine::new(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), config);
+            let machine =
+                BusStateMachine::new(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), config);
             cluster.machines.push(machine);
         }
         cluster
     }
 
-    fn call<T>(&mut self, at: usize, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> T) -> T {
+    fn call<T>(&mut self, at: usize, f: impl FnOnce(&mut BusStateMachine, &mut Cx<'_>) -> T) -> T {
         let mut out = Vec::new();
         let result = f(&mut self.machines[at], &mut Cx::new(self.now_ms, &mut self.rng, &mut out));
         for action in out {
@@ -79,15 +80,15 @@ impl Cluster {
         result
     }
 
-    fn carry_out(&mut self, at: usize, action: &Action) {
+    fn carry_out(&mut self, at: usize, action: &BusAction) {
         match action {
-            Action::Connect { link, bus_port, .. }
+            BusAction::Connect { link, bus_port, .. }
                 if self.cannot_connect == Some(at)
                     || self.absent.contains(&usize::from(*bus_port - 17000)) =>
             {
-                self.call(at, |m, cx| m.step(cx, Event::LinkDown { link: *link }));
+                self.call(at, |m, cx| m.step(cx, BusEvent::LinkDown { link: *link }));
             }
-            Action::Connect { link, bus_port, .. } => {
+            BusAction::Connect { link, bus_port, .. } => {
                 let peer = usize::from(*bus_port - 17000);
                 self.incoming += 1;
                 let theirs = LinkId::incoming(self.incoming);
@@ -98,13 +99,14 @@ impl Cluster {
                 self.call(peer, |m, cx| {
                     m.step(
                         cx,
-                        Event::IncomingOpened { link: theirs, peer_ip: ip, local_ip: ip, endpoints: seen },
+                        BusEvent::IncomingOpened { link: theirs, peer_ip: ip, local_ip: ip, endpoints: seen },
                     );
                 });
-                self.call(at, |m, cx| m.step(cx, Event::LinkUp { link: *link, endpoints }));
+                self.call(at, |m, cx| m.step(cx, BusEvent::LinkUp { link: *link, endpoints }));
             }
-            Action::Send { frame, .. } if self.loses_heartbeats && ShortMessage::decode(frame).is_none() => {}
-            Action::Send { link, frame } => {
+            BusAction::Send { frame, .. }
+                if self.loses_heartbeats && ShortMessage::decode(frame).is_none() => {}
+            BusAction::Send { link, frame } => {
                 let ends = self.links.iter().find_map(|(a, b)| match (at, *link) {
                     end if end == *a => Some(*b),
                     end if end == *b => Some(*a),
@@ -118,10 +120,10 @@ impl Cluster {
                         _ => Some(frame.clone()),
                     };
                     let Some(frame) = &frame else { return };
-                    self.call(peer, |m, cx| m.step(cx, Event::Packet { link: theirs, frame }));
+                    self.call(peer, |m, cx| m.step(cx, BusEvent::Packet { link: theirs, frame }));
                 }
             }
-            Action::Close { link } => self.links.retain(|(a, b)| (at, *link) != *a && (at, *link) != *b),
+            BusAction::Close { link } => self.links.retain(|(a, b)| (at, *link) != *a && (at, *link) != *b),
             _ => {}
         }
     }
@@ -131,7 +133,7 @@ impl Cluster {
             self.now_ms += 100;
             for at in 0..self.machines.len() {
                 if !self.absent.contains(&at) {
-                    self.call(at, |m, cx| m.step(cx, Event::Tick));
+                    self.call(at, |m, cx| m.step(cx, BusEvent::Tick));
                 }
             }
         }
@@ -171,7 +173,7 @@ impl Cluster {
 
     fn logged(&self, at: usize, text: &str) -> bool {
         self.actions.iter().any(|(who, action)| {
-            *who == at && matches!(action, Action::Log { text: logged, .. } if logged.contains(text))
+            *who == at && matches!(action, BusAction::Log { text: logged, .. } if logged.contains(text))
         })
     }
 }
@@ -179,7 +181,7 @@ impl Cluster {
 #[test]
 fn a_cluster_forms_and_epochs_become_distinct() {
     let cluster = Cluster::connected(3, 3);
-    let mut epochs: Vec<Epoch> = cluster.machines.iter().map(Machine::config_epoch).collect();
+    let mut epochs: Vec<Epoch> = cluster.machines.iter().map(BusStateMachine::config_epoch).collect();
     epochs.sort();
     epochs.dedup();
     assert_eq!(epochs.len(), 3);
@@ -202,7 +204,7 @@ fn the_founders_of_a_cluster_agree_without_waiting_for_regular_pings() {
         }
     }
     cluster.tick(3);
-    assert!(cluster.machines.iter().all(Machine::is_state_ok));
+    assert!(cluster.machines.iter().all(BusStateMachine::is_state_ok));
     let (master, replica) = (cluster.id(0), cluster.machines[3].my_id());
     cluster.call(3, |m, cx| m.replicate(cx, master.as_bytes(), true)).unwrap();
     assert!(cluster.machines.iter().all(|m| !m.node(&replica).unwrap().is_master()));
@@ -223,7 +225,7 @@ fn a_new_master_gets_its_lease_without_waiting_for_regular_pings() {
         for at in 0..3 {
             let slots: Vec<Slot> =
                 (0..16384).filter(|n| usize::from(n % 3) == at).filter_map(Slot::new).collect();
-            let config = Config { node_timeout_ms: 15_000, ..cluster.machines[at].config.clone() };
+            let config = BusConfig { node_timeout_ms: 15_000, ..cluster.machines[at].config.clone() };
             cluster.machines[at].config = config;
             cluster.call(at, |m, cx| m.add_slots(cx, &slots)).unwrap();
             cluster.call(at, |m, cx| m.set_config_epoch(cx, Epoch(at as u64 + 1))).unwrap();
@@ -232,10 +234,10 @@ fn a_new_master_gets_its_lease_without_waiting_for_regular_pings() {
         let mut ticks_without_lease = 0;
         for _ in 0..100 {
             cluster.tick(1);
-            let lacks_lease = |m: &Machine| m.is_state_ok() && m.writes_until_ms() <= cluster.now_ms;
+            let lacks_lease = |m: &BusStateMachine| m.is_state_ok() && m.writes_until_ms() <= cluster.now_ms;
             ticks_without_lease += usize::from(cluster.machines.iter().any(lacks_lease));
         }
-        assert!(cluster.machines.iter().all(Machine::is_state_ok), "seed {seed}");
+        assert!(cluster.machines.iter().all(BusStateMachine::is_state_ok), "seed {seed}");
         assert!(ticks_without_lease <= 2, "seed {seed}: {ticks_without_lease} ticks");
     }
 }
@@ -246,10 +248,10 @@ fn the_offset_is_sent_only_after_all_writes_have_ended() {
     cluster.replica_of(3, 0);
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     cluster.tick(5);
-    assert!(cluster.actions.iter().any(|(at, a)| *at == 0 && matches!(a, Action::PauseWrites { .. })));
+    assert!(cluster.actions.iter().any(|(at, a)| *at == 0 && matches!(a, BusAction::PauseWrites { .. })));
     // A write is still running, so the offset must not be sent yet.
     assert!(!cluster.logged(3, "Received replication offset for paused master"));
-    cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 500 }));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset: 500 }));
     assert!(cluster.logged(3, "Received replication offset for paused master manual failover: 500"));
     assert!(cluster.machines[3].wants_offsets());
     cluster.tick(5);
@@ -259,10 +261,10 @@ fn the_offset_is_sent_only_after_all_writes_have_ended() {
         provenance: DatasetOrigin::Copy,
         ..ReplicationStatus::default()
     };
-    cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(3, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster.tick(5);
     assert!(cluster.machines[3].is_master() && !cluster.machines[0].is_master());
-    let ends = |a: &(usize, Action)| a.0 == 0 && a.1 == Action::ResumeWrites;
+    let ends = |a: &(usize, BusAction)| a.0 == 0 && a.1 == BusAction::ResumeWrites;
     assert!(cluster.actions.iter().any(ends), "the old master did not resume writes");
 }
 
@@ -272,12 +274,12 @@ fn a_replaced_master_resumes_writes_after_its_role_and_its_routing_have_changed(
     cluster.replica_of(3, 0);
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     cluster.actions.clear();
-    cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 0 }));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset: 0 }));
     cluster.tick(5);
     let changes = cluster.actions.iter().filter(|(at, _)| *at == 0).filter_map(|(_, action)| match action {
-        Action::ReplicateFrom { .. } => Some("role"),
-        Action::RoutingChanged => Some("routing"),
-        Action::ResumeWrites => Some("resume"),
+        BusAction::ReplicateFrom { .. } => Some("role"),
+        BusAction::RoutingChanged => Some("routing"),
+        BusAction::ResumeWrites => Some("resume"),
         _ => None,
     });
     let changes: Vec<_> = changes.skip_while(|change| *change == "routing").take(3).collect();
@@ -290,10 +292,10 @@ fn facts_from_before_the_pause_do_not_lower_the_paused_offset() {
     cluster.replica_of(3, 0);
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     cluster.loses_heartbeats = true;
-    cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 500 }));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset: 500 }));
     cluster.loses_heartbeats = false;
     let facts = ReplicationStatus { repl_offset: 470, ..ReplicationStatus::default() };
-    cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster.tick(1);
     assert!(cluster.logged(3, "Received replication offset for paused master manual failover: 500"));
 }
@@ -307,7 +309,7 @@ fn a_manual_failover_times_out() {
     assert!(
         cluster.logged(0, "Manual failover timed out.") && cluster.logged(3, "Manual failover timed out.")
     );
-    assert!(cluster.actions.contains(&(0, Action::ResumeWrites)));
+    assert!(cluster.actions.contains(&(0, BusAction::ResumeWrites)));
 }
 
 #[test]
@@ -326,20 +328,20 @@ fn a_link_is_closed_when_the_one_that_replaced_it_is_gone() {
     let mut cluster = Cluster::connected(3, 3);
     let in_use = cluster.links.iter().find(|(from, to)| (from.0, to.0) == (1, 0)).unwrap().1.1;
     let ping = cluster.actions.iter().rev().find_map(|(at, action)| match action {
-        Action::Send { frame, .. } if *at == 1 && Message::decode(frame).is_ok() => Some(frame.clone()),
+        BusAction::Send { frame, .. } if *at == 1 && Message::decode(frame).is_ok() => Some(frame.clone()),
         _ => None,
     });
     // Node 1 looks for another node at the address of node 0, and closes this link when it gets the answer.
     let (link, ip) = (LinkId::incoming(1000), NodeIp::new("127.0.0.1").unwrap());
     let endpoints = EndpointsDigest::from_bits(1).unwrap();
     cluster.call(0, |m, cx| {
-        m.step(cx, Event::IncomingOpened { link, peer_ip: ip, local_ip: ip, endpoints });
-        m.step(cx, Event::Packet { link, frame: &ping.unwrap() });
-        m.step(cx, Event::LinkDown { link });
+        m.step(cx, BusEvent::IncomingOpened { link, peer_ip: ip, local_ip: ip, endpoints });
+        m.step(cx, BusEvent::Packet { link, frame: &ping.unwrap() });
+        m.step(cx, BusEvent::LinkDown { link });
     });
     cluster.actions.clear();
-    cluster.call(0, |m, cx| m.step(cx, Event::Tick));
-    assert!(cluster.actions.contains(&(0, Action::Close { link: in_use })));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::Tick));
+    assert!(cluster.actions.contains(&(0, BusAction::Close { link: in_use })));
 }
 
 #[test]
@@ -350,7 +352,7 @@ fn takeover_requests_no_votes() {
     assert!(cluster.machines[3].is_master());
     cluster.tick(10);
     assert!(!cluster.machines[0].is_master());
-    let sent = |m: &Machine| m.stats().sent(MessageType::AuthRequest);
+    let sent = |m: &BusStateMachine| m.stats().sent(MessageType::AuthRequest);
     assert_eq!(sent(&cluster.machines[3]), 0);
 }
 
@@ -360,13 +362,13 @@ fn a_vote_is_saved_before_it_is_sent() {
     cluster.replica_of(3, 0);
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
     let acks: Vec<usize> = (0..cluster.actions.len())
-        .filter(|at| matches!(&cluster.actions[*at].1, Action::Send { frame, .. } if frame[13] == 6))
+        .filter(|at| matches!(&cluster.actions[*at].1, BusAction::Send { frame, .. } if frame[13] == 6))
         .collect();
     assert!(!acks.is_empty());
     for at in acks {
         let voter = cluster.actions[at].0;
         let before = cluster.actions[..at].iter().rev().filter(|(who, _)| *who == voter);
-        let saved = before.take(3).any(|(_, action)| *action == Action::SaveConfig { fsync: true });
+        let saved = before.take(3).any(|(_, action)| *action == BusAction::SaveConfig { fsync: true });
         assert!(saved, "a vote was sent before it was on disk");
     }
 }
@@ -377,7 +379,7 @@ fn lost_pings_are_repeated_although_lease_messages_arrive() {
     let mut cluster = Cluster::connected(3, 3);
     cluster.loses_heartbeats = true;
     cluster.tick(8);
-    let unanswered = |m: &Machine| m.nodes.iter().filter(|(_, node)| node.ping_sent_ms != 0).count();
+    let unanswered = |m: &BusStateMachine| m.nodes.iter().filter(|(_, node)| node.ping_sent_ms != 0).count();
     assert!(cluster.machines.iter().all(|m| unanswered(m) == 2));
     cluster.loses_heartbeats = false;
     let since_ms = cluster.now_ms;
@@ -396,7 +398,7 @@ fn the_node_timeout_counts_from_the_first_ping_to_a_node_that_receives_nothing()
     cluster.deaf = Some(3);
     cluster.tick(8);
     let id = cluster.id(3);
-    let ping_sent_ms = |m: &Machine| m.nodes[m.lookup(id.as_bytes()).unwrap()].ping_sent_ms;
+    let ping_sent_ms = |m: &BusStateMachine| m.nodes[m.lookup(id.as_bytes()).unwrap()].ping_sent_ms;
     let first_ms = ping_sent_ms(&cluster.machines[0]);
     assert_ne!(first_ms, 0);
     cluster.tick(50);
@@ -424,7 +426,8 @@ fn a_restored_machine_writes_the_same_file() {
     let conf = NodesConf::parse(text.as_bytes(), false).unwrap();
     let config = cluster.machines[0].config().clone();
     let mut out = Vec::new();
-    let again = Machine::restore(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), config, &conf);
+    let again =
+        BusStateMachine::restore(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), config, &conf);
     assert_eq!(again.current_epoch(), cluster.machines[0].current_epoch());
     assert_eq!(again.last_vote_epoch(), cluster.machines[0].last_vote_epoch());
     // Only times and connections differ.
@@ -445,26 +448,26 @@ fn redis_7_0_gets_no_unknown_extensions() {
     // The other node replies like Redis 7.0, without a shard ID.
     let plain = |frame: &[u8]| {
         let mut message = Message::decode(frame).unwrap();
-        let Body::Heartbeat { kind, extensions, .. } = &mut message.body else { panic!() };
+        let MessageBody::Heartbeat { kind, extensions, .. } = &mut message.body else { panic!() };
         *kind = HeartbeatKind::Pong;
         extensions.clear();
         message.encode()
     };
-    let heartbeat = |actions: &[(usize, Action)], from: usize| {
+    let heartbeat = |actions: &[(usize, BusAction)], from: usize| {
         actions.iter().rev().find_map(|(at, action)| match action {
-            Action::Send { frame, .. } if *at == from && frame[13] <= 1 => Some(frame.clone()),
+            BusAction::Send { frame, .. } if *at == from && frame[13] <= 1 => Some(frame.clone()),
             _ => None,
         })
     };
     let pong = plain(&heartbeat(&cluster.actions, 1).unwrap());
-    cluster.call(0, |m, cx| m.step(cx, Event::Packet { link, frame: &pong }));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::Packet { link, frame: &pong }));
     cluster.actions.clear();
     let mut out = Vec::new();
     cluster.now_ms += 2000;
-    cluster.machines[0].step(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), Event::Tick);
+    cluster.machines[0].step(&mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out), BusEvent::Tick);
     let out: Vec<_> = out.into_iter().map(|action| (0, action)).collect();
     let ping = heartbeat(&out, 0).expect("a ping is due");
-    let Body::Heartbeat { extensions, .. } = Message::decode(&ping).unwrap().body else { panic!() };
+    let MessageBody::Heartbeat { extensions, .. } = Message::decode(&ping).unwrap().body else { panic!() };
     assert_eq!(extensions, []);
     // Redis 7.2.11 looks the same until it has seen this flag.
     assert!(Message::decode(&ping).unwrap().header.message_flags.ext_data);
@@ -500,12 +503,12 @@ fn importing_a_slot_syncs_only_a_new_epoch() {
     let before = cluster.machines[greatest].config_epoch();
     cluster.call(greatest, |m, cx| m.set_slot_node(cx, slot, me.as_bytes(), 0)).unwrap();
     assert_eq!(cluster.machines[greatest].config_epoch(), before);
-    assert_eq!(cluster.actions[0], (greatest, Action::SaveConfig { fsync: false }));
+    assert_eq!(cluster.actions[0], (greatest, BusAction::SaveConfig { fsync: false }));
     let slot = if greatest == 0 { Slot::new(0) } else { Slot::new(16383) }.unwrap();
     cluster.call(1 - greatest, |m, cx| m.set_slot_importing(cx, slot, me.as_bytes())).unwrap();
     cluster.actions.clear();
     cluster.call(1 - greatest, |m, cx| m.set_slot_node(cx, slot, other.as_bytes(), 0)).unwrap();
-    assert_eq!(cluster.actions[0], (1 - greatest, Action::SaveConfig { fsync: true }));
+    assert_eq!(cluster.actions[0], (1 - greatest, BusAction::SaveConfig { fsync: true }));
 }
 
 /// Slots were migrated in quick succession, and messages of their old owners arrived after the migration. The old
@@ -516,7 +519,7 @@ fn an_imported_slot_is_kept_despite_older_messages() {
     let mut cluster = Cluster::connected(2, 2);
     let (slot, ids) = (Slot::new(0).unwrap(), [cluster.id(0), cluster.id(1)]);
     let logged = cluster.actions.iter().rev().find_map(|(at, action)| match action {
-        Action::Send { frame, .. } if *at == 0 && frame[13] <= 1 => Some(frame.clone()),
+        BusAction::Send { frame, .. } if *at == 0 && frame[13] <= 1 => Some(frame.clone()),
         _ => None,
     });
     let logged = logged.expect("a heartbeat of the former owner");
@@ -527,7 +530,7 @@ fn an_imported_slot_is_kept_despite_older_messages() {
     cluster.call(1, |m, cx| m.set_slot_importing(cx, slot, ids[0].as_bytes())).unwrap();
     cluster.call(1, |m, cx| m.set_slot_node(cx, slot, ids[1].as_bytes(), 0)).unwrap();
     let link = cluster.machines[1].links().into_iter().map(|l| l.link).find(|l| !l.is_incoming()).unwrap();
-    cluster.call(1, |m, cx| m.step(cx, Event::Packet { link, frame: &late }));
+    cluster.call(1, |m, cx| m.step(cx, BusEvent::Packet { link, frame: &late }));
     assert!(cluster.machines[1].routing().is_mine(slot) && cluster.machines[1].config_epoch() > Epoch(50));
     assert!(!cluster.machines[0].routing().is_mine(slot), "the old owner must accept the greater epoch");
 
@@ -538,7 +541,7 @@ fn an_imported_slot_is_kept_despite_older_messages() {
     later.header.current_epoch = Epoch(90);
     let later = later.encode();
     let link = cluster.machines[1].links().into_iter().map(|l| l.link).find(|l| !l.is_incoming()).unwrap();
-    cluster.call(1, |m, cx| m.step(cx, Event::Packet { link, frame: &later }));
+    cluster.call(1, |m, cx| m.step(cx, BusEvent::Packet { link, frame: &later }));
     assert!(!cluster.machines[1].routing().is_mine(slot));
 }
 
@@ -577,7 +580,7 @@ fn an_abandoned_import_does_not_hide_the_next_owner_of_its_slot() {
 fn no_message_raises_the_epoch_by_much() {
     let mut cluster = Cluster::connected(3, 3);
     let logged = cluster.actions.iter().rev().find_map(|(at, action)| match action {
-        Action::Send { frame, .. } if *at == 0 && frame[13] <= 1 => Some(frame.clone()),
+        BusAction::Send { frame, .. } if *at == 0 && frame[13] <= 1 => Some(frame.clone()),
         _ => None,
     });
     let logged = logged.expect("a heartbeat");
@@ -591,7 +594,7 @@ fn no_message_raises_the_epoch_by_much() {
     );
     for _ in 0..100 {
         let link = cluster.machines[1].links().into_iter().map(|l| l.link).find(|l| l.is_incoming()).unwrap();
-        cluster.call(1, |m, cx| m.step(cx, Event::Packet { link, frame: &message }));
+        cluster.call(1, |m, cx| m.step(cx, BusEvent::Packet { link, frame: &message }));
     }
     let raised = cluster.machines[1].current_epoch().0 - before;
     assert!((1..1 << 30).contains(&raised), "raised by {raised}");
@@ -605,7 +608,7 @@ fn a_promoted_replica_stays_a_master_when_an_older_message_arrives() {
     let mut cluster = Cluster::connected(3, 2);
     cluster.replica_of(2, 1);
     let as_replica = cluster.actions.iter().rev().find_map(|(at, action)| match action {
-        Action::Send { frame, .. } if *at == 2 && frame[13] <= 1 => Some(frame.clone()),
+        BusAction::Send { frame, .. } if *at == 2 && frame[13] <= 1 => Some(frame.clone()),
         _ => None,
     });
     cluster.call(2, |m, cx| m.failover(cx, FailoverMode::Takeover)).unwrap();
@@ -617,7 +620,7 @@ fn a_promoted_replica_stays_a_master_when_an_older_message_arrives() {
         assert_eq!(owner(&cluster), Some(cluster.id(2)));
         let links = cluster.machines[at].links();
         let link = links.into_iter().find(|link| link.node.to_string() == cluster.id(2)).unwrap().link;
-        cluster.call(at, |m, cx| m.step(cx, Event::Packet { link, frame: as_replica.as_ref().unwrap() }));
+        cluster.call(at, |m, cx| m.step(cx, BusEvent::Packet { link, frame: as_replica.as_ref().unwrap() }));
         assert_eq!(owner(&cluster), Some(cluster.id(2)));
     }
 }
@@ -630,7 +633,7 @@ fn damaged_messages_do_not_panic() {
         .actions
         .iter()
         .filter_map(
-            |(_, action)| if let Action::Send { frame, .. } = action { Some(frame.clone()) } else { None },
+            |(_, action)| if let BusAction::Send { frame, .. } = action { Some(frame.clone()) } else { None },
         )
         .take(200)
         .collect();
@@ -644,8 +647,8 @@ fn damaged_messages_do_not_panic() {
         let link = links[rng.usize(..links.len())];
         let mut out = Vec::new();
         let cx = &mut Cx::new(cluster.now_ms, &mut cluster.rng, &mut out);
-        cluster.machines[0].step(cx, Event::Packet { link, frame: &noisy });
-        cluster.machines[0].step(cx, Event::Tick);
+        cluster.machines[0].step(cx, BusEvent::Packet { link, frame: &noisy });
+        cluster.machines[0].step(cx, BusEvent::Tick);
     }
 }
 
@@ -667,7 +670,7 @@ fn elect_while_the_master_runs(failover_is_requested: bool) {
     assert!(cluster.machines[0].writes_until_ms() > cluster.now_ms);
     let master_link = MasterLinkState::Up { last_interaction_ms: cluster.now_ms };
     let facts = ReplicationStatus { master_link, ..ReplicationStatus::default() };
-    cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(3, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     if failover_is_requested {
         cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     }
@@ -701,7 +704,7 @@ fn a_replica_stays_while_its_master_does_not_answer() {
     let mut tick_with = |master_link| {
         for at in 2..5 {
             let facts = ReplicationStatus { master_link, ..ReplicationStatus::default() };
-            cluster.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
+            cluster.call(at, |m, cx| m.step(cx, BusEvent::Replication(facts)));
         }
         cluster.tick(70);
         (2..5).filter(|&at| cluster.logged(at, "Migrating to orphaned master")).count()
@@ -713,7 +716,7 @@ fn a_replica_stays_while_its_master_does_not_answer() {
 #[test]
 fn without_replica_migration_a_master_that_loses_its_last_slot_stays_a_master() {
     let mut cluster = Cluster::new(2);
-    let config = Config { allow_replica_migration: false, ..cluster.machines[0].config().clone() };
+    let config = BusConfig { allow_replica_migration: false, ..cluster.machines[0].config().clone() };
     cluster.call(0, |m, cx| m.reconfigure(cx, config));
     let (slot, ids) = (Slot::new(0).unwrap(), [cluster.id(0), cluster.id(1)]);
     cluster.call(0, |m, cx| m.add_slots(cx, &[slot])).unwrap();
@@ -729,14 +732,14 @@ fn without_replica_migration_a_master_that_loses_its_last_slot_stays_a_master() 
 fn a_replica_uses_the_tls_port_as_soon_as_it_is_told_to() {
     let mut cluster = Cluster::connected(2, 1);
     cluster.replica_of(1, 0);
-    let config = Config { tls_port: 8000, ..cluster.machines[0].config().clone() };
+    let config = BusConfig { tls_port: 8000, ..cluster.machines[0].config().clone() };
     cluster.call(0, |m, cx| m.reconfigure(cx, config));
     cluster.tick(20);
     cluster.actions.clear();
-    let config = Config { tls_replication: true, ..cluster.machines[1].config().clone() };
+    let config = BusConfig { tls_replication: true, ..cluster.machines[1].config().clone() };
     cluster.call(1, |m, cx| m.reconfigure(cx, config));
     assert!(
-        matches!(cluster.actions[..], [(1, Action::ReplicateFrom { port: 8000, .. })]),
+        matches!(cluster.actions[..], [(1, BusAction::ReplicateFrom { port: 8000, .. })]),
         "{:?}",
         cluster.actions
     );

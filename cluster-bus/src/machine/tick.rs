@@ -1,7 +1,7 @@
 //! Periodic work: reconnects, pings, failure detection and elections.
 
 use super::node::NodeIdx;
-use super::{Cx, LinkId, Machine};
+use super::{BusStateMachine, Cx, LinkId};
 use crate::flags::NodeFlags;
 use crate::wire::HeartbeatKind;
 
@@ -13,7 +13,7 @@ const SAMPLES: usize = 5;
 /// master is pinged if its next such message is overdue by more than this.
 const LEASE_LATE_MS: i64 = 100;
 
-impl Machine {
+impl BusStateMachine {
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.blacklist.retain(|_, until_ms| *until_ms >= cx.now_ms);
         self.watch_ticks(cx);

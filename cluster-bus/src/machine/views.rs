@@ -3,10 +3,10 @@
 
 use super::commands::lossy;
 use super::node::{Node, NodeIdx};
-use super::{ClusterSummary, CommandError, FailoverStats, LinkId, Machine, Stats};
+use super::{BusStateMachine, BusStats, ClusterSummary, CommandError, FailoverStats, LinkId};
 use crate::flags::NodeFlags;
 use crate::for_clients::{ClientConnectionKind, ClientFacingInfo};
-use crate::id::{Address, Epoch, NodeId, ShardId};
+use crate::id::{Epoch, NodeAddress, NodeId, ShardId};
 use crate::nodes_conf::NodeLineFormat;
 use crate::routing::{NO_OWNER, RouteNode, RoutingTable};
 use crate::wire::{MessageType, MigrationDirection};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub struct NodeView {
     pub id: NodeId,
     pub shard: ShardId,
-    pub address: Address,
+    pub address: NodeAddress,
     pub hostname: String,
     pub for_clients: ClientFacingInfo,
     pub flags: NodeFlags,
@@ -76,7 +76,7 @@ pub struct LinkView {
     pub created_ms: i64,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// CLUSTER MYID.
     pub fn my_id(&self) -> NodeId {
         self.me().id
@@ -117,11 +117,11 @@ impl Machine {
         self.nodes.len()
     }
 
-    pub fn config(&self) -> &super::Config {
+    pub fn config(&self) -> &super::BusConfig {
         &self.config
     }
 
-    pub fn stats(&self) -> &Stats {
+    pub fn stats(&self) -> &BusStats {
         &self.stats
     }
 
@@ -174,7 +174,7 @@ impl Machine {
                 .map(|(_, node)| node.slots.len() as u64)
                 .sum()
         };
-        let by_type = |count: fn(&Stats, MessageType) -> u64| {
+        let by_type = |count: fn(&BusStats, MessageType) -> u64| {
             let counts = MessageType::ALL.into_iter().map(|kind| (kind, count(&self.stats, kind)));
             counts.filter(|(_, count)| *count > 0).collect()
         };
@@ -188,8 +188,8 @@ impl Machine {
             size: self.count_masters().0 as u64,
             current_epoch: self.current_epoch,
             my_epoch: self.config_epoch(),
-            sent: by_type(Stats::sent),
-            received: by_type(Stats::received),
+            sent: by_type(BusStats::sent),
+            received: by_type(BusStats::received),
             links_buffer_limit_exceeded: self.stats.links_buffer_limit_exceeded,
         }
     }

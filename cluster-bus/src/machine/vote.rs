@@ -3,22 +3,22 @@
 
 use super::node::NodeIdx;
 use super::obligations::{OldMasterStatus, OpenVote, VoteDecision, VoteDenial, VoteRequest};
-use super::{Cx, LogLevel, Machine, log, notice};
+use super::{BusStateMachine, Cx, LogLevel, log, notice};
 use crate::in_sync::VotePledge;
-use crate::wire::{Header, HeartbeatKind, Message};
+use crate::wire::{HeartbeatKind, Message, MessageHeader};
 use protocol::slot_set::bitmap_slots;
 
 /// How long a vote blocks votes for competing replicas when the candidate belongs to an in-sync set (the nodes eligible
 /// for promotion under synchronous replication).
 pub(super) const MEMBER_VOTE_MS: i64 = 500;
 
-impl Machine {
+impl BusStateMachine {
     /// Processes a vote request. `request` is the complete message.
     pub(super) fn vote_if_allowed(
         &mut self,
         cx: &mut Cx<'_>,
         candidate: NodeIdx,
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
         request: &[u8],
     ) {
         if !self.me().is_voter() {
@@ -48,7 +48,13 @@ impl Machine {
         }
     }
 
-    fn request(&self, cx: &Cx<'_>, candidate: NodeIdx, master: NodeIdx, header: &Header<'_>) -> VoteRequest {
+    fn request(
+        &self,
+        cx: &Cx<'_>,
+        candidate: NodeIdx,
+        master: NodeIdx,
+        header: &MessageHeader<'_>,
+    ) -> VoteRequest {
         let is_member = self.membership(master, candidate) == Some(true);
         let writer = if header.message_flags.force_ack || master == candidate {
             OldMasterStatus::Irrelevant
@@ -70,7 +76,7 @@ impl Machine {
 
     /// Validates a vote request and returns the master that the candidate would replace. If the candidate is a master
     /// seeking re-election, returns the candidate itself.
-    fn check_vote(&self, candidate: NodeIdx, header: &Header<'_>) -> Result<NodeIdx, VoteDenial> {
+    fn check_vote(&self, candidate: NodeIdx, header: &MessageHeader<'_>) -> Result<NodeIdx, VoteDenial> {
         let node = &self.nodes[candidate];
         let master = match node.is_master() {
             true if header.master.is_none() && node.abilities.knows_reelection => candidate,
@@ -99,7 +105,7 @@ impl Machine {
 
     /// Whether the vote may be granted before `master` is flagged FAIL, because both the candidate and this node have
     /// evidence that the master's process has exited.
-    fn is_early_request(&self, master: NodeIdx, header: &Header<'_>) -> bool {
+    fn is_early_request(&self, master: NodeIdx, header: &MessageHeader<'_>) -> bool {
         let node = &self.nodes[master];
         // The master may restart during the election. If it uses leases, it accepts no writes without the voters'
         // permission, which they withhold until the election is over. Without leases, it would not wait for the result.
@@ -109,7 +115,13 @@ impl Machine {
 
     /// Logs a denial. If the candidate's epochs are outdated, sends it the current ones, so that it can retry
     /// immediately.
-    fn deny_vote(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, header: &Header<'_>, denial: VoteDenial) {
+    fn deny_vote(
+        &mut self,
+        cx: &mut Cx<'_>,
+        candidate: NodeIdx,
+        header: &MessageHeader<'_>,
+        denial: VoteDenial,
+    ) {
         let text = format!("Failover auth denied to {}: {}", self.label(candidate), denial.reason);
         log(cx, LogLevel::Warning, text);
         self.send_set(cx, candidate, self.nodes[candidate].master.unwrap_or(candidate));
@@ -137,7 +149,7 @@ impl Machine {
 
     /// Releases this node's vote for `sender` if the header shows that `sender` is no longer a candidate. A message
     /// sent before the vote has a lower epoch, and does not count as a withdrawal.
-    pub(super) fn process_withdrawal(&mut self, cx: &Cx<'_>, sender: NodeIdx, header: &Header<'_>) {
+    pub(super) fn process_withdrawal(&mut self, cx: &Cx<'_>, sender: NodeIdx, header: &MessageHeader<'_>) {
         if header.balas.is_some_and(|fields| fields.is_candidate) {
             return;
         }

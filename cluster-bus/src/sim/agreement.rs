@@ -2,7 +2,7 @@
 
 use super::net::Host;
 use super::world::World;
-use crate::{Machine, NodeFlags, NodeId};
+use crate::{BusStateMachine, NodeFlags, NodeId};
 
 impl World {
     /// Returns an error unless the running nodes share one view of a healthy cluster, with no manual failover or
@@ -42,7 +42,7 @@ impl World {
     }
 
     /// Returns the roles, masters and slots of the running nodes, as one node sees them.
-    fn view(&self, host: Host, machine: &Machine, ids: &[NodeId]) -> Result<Vec<String>, String> {
+    fn view(&self, host: Host, machine: &BusStateMachine, ids: &[NodeId]) -> Result<Vec<String>, String> {
         let mut view = Vec::new();
         for id in ids {
             let Some(node) = machine.node(id) else { return Err(format!("node {host} does not know {id}")) };
@@ -69,7 +69,7 @@ impl World {
             .iter()
             .filter_map(|host| self.machine(*host))
             .filter(|machine| machine.is_master())
-            .map(Machine::config_epoch)
+            .map(BusStateMachine::config_epoch)
             .collect();
         epochs.sort();
         match epochs.windows(2).find(|pair| pair[0] == pair[1]) {

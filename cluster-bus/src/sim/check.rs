@@ -2,7 +2,7 @@
 
 use super::net::Host;
 use crate::wire::MessageType;
-use crate::{Action, Epoch, Machine, NodeId};
+use crate::{BusAction, BusStateMachine, Epoch, NodeId};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
@@ -69,19 +69,19 @@ impl Checker {
     pub(super) fn check_step(
         &mut self,
         host: Host,
-        machine: &Machine,
-        actions: &[Action],
-        to: impl Fn(&Action) -> Option<Host>,
+        machine: &BusStateMachine,
+        actions: &[BusAction],
+        to: impl Fn(&BusAction) -> Option<Host>,
     ) -> Result<(), (&'static str, String)> {
         self.check_epochs(host, machine)?;
-        if !actions.is_sorted_by_key(Action::phase) {
-            let phases: Vec<u8> = actions.iter().map(Action::phase).collect();
+        if !actions.is_sorted_by_key(BusAction::phase) {
+            let phases: Vec<u8> = actions.iter().map(BusAction::phase).collect();
             return Err(("action-order", format!("node {host}: phases {phases:?}")));
         }
-        let synced = actions.first() == Some(&Action::SaveConfig { fsync: true });
+        let synced = actions.first() == Some(&BusAction::SaveConfig { fsync: true });
         for action in actions {
             match action {
-                Action::Send { frame, .. } if frame[13] == MessageType::AuthAck as u8 => {
+                BusAction::Send { frame, .. } if frame[13] == MessageType::AuthAck as u8 => {
                     if !synced {
                         return Err(("vote-is-durable", format!("node {host} did not save its vote")));
                     }
@@ -89,7 +89,7 @@ impl Checker {
                         self.check_vote(machine, candidate)?;
                     }
                 }
-                Action::Log { text, .. } if text.starts_with("Failover election won") => {
+                BusAction::Log { text, .. } if text.starts_with("Failover election won") => {
                     self.check_win(machine)?;
                 }
                 _ => {}
@@ -98,7 +98,7 @@ impl Checker {
         Ok(())
     }
 
-    fn check_epochs(&mut self, host: Host, machine: &Machine) -> Result<(), (&'static str, String)> {
+    fn check_epochs(&mut self, host: Host, machine: &BusStateMachine) -> Result<(), (&'static str, String)> {
         let now = Epochs {
             current: machine.current_epoch(),
             voted: machine.last_vote_epoch(),
@@ -116,7 +116,11 @@ impl Checker {
         Ok(())
     }
 
-    fn check_vote(&mut self, machine: &Machine, candidate: Host) -> Result<(), (&'static str, String)> {
+    fn check_vote(
+        &mut self,
+        machine: &BusStateMachine,
+        candidate: Host,
+    ) -> Result<(), (&'static str, String)> {
         let key = (machine.my_id(), machine.last_vote_epoch());
         let first = *self.votes.entry(key).or_insert(candidate);
         if first != candidate {
@@ -126,7 +130,7 @@ impl Checker {
         Ok(())
     }
 
-    fn check_win(&mut self, machine: &Machine) -> Result<(), (&'static str, String)> {
+    fn check_win(&mut self, machine: &BusStateMachine) -> Result<(), (&'static str, String)> {
         self.elections_won += 1;
         let (epoch, id) = (machine.config_epoch(), machine.my_id());
         let first = *self.winners.entry(epoch).or_insert(id);

@@ -5,7 +5,7 @@ use super::parcels::{PARCELS, Route};
 use super::stream::Streams;
 use super::world::World;
 use crate::{DatasetOrigin, MasterLinkState, NodeId, NodeIp, ReplicationStatus};
-use protocol::lineage::{Lineage, Term};
+use protocol::lineage::{Lineage, LineageTerm};
 use std::ops::Range;
 
 /// The size of one write in the replication stream.
@@ -52,7 +52,7 @@ impl Server {
         let (is_master, is_empty) = (old.follows.is_none(), old.writes.is_empty());
         let mut lineage = if is_empty { Lineage::default() } else { old.lineage() };
         if is_master || is_empty {
-            lineage.push(Term::provisional(replid, 0));
+            lineage.push(LineageTerm::provisional(replid, 0));
         }
         let is_new =
             |replaced_ms| old.served_ms.is_none_or(|served_ms| served_ms - replaced_ms < node_timeout_ms);
@@ -107,7 +107,7 @@ impl Server {
 
     pub(super) fn promote(&mut self, replid: String) {
         self.lineage = self.lineage();
-        self.lineage.push(Term::new(replid, 0));
+        self.lineage.push(LineageTerm::new(replid, 0));
         self.lineage.settle();
         self.promoted_at = self.offset();
         (self.replaced_ms, self.served_ms) = (self.last_linked_ms(), None);

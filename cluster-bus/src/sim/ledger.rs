@@ -6,7 +6,7 @@
 
 use super::net::Host;
 use super::world::World;
-use crate::{Action, Epoch, InSyncStatus, Machine};
+use crate::{BusAction, BusStateMachine, Epoch, InSyncStatus};
 use protocol::Slot;
 use protocol::slot_set::bitmap_has;
 
@@ -43,7 +43,7 @@ impl World {
     /// Records in the ledger at index `at` that `host` has acknowledged the first `count` writes of its log to clients.
     pub(super) fn acknowledge(&mut self, host: Host, at: usize, count: usize) {
         self.note_exceptions();
-        let epoch = self.machine(host).map_or(Epoch(0), Machine::config_epoch);
+        let epoch = self.machine(host).map_or(Epoch(0), BusStateMachine::config_epoch);
         let (ledger, writes) = (&mut self.ledgers[at], &self.nodes[host].server.writes[..count]);
         ledger.acknowledged_ms = self.now_ms;
         if ledger.is_void {
@@ -76,7 +76,7 @@ impl World {
     }
 
     pub(super) fn is_intact(&self, host: Host) -> bool {
-        self.machine(host).map_or(self.nodes[host].server.has_intact_files(), Machine::is_intact)
+        self.machine(host).map_or(self.nodes[host].server.has_intact_files(), BusStateMachine::is_intact)
     }
 
     /// Whether the shard of the node `lost` can continue without it. This requires another member of the newest in-sync
@@ -147,9 +147,9 @@ impl World {
     }
 
     /// Checks `calm-without-faults`: no election starts, and no replica leaves an in-sync set.
-    pub(super) fn check_calm(&mut self, host: Host, actions: &[Action]) {
+    pub(super) fn check_calm(&mut self, host: Host, actions: &[BusAction]) {
         for action in actions {
-            if let Action::Log { text, .. } = action
+            if let BusAction::Log { text, .. } = action
                 && (text.starts_with("Start of election") || text.contains("leaves the in-sync set"))
             {
                 self.fail("calm-without-faults", format!("node {host}: {text}"));
@@ -182,7 +182,7 @@ impl World {
             }
         }
         for host in 0..self.nodes.len() {
-            let Some(conf) = self.machine(host).map(Machine::nodes_conf) else { continue };
+            let Some(conf) = self.machine(host).map(BusStateMachine::nodes_conf) else { continue };
             let is_synchronous = |shard| {
                 let mut masters =
                     conf.nodes.iter().filter(|node| node.shard == Some(shard) && !node.slots.is_empty());

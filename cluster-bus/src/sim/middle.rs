@@ -46,7 +46,7 @@ impl World {
             self.network.close(id);
             // Never notify a master late: it would also be late to give up its lease (its time-limited right to accept
             // writes).
-            let is_master = self.machine(other.host).is_some_and(crate::Machine::is_master);
+            let is_master = self.machine(other.host).is_some_and(crate::BusStateMachine::is_master);
             let own_ms = self.rng.i64(0..if is_transparent { CLOSE_SKEW_MS } else { late_ms * 2 });
             let other_ms = self.rng.i64(0..if is_late && !is_master { late_ms } else { CLOSE_SKEW_MS });
             self.end_link_after(own_ms, own, true);

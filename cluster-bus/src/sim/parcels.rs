@@ -184,7 +184,8 @@ impl World {
             return;
         }
         for host in 0..self.nodes.len() {
-            let serves = |it: &&crate::Machine| it.is_intact() && self.steady_ms(host) < it.serves_until_ms();
+            let serves =
+                |it: &&crate::BusStateMachine| it.is_intact() && self.steady_ms(host) < it.serves_until_ms();
             let Some(machine) = self.machine(host).filter(|it| it.is_master()).filter(serves) else {
                 continue;
             };

@@ -10,7 +10,7 @@ use super::net::{Host, Proxy};
 use super::scenario::Run;
 use super::world::HostState;
 use super::writes::Expectations;
-use crate::{FailoverMode, HandoverProgress, Machine};
+use crate::{BusStateMachine, FailoverMode, HandoverProgress};
 
 /// The maximum write outage after a master crashes, excluding network delays.
 const FAST_FAILOVER_MS: i64 = 1000;
@@ -62,7 +62,9 @@ impl Run<'_> {
     }
 
     fn masters(&self) -> Vec<Host> {
-        (0..self.hosts()).filter(|host| self.world.machine(*host).is_some_and(Machine::is_master)).collect()
+        (0..self.hosts())
+            .filter(|host| self.world.machine(*host).is_some_and(BusStateMachine::is_master))
+            .collect()
     }
 
     /// Chooses a random set of nodes to disturb, and expects all other masters to keep accepting writes.

@@ -10,8 +10,8 @@ use super::synchronous::{self, FAULT_MAX_MS};
 use super::world::{HostState, SYNC_MS, World, WorldConfig};
 use super::writes::OperatorChanges;
 use crate::{
-    Address, CommandError, Cx, Epoch, FailoverMode, Machine, NodeFlags, NodeId, NodeLineFormat, NodeRecord,
-    NodesConf, ShardId, SlotSet,
+    BusStateMachine, CommandError, Cx, Epoch, FailoverMode, NodeAddress, NodeFlags, NodeId, NodeLineFormat,
+    NodeRecord, NodesConf, ShardId, SlotSet,
 };
 use protocol::{SLOT_COUNT, Slot};
 use std::collections::BTreeMap;
@@ -340,7 +340,7 @@ impl<'a> Run<'a> {
         let ip = self.world.ip(host);
         NodeRecord {
             id: ids[host],
-            address: Address { ip, tcp_port: 6379, tls_port: 0, bus_port: 16379 },
+            address: NodeAddress { ip, tcp_port: 6379, tls_port: 0, bus_port: 16379 },
             hostname: self
                 .world
                 .machine(host)
@@ -439,7 +439,7 @@ impl<'a> Run<'a> {
     fn reshard_slot(&mut self, slot: Slot, from: Host, to: Host) -> Result<(), Violation> {
         let (from_id, to_id) = (self.world.nodes[from].id, self.world.nodes[to].id);
         self.world.operator_changes.moved.insert(slot);
-        type Command<'a> = &'a dyn Fn(&mut Machine, &mut Cx<'_>) -> Result<(), CommandError>;
+        type Command<'a> = &'a dyn Fn(&mut BusStateMachine, &mut Cx<'_>) -> Result<(), CommandError>;
         let commands: [(Host, Command<'_>); 4] = [
             (to, &|machine, cx| machine.set_slot_importing(cx, slot, from_id.as_bytes())),
             (from, &|machine, cx| machine.set_slot_migrating(cx, slot, to_id.as_bytes())),
@@ -555,7 +555,8 @@ impl<'a> Run<'a> {
     /// Crashes as many masters at once as possible without losing the majority, so that their replicas compete for
     /// votes.
     fn crash_masters(&mut self) {
-        let is_master = |host: &Host| self.world.machine(*host).is_some_and(crate::Machine::is_master);
+        let is_master =
+            |host: &Host| self.world.machine(*host).is_some_and(crate::BusStateMachine::is_master);
         let mut masters: Vec<Host> = (0..self.hosts()).filter(is_master).collect();
         self.world.rng.shuffle(&mut masters);
         for host in masters.into_iter().take(self.plan.masters.saturating_sub(1) / 2) {

@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::Reply;
 use super::world::World;
-use crate::{MasterLinkState, ReviewContext};
+use crate::{MasterLinkState, RosterReviewContext};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum duration of a full sync.
@@ -84,7 +84,7 @@ impl World {
                     Some((self.nodes[*replica].id, super::data::offset_of((*acked)?)))
                 })
                 .collect();
-            let round = ReviewContext {
+            let round = RosterReviewContext {
                 now_ms: self.steady_ms(host),
                 log_end: offset,
                 asked_offset: offset,

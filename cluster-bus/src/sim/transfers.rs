@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::{PARCELS, Version, parcels_in, slots_of};
 use super::world::World;
-use crate::{MigrationId, SlotSet, Transfer, TransferStage};
+use crate::{MigrationId, SlotSet, SlotTransfer, TransferStage};
 use std::collections::VecDeque;
 
 /// The source gives up this long after pausing commands for the migrating slots.
@@ -82,7 +82,7 @@ impl World {
     fn begin(&mut self, job: &Job, side: usize, stage: TransferStage) -> bool {
         let peer = self.nodes[job.sides[1 - side].host].id;
         let transfer =
-            Transfer { name: job.name, stage, peer, has_stock_peer: false, slots: job.slots.clone() };
+            SlotTransfer { name: job.name, stage, peer, has_stock_peer: false, slots: job.slots.clone() };
         self.call(job.sides[side].host, |machine, cx| machine.begin_transfer(cx, transfer).is_ok())
             == Some(true)
     }
@@ -238,7 +238,7 @@ impl World {
         if self.nodes[host].server.is_paused {
             return;
         }
-        let is_over = |transfer: &&Transfer| {
+        let is_over = |transfer: &&SlotTransfer| {
             matches!(
                 machine.stage_of(&transfer.name),
                 Some((

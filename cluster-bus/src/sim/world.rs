@@ -8,7 +8,9 @@ use super::parcels::Parcels;
 use super::stream::Delivery;
 use super::transfers::Job;
 use super::writes::{CHECK_INTERVAL_MS, Expectations, OperatorChanges};
-use crate::{Action, Config, Cx, Epoch, Event, LinkId, Machine, NodeId, NodeIp, NodesConf, Seed};
+use crate::{
+    BusAction, BusConfig, BusEvent, BusStateMachine, Cx, Epoch, LinkId, NodeId, NodeIp, NodesConf, SeedHost,
+};
 use protocol::link::EndpointsDigest;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -99,7 +101,7 @@ impl Disk {
 }
 
 pub(super) struct Node {
-    pub machine: Option<Machine>,
+    pub machine: Option<BusStateMachine>,
     pub id: NodeId,
     pub state: HostState,
     pub stalled_until_ms: i64,
@@ -233,15 +235,15 @@ impl World {
         passed_ms + passed_ms * self.nodes[host].drift_ppm / 1_000_000
     }
 
-    fn machine_config(&self, host: Host) -> Config {
-        Config {
+    fn machine_config(&self, host: Host) -> BusConfig {
+        BusConfig {
             node_timeout_ms: self.config.node_timeout_ms,
             speaks_like_redis: self.config.stock[host],
             hostname: if self.config.has_seeds { String::new() } else { host_name(host) },
             seeds: self
                 .config
                 .has_seeds
-                .then(|| Seed { host: SEED_NAME.to_owned(), bus_port: None })
+                .then(|| SeedHost { host: SEED_NAME.to_owned(), bus_port: None })
                 .into_iter()
                 .collect(),
             replica_validity_factor: self.config.validity_factor,
@@ -249,7 +251,7 @@ impl World {
             is_synchronous: self.config.synchronous[host],
             tcp_port: CLIENT_PORT,
             bus_port: BUS_PORT,
-            ..Config::default()
+            ..BusConfig::default()
         }
     }
 
@@ -304,7 +306,7 @@ impl World {
         self.nodes[host].state == HostState::Running
     }
 
-    pub(super) fn machine(&self, host: Host) -> Option<&Machine> {
+    pub(super) fn machine(&self, host: Host) -> Option<&BusStateMachine> {
         self.nodes[host].machine.as_ref()
     }
 
@@ -329,10 +331,10 @@ impl World {
         let mut out = Vec::new();
         let mut cx = Cx { now_ms, steady_ms, rng: &mut node.rng, out: &mut out };
         let machine = if node.disk.durable.is_empty() {
-            Machine::new(&mut cx, config)
+            BusStateMachine::new(&mut cx, config)
         } else {
             match NodesConf::parse(node.disk.durable.as_bytes(), false) {
-                Ok(conf) => Machine::restore(&mut cx, config, &conf),
+                Ok(conf) => BusStateMachine::restore(&mut cx, config, &conf),
                 Err(error) => return self.fail("nodes-conf", format!("node {host}: {error}")),
             }
         };
@@ -342,7 +344,7 @@ impl World {
         self.push(first_tick_ms, SimEvent::Tick { host, process });
         self.update_routes(host);
         self.carry_out(host, out);
-        self.step(host, Event::Replication(self.facts(host)));
+        self.step(host, BusEvent::Replication(self.facts(host)));
     }
 
     /// Replaces the nodes.conf of a host, before its first tick.
@@ -398,7 +400,7 @@ impl World {
         if state == HostState::Crashed {
             self.end_role(host);
         }
-        let is_intact = self.machine(host).is_some_and(Machine::is_intact);
+        let is_intact = self.machine(host).is_some_and(BusStateMachine::is_intact);
         let server = &mut self.nodes[host].server;
         server.streams = Default::default();
         server.close_files(self.config.syncs_each_write, is_intact, &mut self.rng);
@@ -527,18 +529,18 @@ impl World {
             SimEvent::ConnectTimeout { connection } => self.connect_failed(connection),
             SimEvent::Arrival { connection, sender } => self.arrive(connection, sender),
             SimEvent::Broken { end, is_orderly } => self.end_link(end, is_orderly),
-            SimEvent::Resolved { host, ip, bus_port } => self.step(host, Event::Resolved { ip, bus_port }),
+            SimEvent::Resolved { host, ip, bus_port } => self.step(host, BusEvent::Resolved { ip, bus_port }),
             SimEvent::Delivery(delivery) => self.deliver(delivery),
             SimEvent::Saved { host, process, written_ms, set_changes } => {
                 if self.nodes[host].process == process && self.is_running(host) {
                     self.nodes[host].disk.sync(written_ms);
-                    self.step(host, Event::Saved { set_changes });
+                    self.step(host, BusEvent::Saved { set_changes });
                 }
             }
             SimEvent::Paused { host, process } => {
                 if self.nodes[host].process == process {
                     let repl_offset = self.nodes[host].server.offset();
-                    self.step(host, Event::WritesPaused { repl_offset });
+                    self.step(host, BusEvent::WritesPaused { repl_offset });
                 }
             }
         }
@@ -567,8 +569,8 @@ impl World {
             return;
         }
         self.serve(host);
-        self.step(host, Event::Replication(self.facts(host)));
-        self.step(host, Event::Tick);
+        self.step(host, BusEvent::Replication(self.facts(host)));
+        self.step(host, BusEvent::Tick);
         self.push(self.config.tick_ms, SimEvent::Tick { host, process });
     }
 
@@ -605,10 +607,10 @@ impl World {
         let (from, to) = (address(peer_ip, id as u16), address(local_ip, BUS_PORT));
         let proxies = [opener.host, target].into_iter().filter_map(|host| self.config.proxies[host]);
         let seen = EndpointsDigest::new(proxies.fold(from, |source, proxy| proxy.translate(source)), to);
-        self.step(target, Event::IncomingOpened { link, peer_ip, local_ip, endpoints: seen });
+        self.step(target, BusEvent::IncomingOpened { link, peer_ip, local_ip, endpoints: seen });
         self.step(
             opener.host,
-            Event::LinkUp { link: opener.link, endpoints: EndpointsDigest::new(from, to) },
+            BusEvent::LinkUp { link: opener.link, endpoints: EndpointsDigest::new(from, to) },
         );
     }
 
@@ -625,7 +627,10 @@ impl World {
 
     fn end_link(&mut self, End { host, process, link }: End, is_orderly: bool) {
         if self.nodes[host].process == process {
-            self.step(host, if is_orderly { Event::LinkClosed { link } } else { Event::LinkDown { link } });
+            self.step(
+                host,
+                if is_orderly { BusEvent::LinkClosed { link } } else { BusEvent::LinkDown { link } },
+            );
         }
     }
 
@@ -660,13 +665,13 @@ impl World {
             return;
         }
         self.nodes[to.host].received_ms[from.host] = self.now_ms;
-        self.step(to.host, Event::Packet { link: to.link, frame: &frame });
+        self.step(to.host, BusEvent::Packet { link: to.link, frame: &frame });
         if self.rng.u32(..1_000_000) < self.config.duplicates_per_million {
-            self.step(to.host, Event::Packet { link: to.link, frame: &frame });
+            self.step(to.host, BusEvent::Packet { link: to.link, frame: &frame });
         }
     }
 
-    fn step(&mut self, host: Host, event: Event<'_>) {
+    fn step(&mut self, host: Host, event: BusEvent<'_>) {
         self.call(host, |machine, cx| machine.step(cx, event));
     }
 
@@ -675,7 +680,7 @@ impl World {
     pub(super) fn call<T>(
         &mut self,
         host: Host,
-        f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> T,
+        f: impl FnOnce(&mut BusStateMachine, &mut Cx<'_>) -> T,
     ) -> Option<T> {
         self.steps += 1;
         let (now_ms, steady_ms) = (self.now_ms, self.steady_ms(host));
@@ -684,8 +689,8 @@ impl World {
         let mut out = Vec::new();
         let result = f(machine, &mut Cx { now_ms, steady_ms, rng: &mut node.rng, out: &mut out });
         let network = &self.network;
-        let to = |action: &Action| {
-            let Action::Send { link, .. } = action else { return None };
+        let to = |action: &BusAction| {
+            let BusAction::Send { link, .. } = action else { return None };
             let connection = network.connections.get(network.by_link.get(&(host, *link))?)?;
             connection.ends.iter().flatten().map(|end| end.host).find(|other| *other != host)
         };
@@ -702,9 +707,9 @@ impl World {
     }
 
     /// Checks `timeout-is-respected`: a node is marked as PFAIL only after it has been silent for the node timeout.
-    fn check_node_timeout(&mut self, host: Host, actions: &[Action]) {
+    fn check_node_timeout(&mut self, host: Host, actions: &[BusAction]) {
         for action in actions {
-            let Action::Log { text, .. } = action else { continue };
+            let BusAction::Log { text, .. } = action else { continue };
             let Some(rest) = text.strip_prefix("*** NODE ") else { continue };
             let failing = rest.split(' ').next().and_then(|id| NodeId::parse(id.as_bytes()));
             let Some(failing) = failing.and_then(|id| self.host_of(&id)) else { continue };
@@ -721,36 +726,38 @@ impl World {
         self.violation.get_or_insert(Violation { checker, at_ms, detail });
     }
 
-    fn carry_out(&mut self, host: Host, actions: Vec<Action>) {
+    fn carry_out(&mut self, host: Host, actions: Vec<BusAction>) {
         for action in actions {
             match action {
-                Action::SaveConfig { fsync } => self.save(host, fsync),
-                Action::Connect { link, ip, bus_port } => self.connect(host, link, (ip, bus_port)),
-                Action::Send { link, frame } => self.send(host, link, frame),
-                Action::Close { link } => self.close_link(host, link),
-                Action::Resolve { host: name, bus_port } => self.resolve(host, &name, bus_port),
-                Action::ReplicateFrom { node, ip, is_successor, .. } => {
+                BusAction::SaveConfig { fsync } => self.save(host, fsync),
+                BusAction::Connect { link, ip, bus_port } => self.connect(host, link, (ip, bus_port)),
+                BusAction::Send { link, frame } => self.send(host, link, frame),
+                BusAction::Close { link } => self.close_link(host, link),
+                BusAction::Resolve { host: name, bus_port } => self.resolve(host, &name, bus_port),
+                BusAction::ReplicateFrom { node, ip, is_successor, .. } => {
                     self.end_role(host);
                     self.nodes[host].server.follow(node, ip, is_successor)
                 }
-                Action::BecomeMaster | Action::ResumeAsMaster => {
+                BusAction::BecomeMaster | BusAction::ResumeAsMaster => {
                     self.end_role(host);
                     let replid = self.next_serial().to_string();
                     self.nodes[host].server.promote(replid);
                 }
-                Action::PauseWrites { .. } => {
+                BusAction::PauseWrites { .. } => {
                     self.nodes[host].server.is_paused = true;
                     let process = self.nodes[host].process;
                     let delay_ms = self.rng.i64(0..20);
                     self.push(delay_ms, SimEvent::Paused { host, process });
                 }
-                Action::ResumeWrites => self.nodes[host].server.is_paused = false,
-                Action::Log { level, text } if self.config.verbose => {
+                BusAction::ResumeWrites => self.nodes[host].server.is_paused = false,
+                BusAction::Log { level, text } if self.config.verbose => {
                     self.trace(host, &format!("{level:?} {text}"))
                 }
-                Action::RoutingChanged => self.update_routes(host),
-                Action::DeleteSlotKeys { slots, .. } => self.delete_keys(host, &slots.into_iter().collect()),
-                Action::Log { .. } | Action::FlushData | Action::DeliverPublish { .. } => {}
+                BusAction::RoutingChanged => self.update_routes(host),
+                BusAction::DeleteSlotKeys { slots, .. } => {
+                    self.delete_keys(host, &slots.into_iter().collect())
+                }
+                BusAction::Log { .. } | BusAction::FlushData | BusAction::DeliverPublish { .. } => {}
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::gossip::{GOSSIP_LEN, GossipEntry};
 use super::header::{BodyLayout, HEADER_LEN, id_at};
-use super::{Extension, Header, MessageType, WireError, field, u32_at, u64_at};
+use super::{MessageHeader, MessageType, PingExtension, WireError, field, u32_at, u64_at};
 use crate::id::{Epoch, NodeId};
 use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap};
 
@@ -17,11 +17,11 @@ pub enum HeartbeatKind {
 
 /// The body of a message.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Body<'a> {
+pub enum MessageBody<'a> {
     Heartbeat {
         kind: HeartbeatKind,
         gossip: Vec<GossipEntry>,
-        extensions: Vec<Extension<'a>>,
+        extensions: Vec<PingExtension<'a>>,
     },
     /// A majority of the masters cannot reach `node`.
     Fail {
@@ -52,30 +52,30 @@ const UPDATE_LEN: usize = 8 + 40 + SLOT_BITMAP_LEN;
 const PUBLISH_HEAD_LEN: usize = 8;
 const MODULE_HEAD_LEN: usize = 13;
 
-impl<'a> Body<'a> {
+impl<'a> MessageBody<'a> {
     pub const fn message_type(&self) -> MessageType {
         match self {
-            Body::Heartbeat { kind: HeartbeatKind::Ping, .. } => MessageType::Ping,
-            Body::Heartbeat { kind: HeartbeatKind::Pong, .. } => MessageType::Pong,
-            Body::Heartbeat { kind: HeartbeatKind::Meet, .. } => MessageType::Meet,
-            Body::Fail { .. } => MessageType::Fail,
-            Body::Publish { sharded: false, .. } => MessageType::Publish,
-            Body::Publish { sharded: true, .. } => MessageType::PublishShard,
-            Body::AuthRequest => MessageType::AuthRequest,
-            Body::AuthAck => MessageType::AuthAck,
-            Body::Update { .. } => MessageType::Update,
-            Body::MfStart => MessageType::MfStart,
-            Body::Module { .. } => MessageType::Module,
+            MessageBody::Heartbeat { kind: HeartbeatKind::Ping, .. } => MessageType::Ping,
+            MessageBody::Heartbeat { kind: HeartbeatKind::Pong, .. } => MessageType::Pong,
+            MessageBody::Heartbeat { kind: HeartbeatKind::Meet, .. } => MessageType::Meet,
+            MessageBody::Fail { .. } => MessageType::Fail,
+            MessageBody::Publish { sharded: false, .. } => MessageType::Publish,
+            MessageBody::Publish { sharded: true, .. } => MessageType::PublishShard,
+            MessageBody::AuthRequest => MessageType::AuthRequest,
+            MessageBody::AuthAck => MessageType::AuthAck,
+            MessageBody::Update { .. } => MessageType::Update,
+            MessageBody::MfStart => MessageType::MfStart,
+            MessageBody::Module { .. } => MessageType::Module,
         }
     }
 
     pub(super) fn decode(
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
         layout: &BodyLayout,
         frame: &'a [u8],
-    ) -> Result<Body<'a>, WireError> {
+    ) -> Result<MessageBody<'a>, WireError> {
         let at = HEADER_LEN;
-        let exactly = |expected: usize, body: Body<'a>| {
+        let exactly = |expected: usize, body: MessageBody<'a>| {
             let expected = HEADER_LEN.saturating_add(expected);
             if frame.len() == expected {
                 Ok(body)
@@ -87,81 +87,83 @@ impl<'a> Body<'a> {
             MessageType::Ping => decode_heartbeat(HeartbeatKind::Ping, header, layout, frame),
             MessageType::Pong => decode_heartbeat(HeartbeatKind::Pong, header, layout, frame),
             MessageType::Meet => decode_heartbeat(HeartbeatKind::Meet, header, layout, frame),
-            MessageType::Fail => exactly(40, Body::Fail { node: id_at(frame, at)? }),
+            MessageType::Fail => exactly(40, MessageBody::Fail { node: id_at(frame, at)? }),
             MessageType::Publish => decode_publish(frame, false),
             MessageType::PublishShard => decode_publish(frame, true),
-            MessageType::AuthRequest => exactly(0, Body::AuthRequest),
-            MessageType::AuthAck => exactly(0, Body::AuthAck),
-            MessageType::MfStart => exactly(0, Body::MfStart),
+            MessageType::AuthRequest => exactly(0, MessageBody::AuthRequest),
+            MessageType::AuthAck => exactly(0, MessageBody::AuthAck),
+            MessageType::MfStart => exactly(0, MessageBody::MfStart),
             MessageType::Update => {
                 let config_epoch = Epoch(u64_at(frame, at)?);
                 let node = id_at(frame, at + 8)?;
                 let slots = field(frame, at + 48)?;
-                exactly(UPDATE_LEN, Body::Update { config_epoch, node, slots })
+                exactly(UPDATE_LEN, MessageBody::Update { config_epoch, node, slots })
             }
             MessageType::Module => {
                 let len = u32_at(frame, at + 8)? as usize;
                 let module = *field(frame, at)?;
                 let kind = field::<1>(frame, at + 12)?[0];
                 let payload = frame.get(at + MODULE_HEAD_LEN..).unwrap_or_default();
-                exactly(MODULE_HEAD_LEN + len, Body::Module { module, kind, payload })
+                exactly(MODULE_HEAD_LEN + len, MessageBody::Module { module, kind, payload })
             }
         }
     }
 
     /// Returns the gossip entry count and the extension count to write in the header.
     pub(super) fn counts(&self) -> (u16, u16) {
-        let Body::Heartbeat { gossip, extensions, .. } = self else { return (0, 0) };
+        let MessageBody::Heartbeat { gossip, extensions, .. } = self else { return (0, 0) };
         let written = extensions.iter().filter(|ext| ext.is_known()).count();
         (gossip.len() as u16, written as u16)
     }
 
     pub(super) fn len_hint(&self) -> usize {
         match self {
-            Body::Heartbeat { gossip, extensions, .. } => gossip.len() * GOSSIP_LEN + extensions.len() * 64,
-            Body::Publish { channel, message, .. } => PUBLISH_HEAD_LEN + channel.len() + message.len(),
-            Body::Update { .. } => UPDATE_LEN,
-            Body::Module { payload, .. } => MODULE_HEAD_LEN + payload.len(),
-            Body::Fail { .. } => 40,
-            Body::AuthRequest | Body::AuthAck | Body::MfStart => 0,
+            MessageBody::Heartbeat { gossip, extensions, .. } => {
+                gossip.len() * GOSSIP_LEN + extensions.len() * 64
+            }
+            MessageBody::Publish { channel, message, .. } => PUBLISH_HEAD_LEN + channel.len() + message.len(),
+            MessageBody::Update { .. } => UPDATE_LEN,
+            MessageBody::Module { payload, .. } => MODULE_HEAD_LEN + payload.len(),
+            MessageBody::Fail { .. } => 40,
+            MessageBody::AuthRequest | MessageBody::AuthAck | MessageBody::MfStart => 0,
         }
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Body::Heartbeat { gossip, extensions, .. } => {
+            MessageBody::Heartbeat { gossip, extensions, .. } => {
                 gossip.iter().for_each(|entry| entry.encode(out));
                 extensions.iter().for_each(|ext| ext.encode(out));
             }
-            Body::Fail { node } => out.extend_from_slice(node.as_bytes()),
-            Body::Publish { channel, message, .. } => {
+            MessageBody::Fail { node } => out.extend_from_slice(node.as_bytes()),
+            MessageBody::Publish { channel, message, .. } => {
                 out.extend_from_slice(&(channel.len() as u32).to_be_bytes());
                 out.extend_from_slice(&(message.len() as u32).to_be_bytes());
                 out.extend_from_slice(channel);
                 out.extend_from_slice(message);
             }
-            Body::Update { config_epoch, node, slots } => {
+            MessageBody::Update { config_epoch, node, slots } => {
                 out.extend_from_slice(&config_epoch.0.to_be_bytes());
                 out.extend_from_slice(node.as_bytes());
                 out.extend_from_slice(*slots);
             }
-            Body::Module { module, kind, payload } => {
+            MessageBody::Module { module, kind, payload } => {
                 out.extend_from_slice(module);
                 out.extend_from_slice(&(payload.len() as u32).to_be_bytes());
                 out.push(*kind);
                 out.extend_from_slice(payload);
             }
-            Body::AuthRequest | Body::AuthAck | Body::MfStart => {}
+            MessageBody::AuthRequest | MessageBody::AuthAck | MessageBody::MfStart => {}
         }
     }
 }
 
 fn decode_heartbeat<'a>(
     kind: HeartbeatKind,
-    header: &Header<'_>,
+    header: &MessageHeader<'_>,
     layout: &BodyLayout,
     frame: &'a [u8],
-) -> Result<Body<'a>, WireError> {
+) -> Result<MessageBody<'a>, WireError> {
     let count = usize::from(layout.count);
     let after_gossip = HEADER_LEN + count * GOSSIP_LEN;
     if frame.len() < after_gossip {
@@ -173,17 +175,17 @@ fn decode_heartbeat<'a>(
     let mut extensions = Vec::new();
     let mut at = after_gossip;
     for _ in 0..layout.extensions.unwrap_or(0) {
-        let (extension, next) = Extension::decode(frame, header, at)?;
+        let (extension, next) = PingExtension::decode(frame, header, at)?;
         extensions.push(extension);
         at = next;
     }
     if at != frame.len() {
         return Err(WireError::LengthMismatch { len: frame.len(), expected: at });
     }
-    Ok(Body::Heartbeat { kind, gossip, extensions })
+    Ok(MessageBody::Heartbeat { kind, gossip, extensions })
 }
 
-fn decode_publish(frame: &[u8], sharded: bool) -> Result<Body<'_>, WireError> {
+fn decode_publish(frame: &[u8], sharded: bool) -> Result<MessageBody<'_>, WireError> {
     let channel_len = u32_at(frame, HEADER_LEN)? as usize;
     let message_len = u32_at(frame, HEADER_LEN + 4)? as usize;
     let data = frame.get(HEADER_LEN + PUBLISH_HEAD_LEN..).unwrap_or_default();
@@ -193,5 +195,5 @@ fn decode_publish(frame: &[u8], sharded: bool) -> Result<Body<'_>, WireError> {
         return Err(WireError::LengthMismatch { len: frame.len(), expected });
     }
     let (channel, message) = data.split_at(channel_len);
-    Ok(Body::Publish { channel, message, sharded })
+    Ok(MessageBody::Publish { channel, message, sharded })
 }

@@ -5,10 +5,10 @@
 //! only with Valkey and Balas nodes. Types 0xba50 and above are specific to Balas.
 
 use super::header::id_at;
-use super::{Header, WireError, u16_at, u32_at, u64_at};
+use super::{MessageHeader, WireError, u16_at, u32_at, u64_at};
 use crate::id::{Epoch, ID_LEN, MigrationId, NodeId, ShardId};
 use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
-use crate::transfer::{Transfer, TransferStage};
+use crate::transfer::{SlotTransfer, TransferStage};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -44,7 +44,7 @@ pub enum MigrationDirection {
 
 /// A ping extension.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Extension<'a> {
+pub enum PingExtension<'a> {
     /// The announced host name. Since Redis 7.0.
     Hostname(&'a [u8]),
     /// `cluster-announce-human-nodename`, for log lines. Since Redis 7.2.
@@ -79,20 +79,20 @@ pub enum Extension<'a> {
     /// voters, with their epochs.
     Answer { stored: Option<InSyncSetVersion>, backs: Vec<(NodeId, Epoch)> },
     /// One of the shard's atomic migrations, sent by the master to a replica, or echoed back as confirmation.
-    Transfer(Transfer),
+    Transfer(SlotTransfer),
     /// The sender's stage in an atomic migration, sent to the master on the other side.
-    Handover(Transfer),
+    Handover(SlotTransfer),
     /// An extension of an unknown type, which `encode` skips.
     Unknown { extension_type: u16 },
 }
 
-impl<'a> Extension<'a> {
+impl<'a> PingExtension<'a> {
     /// Decodes the extension at offset `at`. Also returns the offset of the next one.
     pub(super) fn decode(
         frame: &'a [u8],
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
         at: usize,
-    ) -> Result<(Extension<'a>, usize), WireError> {
+    ) -> Result<(PingExtension<'a>, usize), WireError> {
         let len = u32_at(frame, at)?;
         let extension_type = u16_at(frame, at + 4)?;
         let bad = WireError::BadExtension { at, len };
@@ -106,19 +106,21 @@ impl<'a> Extension<'a> {
         // Cut the frame at the end of this extension, so that reading a field cannot run into the next extension.
         let inside = &frame[..end];
         let extension = match extension_type {
-            HOSTNAME => Extension::Hostname(up_to_nul(payload)),
-            HUMAN_NODENAME => Extension::HumanNodename(up_to_nul(payload)),
-            FORGOTTEN_NODE => Extension::ForgottenNode {
+            HOSTNAME => PingExtension::Hostname(up_to_nul(payload)),
+            HUMAN_NODENAME => PingExtension::HumanNodename(up_to_nul(payload)),
+            FORGOTTEN_NODE => PingExtension::ForgottenNode {
                 node: id_at(inside, at + HEAD_LEN)?,
                 ttl_s: u64_at(inside, at + HEAD_LEN + 40)?,
             },
-            SHARD_ID => Extension::ShardId(shard_at(inside, at + HEAD_LEN)?),
-            CLIENT_IPV4..=ZONE if !header.has_valkey_extensions() => Extension::Unknown { extension_type },
-            CLIENT_IPV4 => Extension::ClientIpv4(up_to_nul(payload)),
-            CLIENT_IPV6 => Extension::ClientIpv6(up_to_nul(payload)),
-            CLIENT_TCP_PORT => Extension::ClientTcpPort(u16_at(inside, at + HEAD_LEN)?),
-            CLIENT_TLS_PORT => Extension::ClientTlsPort(u16_at(inside, at + HEAD_LEN)?),
-            ZONE => Extension::Zone(up_to_nul(payload)),
+            SHARD_ID => PingExtension::ShardId(shard_at(inside, at + HEAD_LEN)?),
+            CLIENT_IPV4..=ZONE if !header.has_valkey_extensions() => {
+                PingExtension::Unknown { extension_type }
+            }
+            CLIENT_IPV4 => PingExtension::ClientIpv4(up_to_nul(payload)),
+            CLIENT_IPV6 => PingExtension::ClientIpv6(up_to_nul(payload)),
+            CLIENT_TCP_PORT => PingExtension::ClientTcpPort(u16_at(inside, at + HEAD_LEN)?),
+            CLIENT_TLS_PORT => PingExtension::ClientTlsPort(u16_at(inside, at + HEAD_LEN)?),
+            ZONE => PingExtension::Zone(up_to_nul(payload)),
             MIGRATING | IMPORTING => {
                 let direction = if extension_type == MIGRATING {
                     MigrationDirection::Migrating
@@ -131,45 +133,45 @@ impl<'a> Extension<'a> {
                     .map(slot)
                     .collect::<Option<_>>()
                     .ok_or(bad)?;
-                Extension::OpenSlots { direction, node: id_at(inside, at + HEAD_LEN)?, slots }
+                PingExtension::OpenSlots { direction, node: id_at(inside, at + HEAD_LEN)?, slots }
             }
-            PROPOSAL => Extension::Proposal(set_at(inside, at + HEAD_LEN)?),
-            KNOWN_SET => Extension::KnownSet(set_at(inside, at + HEAD_LEN)?),
-            PLEDGE => Extension::VotePledge(pledge_at(inside, at + HEAD_LEN)?),
-            OVERDUE => Extension::Overdue(pledge_at(inside, at + HEAD_LEN)?),
-            ANSWER => Extension::Answer {
+            PROPOSAL => PingExtension::Proposal(set_at(inside, at + HEAD_LEN)?),
+            KNOWN_SET => PingExtension::KnownSet(set_at(inside, at + HEAD_LEN)?),
+            PLEDGE => PingExtension::VotePledge(pledge_at(inside, at + HEAD_LEN)?),
+            OVERDUE => PingExtension::Overdue(pledge_at(inside, at + HEAD_LEN)?),
+            ANSWER => PingExtension::Answer {
                 stored: Some(stamp_at(inside, at + HEAD_LEN)?).filter(|stamp| stamp.version > 0),
                 backs: (at + HEAD_LEN + STAMP_LEN..end)
                     .step_by(ID_LEN + 8)
                     .map(|at| Ok((id_at(inside, at)?, Epoch(u64_at(inside, at + ID_LEN)?))))
                     .collect::<Result<_, WireError>>()?,
             },
-            TRANSFER => Extension::Transfer(transfer_of(payload).ok_or(bad)?),
-            HANDOVER => Extension::Handover(transfer_of(payload).ok_or(bad)?),
-            _ => Extension::Unknown { extension_type },
+            TRANSFER => PingExtension::Transfer(transfer_of(payload).ok_or(bad)?),
+            HANDOVER => PingExtension::Handover(transfer_of(payload).ok_or(bad)?),
+            _ => PingExtension::Unknown { extension_type },
         };
         Ok((extension, end))
     }
 
     /// Returns whether `encode` writes this extension.
     pub(super) const fn is_known(&self) -> bool {
-        !matches!(self, Extension::Unknown { .. })
+        !matches!(self, PingExtension::Unknown { .. })
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Extension::Hostname(name) => encode_one(HOSTNAME, &[name, &[0]], out),
-            Extension::HumanNodename(name) => encode_one(HUMAN_NODENAME, &[name, &[0]], out),
-            Extension::ForgottenNode { node, ttl_s } => {
+            PingExtension::Hostname(name) => encode_one(HOSTNAME, &[name, &[0]], out),
+            PingExtension::HumanNodename(name) => encode_one(HUMAN_NODENAME, &[name, &[0]], out),
+            PingExtension::ForgottenNode { node, ttl_s } => {
                 encode_one(FORGOTTEN_NODE, &[node.as_bytes(), &ttl_s.to_be_bytes()], out);
             }
-            Extension::ShardId(id) => encode_one(SHARD_ID, &[id.as_bytes()], out),
-            Extension::ClientIpv4(ip) => encode_one(CLIENT_IPV4, &[ip, &[0]], out),
-            Extension::ClientIpv6(ip) => encode_one(CLIENT_IPV6, &[ip, &[0]], out),
-            Extension::ClientTcpPort(port) => encode_one(CLIENT_TCP_PORT, &[&port.to_be_bytes()], out),
-            Extension::ClientTlsPort(port) => encode_one(CLIENT_TLS_PORT, &[&port.to_be_bytes()], out),
-            Extension::Zone(zone) => encode_one(ZONE, &[zone, &[0]], out),
-            Extension::OpenSlots { direction, node, slots } => {
+            PingExtension::ShardId(id) => encode_one(SHARD_ID, &[id.as_bytes()], out),
+            PingExtension::ClientIpv4(ip) => encode_one(CLIENT_IPV4, &[ip, &[0]], out),
+            PingExtension::ClientIpv6(ip) => encode_one(CLIENT_IPV6, &[ip, &[0]], out),
+            PingExtension::ClientTcpPort(port) => encode_one(CLIENT_TCP_PORT, &[&port.to_be_bytes()], out),
+            PingExtension::ClientTlsPort(port) => encode_one(CLIENT_TLS_PORT, &[&port.to_be_bytes()], out),
+            PingExtension::Zone(zone) => encode_one(ZONE, &[zone, &[0]], out),
+            PingExtension::OpenSlots { direction, node, slots } => {
                 let extension_type =
                     if *direction == MigrationDirection::Migrating { MIGRATING } else { IMPORTING };
                 let numbers: Vec<u8> = slots.iter().flat_map(|slot| slot.get().to_be_bytes()).collect();
@@ -179,20 +181,20 @@ impl<'a> Extension<'a> {
                     out,
                 );
             }
-            Extension::Proposal(set) => encode_set(PROPOSAL, set, out),
-            Extension::KnownSet(set) => encode_set(KNOWN_SET, set, out),
-            Extension::VotePledge(pledge) => encode_pledge(PLEDGE, pledge, out),
-            Extension::Overdue(pledge) => encode_pledge(OVERDUE, pledge, out),
-            Extension::Answer { stored, backs } => {
+            PingExtension::Proposal(set) => encode_set(PROPOSAL, set, out),
+            PingExtension::KnownSet(set) => encode_set(KNOWN_SET, set, out),
+            PingExtension::VotePledge(pledge) => encode_pledge(PLEDGE, pledge, out),
+            PingExtension::Overdue(pledge) => encode_pledge(OVERDUE, pledge, out),
+            PingExtension::Answer { stored, backs } => {
                 let backs: Vec<u8> = backs
                     .iter()
                     .flat_map(|(id, epoch)| [&id.as_bytes()[..], &epoch.0.to_be_bytes()].concat())
                     .collect();
                 encode_one(ANSWER, &[&stamp_bytes(stored.unwrap_or_default()), &backs], out);
             }
-            Extension::Transfer(transfer) => encode_transfer(TRANSFER, transfer, out),
-            Extension::Handover(transfer) => encode_transfer(HANDOVER, transfer, out),
-            Extension::Unknown { .. } => {}
+            PingExtension::Transfer(transfer) => encode_transfer(TRANSFER, transfer, out),
+            PingExtension::Handover(transfer) => encode_transfer(HANDOVER, transfer, out),
+            PingExtension::Unknown { .. } => {}
         }
     }
 }
@@ -246,10 +248,10 @@ fn encode_pledge(
     encode_one(extension_type, &[shard.as_bytes(), candidate.as_bytes(), &epoch.0.to_be_bytes()], out);
 }
 
-fn transfer_of(payload: &[u8]) -> Option<Transfer> {
+fn transfer_of(payload: &[u8]) -> Option<SlotTransfer> {
     let (ids, rest) = payload.split_at_checked(2 * ID_LEN)?;
     let range = |nth: usize| u16_at(rest, 4 + 4 * nth).ok().zip(u16_at(rest, 6 + 4 * nth).ok());
-    Some(Transfer {
+    Some(SlotTransfer {
         name: MigrationId::parse(&ids[..ID_LEN])?,
         peer: NodeId::parse(&ids[ID_LEN..])?,
         stage: TransferStage::from_number(*rest.first()?)?,
@@ -259,7 +261,7 @@ fn transfer_of(payload: &[u8]) -> Option<Transfer> {
     })
 }
 
-fn encode_transfer(extension_type: u16, transfer: &Transfer, out: &mut Vec<u8>) {
+fn encode_transfer(extension_type: u16, transfer: &SlotTransfer, out: &mut Vec<u8>) {
     let ranges = transfer.slots.ranges();
     let numbers = [ranges.len() as u16]
         .into_iter()

@@ -1,6 +1,6 @@
 //! The 2,256-byte message header.
 
-use super::{Body, MessageType, WireError, field, u16_at, u32_at, u64_at};
+use super::{MessageBody, MessageType, WireError, field, u16_at, u32_at, u64_at};
 use crate::flags::NodeFlags;
 use crate::id::{Epoch, ID_LEN, NodeId, NodeIp};
 use protocol::link::EndpointsDigest;
@@ -46,7 +46,7 @@ const MESSAGE_FLAGS: usize = 2253;
 /// The magic value at `LEASES` that marks a sender that grants leases (time-limited promises not to vote for a master's
 /// replicas).
 const GRANTS_LEASES: u16 = 0x1ea5;
-/// The magic value at `BALAS` that marks a header containing [`BalasFields`].
+/// The magic value at `BALAS` that marks a header containing [`BalasHeaderFields`].
 const HAS_BALAS_FIELDS: u16 = 0xba1a;
 
 /// The part of the header that rarely changes between consecutive messages. It excludes the length, type, epochs and
@@ -76,7 +76,7 @@ pub struct MessageFlags {
 
 /// The fields of the header that Redis does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct BalasFields {
+pub struct BalasHeaderFields {
     /// A random number that changes whenever the node restarts.
     pub run_id: u64,
     /// `cluster-replica-priority`.
@@ -106,7 +106,7 @@ pub struct BalasFields {
     pub is_starting: bool,
 }
 
-impl BalasFields {
+impl BalasHeaderFields {
     const CANDIDATE: u8 = 1;
     const EARLY: u8 = 2;
     const KNOWS_SETS: u8 = 4;
@@ -116,9 +116,9 @@ impl BalasFields {
     const KNOWS_IDLE_LINKS: u8 = 64;
     const ON_IDLE_LINK: u8 = 128;
 
-    fn decode(frame: &[u8]) -> Result<Option<BalasFields>, WireError> {
+    fn decode(frame: &[u8]) -> Result<Option<BalasHeaderFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
-        let fields = BalasFields {
+        let fields = BalasHeaderFields {
             run_id: u64_at(frame, RUN_ID)?,
             priority: u32_at(frame, PRIORITY)?,
             endpoints: EndpointsDigest::from_bits(u64_at(frame, ENDPOINTS)?),
@@ -169,7 +169,7 @@ impl MessageFlags {
 
 /// The header of a message.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Header<'a> {
+pub struct MessageHeader<'a> {
     pub sender: NodeId,
     /// The sender's master, if the sender is a replica.
     pub master: Option<NodeId>,
@@ -188,7 +188,7 @@ pub struct Header<'a> {
     pub second_port: u16,
     /// The sender supports [lease messages](super::ShortMessage).
     pub grants_leases: bool,
-    pub balas: Option<BalasFields>,
+    pub balas: Option<BalasHeaderFields>,
     pub bus_port: u16,
     pub flags: NodeFlags,
     /// Whether the sender's `cluster_state` is `ok`.
@@ -204,13 +204,13 @@ pub(super) struct BodyLayout {
     pub extensions: Option<u16>,
 }
 
-impl<'a> Header<'a> {
+impl<'a> MessageHeader<'a> {
     /// Whether the sender uses Valkey's meaning for ping extension types 4 and above.
     pub fn has_valkey_extensions(&self) -> bool {
         self.balas.is_some() || self.flags.any(NodeFlags::VALKEY)
     }
 
-    pub(super) fn decode(frame: &'a [u8]) -> Result<(Header<'a>, BodyLayout), WireError> {
+    pub(super) fn decode(frame: &'a [u8]) -> Result<(MessageHeader<'a>, BodyLayout), WireError> {
         if field::<4>(frame, 0)? != SIGNATURE {
             return Err(WireError::BadSignature);
         }
@@ -232,7 +232,7 @@ impl<'a> Header<'a> {
             count: u16_at(frame, COUNT)?,
             extensions: (raw_flags & MessageFlags::EXT_DATA != 0).then_some(extensions),
         };
-        let header = Header {
+        let header = MessageHeader {
             sender: id_at(frame, SENDER)?,
             master: optional_id_at(frame, MASTER)?,
             current_epoch: Epoch(u64_at(frame, CURRENT_EPOCH)?),
@@ -243,7 +243,7 @@ impl<'a> Header<'a> {
             port: u16_at(frame, PORT)?,
             second_port: u16_at(frame, SECOND_PORT)?,
             grants_leases: u16_at(frame, LEASES)? == GRANTS_LEASES,
-            balas: BalasFields::decode(frame)?,
+            balas: BalasHeaderFields::decode(frame)?,
             bus_port: u16_at(frame, BUS_PORT)?,
             flags: NodeFlags::from_bits(u16_at(frame, FLAGS)?),
             state_ok: field::<1>(frame, STATE)?[0] == 0,
@@ -253,7 +253,7 @@ impl<'a> Header<'a> {
     }
 
     /// Appends the header to `out`, leaving the total length field for the caller to fill in.
-    pub(super) fn encode(&self, body: &Body<'_>, out: &mut Vec<u8>) {
+    pub(super) fn encode(&self, body: &MessageBody<'_>, out: &mut Vec<u8>) {
         let (count, extensions) = body.counts();
         let start = out.len();
         out.resize(start + HEADER_LEN, 0);

@@ -16,12 +16,14 @@ mod short;
 #[cfg(test)]
 mod tests;
 
-pub use body::{Body, HeartbeatKind};
+pub use body::{HeartbeatKind, MessageBody};
 pub use error::WireError;
-pub use ext::{Extension, MigrationDirection};
+pub use ext::{MigrationDirection, PingExtension};
 pub use frame::{DEFAULT_MAX_FRAME_BYTES, Deframer, frame_len};
 pub use gossip::{GOSSIP_LEN, GossipEntry};
-pub use header::{BalasFields, HEADER_LEN, Header, MessageFlags, SHARED_HEADER, raw_sender, raw_type};
+pub use header::{
+    BalasHeaderFields, HEADER_LEN, MessageFlags, MessageHeader, SHARED_HEADER, raw_sender, raw_type,
+};
 pub use short::ShortMessage;
 
 use std::fmt;
@@ -93,15 +95,15 @@ impl fmt::Display for MessageType {
 /// A message. It borrows from the frame that it was decoded from.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Message<'a> {
-    pub header: Header<'a>,
-    pub body: Body<'a>,
+    pub header: MessageHeader<'a>,
+    pub body: MessageBody<'a>,
 }
 
 impl<'a> Message<'a> {
     /// Decodes one complete frame, as delimited by [`frame_len`].
     pub fn decode(frame: &'a [u8]) -> Result<Message<'a>, WireError> {
-        let (header, raw) = Header::decode(frame)?;
-        let body = Body::decode(&header, &raw, frame)?;
+        let (header, raw) = MessageHeader::decode(frame)?;
+        let body = MessageBody::decode(&header, &raw, frame)?;
         Ok(Message { header, body })
     }
 

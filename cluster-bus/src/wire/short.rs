@@ -2,8 +2,8 @@
 //! regular header.
 //!
 //! Redis closes the link if it receives a short message. Lease messages are therefore sent only to nodes that [grant
-//! leases](super::Header::grants_leases), and all other types only to nodes that send the [Balas header
-//! fields](super::BalasFields). `Echo` and `Beat` also require the peer to support synchronous replication.
+//! leases](super::MessageHeader::grants_leases), and all other types only to nodes that send the [Balas header
+//! fields](super::BalasHeaderFields). `Echo` and `Beat` also require the peer to support synchronous replication.
 //!
 //! A *lease* is a voter's time-limited promise to a master not to vote for that master's replicas.
 

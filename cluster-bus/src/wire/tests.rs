@@ -9,8 +9,8 @@ use protocol::slot_set::SlotSet;
 /// A message with a static lifetime, for proptest.
 #[derive(Clone, Debug)]
 struct StaticMessage {
-    header: Header<'static>,
-    body: Body<'static>,
+    header: MessageHeader<'static>,
+    body: MessageBody<'static>,
 }
 
 fn leak<T: ?Sized>(value: Box<T>) -> &'static T {
@@ -47,15 +47,15 @@ prop_compose! {
         ports in any::<(u16, u16, u16)>(),
         flags in any::<u16>(), bools in any::<(bool, bool, bool, bool)>(),
         balas in proptest::option::of(any::<(u64, u64, bool, bool)>()),
-    ) -> Header<'static> {
-        Header {
+    ) -> MessageHeader<'static> {
+        MessageHeader {
             sender: ids.0, master: ids.1,
             current_epoch: Epoch(epochs.0), config_epoch: Epoch(epochs.1), repl_offset: epochs.2,
             slots, ip, port: ports.0, second_port: ports.1, bus_port: ports.2,
             flags: NodeFlags::from_bits(flags), state_ok: bools.0, grants_leases: bools.3,
             message_flags: MessageFlags { paused: bools.1, force_ack: bools.2, ext_data: true },
             balas: balas.map(|(run_id, bits, is_candidate, is_early)| {
-                BalasFields { run_id, priority: bits as u32, endpoints: protocol::link::EndpointsDigest::from_bits(bits), is_candidate, is_early, knows_idle_links: run_id & 16 == 0, is_on_idle_link: run_id & 32 == 0, knows_sets: run_id & 1 == 0, knows_reelection: run_id & 8 == 0, knows_transfers: run_id & 4 == 0, is_rescuer: run_id & 2 == 0, is_starting: run_id & 64 == 0 }
+                BalasHeaderFields { run_id, priority: bits as u32, endpoints: protocol::link::EndpointsDigest::from_bits(bits), is_candidate, is_early, knows_idle_links: run_id & 16 == 0, is_on_idle_link: run_id & 32 == 0, knows_sets: run_id & 1 == 0, knows_reelection: run_id & 8 == 0, knows_transfers: run_id & 4 == 0, is_rescuer: run_id & 2 == 0, is_starting: run_id & 64 == 0 }
             }),
         }
     }
@@ -90,8 +90,8 @@ prop_compose! {
 
 prop_compose! {
     fn transfer()(seed in any::<u64>(), stage in 0..9u8, peer in node_id(), has_stock_peer in any::<bool>(),
-                  slots in proptest::collection::vec(prop_oneof![0..70u16, 16370..16384u16], 1..60)) -> crate::Transfer {
-        crate::Transfer {
+                  slots in proptest::collection::vec(prop_oneof![0..70u16, 16370..16384u16], 1..60)) -> crate::SlotTransfer {
+        crate::SlotTransfer {
             name: crate::MigrationId::random(&mut fastrand::Rng::with_seed(seed)),
             stage: crate::TransferStage::from_number(stage).unwrap(),
             peer, has_stock_peer,
@@ -100,29 +100,29 @@ prop_compose! {
     }
 }
 
-fn extension() -> impl Strategy<Value = Extension<'static>> {
+fn extension() -> impl Strategy<Value = PingExtension<'static>> {
     prop_oneof![
-        transfer().prop_map(Extension::Transfer),
-        transfer().prop_map(Extension::Handover),
-        text().prop_map(Extension::Hostname),
-        text().prop_map(Extension::HumanNodename),
-        (node_id(), any::<u64>()).prop_map(|(node, ttl_s)| Extension::ForgottenNode { node, ttl_s }),
-        shard_id().prop_map(Extension::ShardId),
-        in_sync_set().prop_map(Extension::Proposal),
-        in_sync_set().prop_map(Extension::KnownSet),
+        transfer().prop_map(PingExtension::Transfer),
+        transfer().prop_map(PingExtension::Handover),
+        text().prop_map(PingExtension::Hostname),
+        text().prop_map(PingExtension::HumanNodename),
+        (node_id(), any::<u64>()).prop_map(|(node, ttl_s)| PingExtension::ForgottenNode { node, ttl_s }),
+        shard_id().prop_map(PingExtension::ShardId),
+        in_sync_set().prop_map(PingExtension::Proposal),
+        in_sync_set().prop_map(PingExtension::KnownSet),
         (shard_id(), node_id(), any::<u64>().prop_map(Epoch)).prop_map(|(shard, candidate, epoch)| {
-            Extension::VotePledge(VotePledge { shard, candidate, epoch })
+            PingExtension::VotePledge(VotePledge { shard, candidate, epoch })
         }),
         (
             proptest::option::of(stamp()),
             proptest::collection::vec((node_id(), any::<u64>().prop_map(Epoch)), 0..5)
         )
-            .prop_map(|(stored, backs)| Extension::Answer { stored, backs }),
+            .prop_map(|(stored, backs)| PingExtension::Answer { stored, backs }),
         (any::<bool>(), node_id(), proptest::collection::vec(0..16384u16, 0..9)).prop_map(
             |(is_source, node, slots)| {
                 let direction =
                     if is_source { MigrationDirection::Migrating } else { MigrationDirection::Importing };
-                Extension::OpenSlots {
+                PingExtension::OpenSlots {
                     direction,
                     node,
                     slots: slots.into_iter().filter_map(protocol::Slot::new).collect(),
@@ -132,26 +132,26 @@ fn extension() -> impl Strategy<Value = Extension<'static>> {
     ]
 }
 
-fn body() -> impl Strategy<Value = Body<'static>> {
+fn body() -> impl Strategy<Value = MessageBody<'static>> {
     let kind = prop_oneof![Just(HeartbeatKind::Ping), Just(HeartbeatKind::Pong), Just(HeartbeatKind::Meet)];
     prop_oneof![
         (kind, proptest::collection::vec(gossip(), 0..8), proptest::collection::vec(extension(), 0..5))
-            .prop_map(|(kind, gossip, extensions)| Body::Heartbeat { kind, gossip, extensions }),
-        node_id().prop_map(|node| Body::Fail { node }),
-        (bytes(50), bytes(200), any::<bool>()).prop_map(|(channel, message, sharded)| Body::Publish {
+            .prop_map(|(kind, gossip, extensions)| MessageBody::Heartbeat { kind, gossip, extensions }),
+        node_id().prop_map(|node| MessageBody::Fail { node }),
+        (bytes(50), bytes(200), any::<bool>()).prop_map(|(channel, message, sharded)| MessageBody::Publish {
             channel,
             message,
             sharded
         }),
-        Just(Body::AuthRequest),
-        Just(Body::AuthAck),
-        Just(Body::MfStart),
-        (any::<u64>(), node_id(), slots()).prop_map(|(e, node, slots)| Body::Update {
+        Just(MessageBody::AuthRequest),
+        Just(MessageBody::AuthAck),
+        Just(MessageBody::MfStart),
+        (any::<u64>(), node_id(), slots()).prop_map(|(e, node, slots)| MessageBody::Update {
             config_epoch: Epoch(e),
             node,
             slots
         }),
-        (any::<[u8; 8]>(), any::<u8>(), bytes(100)).prop_map(|(module, kind, payload)| Body::Module {
+        (any::<[u8; 8]>(), any::<u8>(), bytes(100)).prop_map(|(module, kind, payload)| MessageBody::Module {
             module,
             kind,
             payload
@@ -237,7 +237,7 @@ fn only_short_messages_are_shorter_than_a_header() {
 #[test]
 fn a_frame_may_arrive_byte_by_byte() {
     let slots = SlotSet::default();
-    let frame = Message { header: plain_header(&slots), body: Body::MfStart }.encode();
+    let frame = Message { header: plain_header(&slots), body: MessageBody::MfStart }.encode();
     let mut deframer = Deframer::default();
     for byte in &frame[..frame.len() - 1] {
         deframer.push(&[*byte]);
@@ -254,22 +254,22 @@ fn a_frame_may_arrive_byte_by_byte() {
 #[test]
 fn unknown_extensions_are_decoded_but_not_encoded() {
     let slots = SlotSet::default();
-    let body = Body::Heartbeat {
+    let body = MessageBody::Heartbeat {
         kind: HeartbeatKind::Ping,
         gossip: Vec::new(),
-        extensions: vec![Extension::Unknown { extension_type: 4 }, Extension::Hostname(b"h")],
+        extensions: vec![PingExtension::Unknown { extension_type: 4 }, PingExtension::Hostname(b"h")],
     };
     let mut frame = Message { header: plain_header(&slots), body }.encode();
-    let Body::Heartbeat { extensions, .. } = Message::decode(&frame).unwrap().body else { panic!() };
-    assert_eq!(extensions, [Extension::Hostname(b"h")]);
+    let MessageBody::Heartbeat { extensions, .. } = Message::decode(&frame).unwrap().body else { panic!() };
+    assert_eq!(extensions, [PingExtension::Hostname(b"h")]);
     // A frame with an extension of type 4 is valid.
     frame[HEADER_LEN + 5] = 4;
-    let Body::Heartbeat { extensions, .. } = Message::decode(&frame).unwrap().body else { panic!() };
-    assert_eq!(extensions, [Extension::Unknown { extension_type: 4 }]);
+    let MessageBody::Heartbeat { extensions, .. } = Message::decode(&frame).unwrap().body else { panic!() };
+    assert_eq!(extensions, [PingExtension::Unknown { extension_type: 4 }]);
 }
 
-fn plain_header(slots: &SlotSet) -> Header<'_> {
-    Header {
+fn plain_header(slots: &SlotSet) -> MessageHeader<'_> {
+    MessageHeader {
         sender: NodeId::random(&mut fastrand::Rng::with_seed(7)),
         master: None,
         current_epoch: Epoch(1),

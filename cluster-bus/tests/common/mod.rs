@@ -3,7 +3,8 @@
 
 use balas_cluster_bus::wire::Deframer;
 use balas_cluster_bus::{
-    Action, Config, Cx, DatasetOrigin, Event, LinkId, Machine, MasterLinkState, NodeIp, ReplicationStatus,
+    BusAction, BusConfig, BusEvent, BusStateMachine, Cx, DatasetOrigin, LinkId, MasterLinkState, NodeIp,
+    ReplicationStatus,
 };
 use balas_tests::server::{Kind, Server, free_port};
 use protocol::link::EndpointsDigest;
@@ -40,12 +41,12 @@ struct Connection {
 
 /// A state machine with sockets. [`SocketNode::poll`] must be called regularly.
 pub(crate) struct SocketNode {
-    pub machine: Machine,
+    pub machine: BusStateMachine,
     pub port: u16,
     pub rng: fastrand::Rng,
     pub facts: ReplicationStatus,
     /// All actions except those for connections and messages.
-    pub actions: Vec<Action>,
+    pub actions: Vec<BusAction>,
     /// All received messages.
     pub frames: Vec<Vec<u8>>,
     listener: TcpListener,
@@ -59,13 +60,16 @@ impl SocketNode {
         let port = free_port();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port + 10_000)).unwrap();
         listener.set_nonblocking(true).unwrap();
-        let config =
-            Config { tcp_port: port, bus_port: port + 10_000, ..Config::for_node_timeout(NODE_TIMEOUT_MS) };
+        let config = BusConfig {
+            tcp_port: port,
+            bus_port: port + 10_000,
+            ..BusConfig::for_node_timeout(NODE_TIMEOUT_MS)
+        };
         // Nodes must have different IDs, also in other test processes.
         let mut rng =
             fastrand::Rng::with_seed((u64::from(std::process::id()) << 32) + (seed << 16) + u64::from(port));
         let mut out = Vec::new();
-        let machine = Machine::new(&mut Cx::new(now_ms(), &mut rng, &mut out), config);
+        let machine = BusStateMachine::new(&mut Cx::new(now_ms(), &mut rng, &mut out), config);
         SocketNode {
             machine,
             port,
@@ -85,33 +89,33 @@ impl SocketNode {
     }
 
     /// Calls the state machine, and carries out its actions.
-    pub(crate) fn call<T>(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> T) -> T {
+    pub(crate) fn call<T>(&mut self, f: impl FnOnce(&mut BusStateMachine, &mut Cx<'_>) -> T) -> T {
         let mut out = Vec::new();
         let result = f(&mut self.machine, &mut Cx::new(now_ms(), &mut self.rng, &mut out));
         out.into_iter().for_each(|action| self.carry_out(action));
         result
     }
 
-    fn step(&mut self, event: Event<'_>) {
+    fn step(&mut self, event: BusEvent<'_>) {
         self.call(|machine, cx| machine.step(cx, event));
     }
 
-    fn carry_out(&mut self, action: Action) {
+    fn carry_out(&mut self, action: BusAction) {
         match action {
-            Action::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
-            Action::Send { link, frame } => {
+            BusAction::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
+            BusAction::Send { link, frame } => {
                 if let Some(connection) = self.connections.get_mut(&link) {
                     connection.unsent.extend_from_slice(&frame);
                 }
             }
-            Action::Close { link } => {
+            BusAction::Close { link } => {
                 self.connections.remove(&link);
             }
-            Action::PauseWrites { .. } => {
+            BusAction::PauseWrites { .. } => {
                 let repl_offset = self.facts.repl_offset;
-                self.step(Event::WritesPaused { repl_offset });
+                self.step(BusEvent::WritesPaused { repl_offset });
             }
-            Action::ReplicateFrom { .. } => {
+            BusAction::ReplicateFrom { .. } => {
                 self.facts.master_link = MasterLinkState::Up { last_interaction_ms: now_ms() };
                 self.facts.provenance = DatasetOrigin::Copy;
                 self.actions.push(action);
@@ -126,9 +130,9 @@ impl SocketNode {
             Ok(stream) => {
                 let endpoints = EndpointsDigest::new(stream.local_addr().unwrap(), address);
                 self.add_connection(link, stream);
-                self.step(Event::LinkUp { link, endpoints });
+                self.step(BusEvent::LinkUp { link, endpoints });
             }
-            Err(_) => self.step(Event::LinkDown { link }),
+            Err(_) => self.step(BusEvent::LinkDown { link }),
         }
     }
 
@@ -140,8 +144,8 @@ impl SocketNode {
 
     /// Returns the log of the state machine.
     pub(crate) fn log(&self) -> String {
-        let line = |action: &Action| match action {
-            Action::Log { level, text } => Some(format!("{level:?} {text}\n")),
+        let line = |action: &BusAction| match action {
+            BusAction::Log { level, text } => Some(format!("{level:?} {text}\n")),
             _ => None,
         };
         self.actions.iter().filter_map(line).collect()
@@ -154,7 +158,7 @@ impl SocketNode {
             let link = LinkId::incoming(self.incoming);
             let local = stream.local_addr().unwrap();
             self.add_connection(link, stream);
-            self.step(Event::IncomingOpened {
+            self.step(BusEvent::IncomingOpened {
                 link,
                 peer_ip: peer.ip().into(),
                 local_ip: local.ip().into(),
@@ -167,8 +171,8 @@ impl SocketNode {
                 *last_interaction_ms = now_ms();
             }
             let facts = self.facts;
-            self.step(Event::Replication(facts));
-            self.step(Event::Tick);
+            self.step(BusEvent::Replication(facts));
+            self.step(BusEvent::Tick);
         }
         let links: Vec<LinkId> = self.connections.keys().copied().collect();
         links.into_iter().for_each(|link| self.transfer(link));
@@ -195,7 +199,7 @@ impl SocketNode {
             frames.push(frame.to_vec());
         }
         for frame in frames {
-            self.step(Event::Packet { link, frame: &frame });
+            self.step(BusEvent::Packet { link, frame: &frame });
             self.frames.push(frame);
         }
         if let Some(connection) = self.connections.get_mut(&link) {
@@ -206,7 +210,7 @@ impl SocketNode {
             }
         }
         if !open && self.connections.remove(&link).is_some() {
-            self.step(Event::LinkDown { link });
+            self.step(BusEvent::LinkDown { link });
         }
     }
 }

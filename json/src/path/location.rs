@@ -1,14 +1,14 @@
-//! `Location`: the position of a value matched by a path. A location does not borrow the document, so it remains usable
+//! `ValueLocation`: the position of a value matched by a path. A location does not borrow the document, so it remains usable
 //! while other values change.
 
-use crate::value::{Number, Value, View};
+use crate::value::{JsonValueView, Number, Value};
 use std::cmp::{Ordering, Reverse};
 
 /// The concrete path from the root to a value. Array indices are stored as numbers, and member names as strings.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Location(pub(crate) Vec<Value>);
+pub struct ValueLocation(pub(crate) Vec<Value>);
 
-/// One step of a [`Location`], borrowed from the document.
+/// One step of a [`ValueLocation`], borrowed from the document.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum LocationStep<'a> {
     Index(usize),
@@ -16,32 +16,32 @@ pub(crate) enum LocationStep<'a> {
 }
 
 impl LocationStep<'_> {
-    /// Returns the size in bytes of this step when stored in a [`Location`].
+    /// Returns the size in bytes of this step when stored in a [`ValueLocation`].
     pub(super) fn bytes(&self) -> usize {
         match self {
             LocationStep::Index(_) => size_of::<Value>(),
-            LocationStep::Name(name) => View::String(name).memory_bytes(),
+            LocationStep::Name(name) => JsonValueView::String(name).memory_bytes(),
         }
     }
 }
 
-impl Location {
-    pub(crate) fn of(trail: &[LocationStep<'_>]) -> Location {
+impl ValueLocation {
+    pub(crate) fn of(trail: &[LocationStep<'_>]) -> ValueLocation {
         let owned = |edge: &LocationStep| match *edge {
             LocationStep::Index(index) => Number::from(index as u64).into(),
             LocationStep::Name(name) => Value::from_utf8(name),
         };
-        Location(trail.iter().map(owned).collect())
+        ValueLocation(trail.iter().map(owned).collect())
     }
 
     /// Returns whether removing the values at `locations` would turn a non-empty root container into an empty one.
-    pub fn empty_the_root(locations: &[Location], root: &Value) -> bool {
+    pub fn empty_the_root(locations: &[ValueLocation], root: &Value) -> bool {
         let mut children: Vec<_> = locations.iter().filter(|location| location.depth() == 1).collect();
         children.sort_by(|left, right| left.change_order(right));
         children.dedup();
         match root.view() {
             _ if children.is_empty() => false,
-            View::Array(array) => array.len() == children.len(),
+            JsonValueView::Array(array) => array.len() == children.len(),
             root => root.as_object().is_some_and(|object| object.len() == children.len()),
         }
     }
@@ -56,9 +56,9 @@ impl Location {
     ///
     /// Names are sorted as in Redis. Removing a member moves the object's last member into the gap, so the order of
     /// removals decides the order of the remaining members.
-    pub fn change_order(&self, other: &Location) -> Ordering {
+    pub fn change_order(&self, other: &ValueLocation) -> Ordering {
         let index = |edge: &Value| match edge.view() {
-            View::Number(Number::Int(index)) => Some(index as u64),
+            JsonValueView::Number(Number::Int(index)) => Some(index as u64),
             name => name.as_str()?.parse().ok(),
         };
         let compare = |(left, right): (&Value, &Value)| {
@@ -71,9 +71,9 @@ impl Location {
         difference.map_or_else(|| other.depth().cmp(&self.depth()), compare)
     }
 
-    /// Sorts locations by [`Location::change_order`], and drops any that are nested inside another location in the
+    /// Sorts locations by [`ValueLocation::change_order`], and drops any that are nested inside another location in the
     /// list.
-    pub fn keep_outermost(locations: &mut Vec<Location>) {
+    pub fn keep_outermost(locations: &mut Vec<ValueLocation>) {
         locations.sort_by(|left, right| right.change_order(left));
         locations.dedup_by(|inner, outer| inner.depth() > outer.depth() && inner.0.starts_with(&outer.0));
         locations.reverse();

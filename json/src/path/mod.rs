@@ -8,19 +8,19 @@ mod patterns;
 mod select;
 mod target;
 
-pub use budget::{Budget, TooComplex};
-pub use location::Location;
+pub use budget::{BudgetExceeded, EvaluationBudget};
+pub use location::ValueLocation;
 pub use parse::PathError;
-pub use target::{SetMode, Target, TargetError};
+pub use target::{SetMode, SetTarget, SetTargetError};
 
 pub(crate) use location::LocationStep;
 pub(crate) use select::{BYTES_PER_STEP, MAX_RECURSION, children};
 
-use syntax::Step;
+use syntax::PathStep;
 
 #[derive(Clone, Debug)]
 pub struct Path {
-    steps: Vec<Step>,
+    steps: Vec<PathStep>,
     is_legacy: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Parses paths by recursive descent, without backtracking.
 
 use super::Path;
-use super::syntax::{Comparison, Filter, FilterOperand, Step};
+use super::syntax::{ComparisonOperator, FilterExpr, FilterOperand, PathStep};
 use crate::value::{Number, Value};
 use std::borrow::Cow;
 
@@ -107,11 +107,11 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn steps(&mut self) -> ParseResult<Vec<Step>> {
+    fn steps(&mut self) -> ParseResult<Vec<PathStep>> {
         let mut steps = Vec::new();
         loop {
             if self.eat("..") {
-                steps.push(Step::Descendants);
+                steps.push(PathStep::Descendants);
             } else if !self.eat(".") && self.peek() != Some(b'[') {
                 return Ok(steps);
             }
@@ -119,31 +119,31 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn step(&mut self) -> ParseResult<Step> {
+    fn step(&mut self) -> ParseResult<PathStep> {
         if self.eat("[") {
             return self.bracket();
         }
         if self.eat("*") {
-            return Ok(Step::Children);
+            return Ok(PathStep::Children);
         }
         match self.take_while(is_in_name) {
             "" => Err(expected(self.at, &["<string>", CHILDREN])),
-            name => Ok(Step::Name(name.into())),
+            name => Ok(PathStep::Name(name.into())),
         }
     }
 
     /// Parses the rest of a bracketed step, after the `[`.
-    fn bracket(&mut self) -> ParseResult<Step> {
+    fn bracket(&mut self) -> ParseResult<PathStep> {
         let opening = self.at - 1;
         if self.eat("?") {
             let filter = self.filter()?;
-            return self.close_filter("]").map(|()| Step::Filter(Box::new(filter)));
+            return self.close_filter("]").map(|()| PathStep::Filter(Box::new(filter)));
         }
         let first = self.at;
         if self.eat("*") {
             return self
                 .eat("]")
-                .then_some(Step::Children)
+                .then_some(PathStep::Children)
                 .ok_or_else(|| expected(first, &[NAMES, NUMBER, SLICE]));
         }
         if let Some(name) = self.string() {
@@ -157,22 +157,22 @@ impl<'a> Parser<'a> {
         while self.eat(",") {
             indices.push(self.integer().ok_or_else(|| expected(self.at, &[NUMBER]))?);
         }
-        self.eat("]").then_some(Step::Indices(indices)).ok_or_else(|| expected(first, &[SLICE]))
+        self.eat("]").then_some(PathStep::Indices(indices)).ok_or_else(|| expected(first, &[SLICE]))
     }
 
-    fn names(&mut self, first: Value) -> Option<Step> {
+    fn names(&mut self, first: Value) -> Option<PathStep> {
         if self.eat("]") {
-            return Some(Step::Name(first));
+            return Some(PathStep::Name(first));
         }
         let mut names = vec![first];
         while self.eat(",") {
             names.push(self.string()?);
         }
-        self.eat("]").then_some(Step::Names(names))
+        self.eat("]").then_some(PathStep::Names(names))
     }
 
     /// Parses the rest of a slice, after the first colon.
-    fn slice(&mut self, start: Option<i64>, opening: usize) -> ParseResult<Step> {
+    fn slice(&mut self, start: Option<i64>, opening: usize) -> ParseResult<PathStep> {
         let end = self.integer();
         // If the closing bracket is missing, Redis' error names the last omitted part of `start:end:step`.
         let mut missing =
@@ -185,7 +185,7 @@ impl<'a> Parser<'a> {
             }
         }
         if self.eat("]") {
-            return Ok(Step::Slice { start, end, step });
+            return Ok(PathStep::Slice { start, end, step });
         }
         let otherwise = || expected(opening, &["EOI", if opening == 1 { "root" } else { DESCENDANTS }]);
         Err(missing.map_or_else(otherwise, |(at, rule)| expected(at, &[rule])))
@@ -237,12 +237,13 @@ impl<'a> Parser<'a> {
         Some(text.as_str().into())
     }
 
-    fn filter(&mut self) -> ParseResult<Filter> {
+    fn filter(&mut self) -> ParseResult<FilterExpr> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
             return Err(PathError::TooDeep);
         }
-        let filter = self.list("||", Filter::Any, |parser| parser.list("&&", Filter::All, Parser::test));
+        let filter =
+            self.list("||", FilterExpr::Any, |parser| parser.list("&&", FilterExpr::All, Parser::test));
         self.nesting -= 1;
         filter
     }
@@ -250,9 +251,9 @@ impl<'a> Parser<'a> {
     fn list(
         &mut self,
         operator: &str,
-        combine: fn(Vec<Filter>) -> Filter,
-        operand: impl Fn(&mut Self) -> ParseResult<Filter>,
-    ) -> ParseResult<Filter> {
+        combine: fn(Vec<FilterExpr>) -> FilterExpr,
+        operand: impl Fn(&mut Self) -> ParseResult<FilterExpr>,
+    ) -> ParseResult<FilterExpr> {
         let mut operands = vec![operand(self)?];
         while self.eat(operator) {
             operands.push(operand(self)?);
@@ -260,14 +261,14 @@ impl<'a> Parser<'a> {
         Ok(if operands.len() == 1 { operands.remove(0) } else { combine(operands) })
     }
 
-    fn test(&mut self) -> ParseResult<Filter> {
-        const OPERATORS: [(&str, Comparison); 6] = [
-            ("==", Comparison::Equal),
-            ("!=", Comparison::Equal),
-            ("<=", Comparison::LessOrEqual),
-            (">=", Comparison::GreaterOrEqual),
-            ("<", Comparison::Less),
-            (">", Comparison::Greater),
+    fn test(&mut self) -> ParseResult<FilterExpr> {
+        const OPERATORS: [(&str, ComparisonOperator); 6] = [
+            ("==", ComparisonOperator::Equal),
+            ("!=", ComparisonOperator::Equal),
+            ("<=", ComparisonOperator::LessOrEqual),
+            (">=", ComparisonOperator::GreaterOrEqual),
+            ("<", ComparisonOperator::Less),
+            (">", ComparisonOperator::Greater),
         ];
         if self.eat("(") {
             let inner = self.filter()?;
@@ -280,23 +281,23 @@ impl<'a> Parser<'a> {
         let operator = OPERATORS.into_iter().find(|(token, _)| self.eat(token));
         let Some((token, comparison)) = operator else {
             self.could_compare = true;
-            return Ok(Filter::Exists(left));
+            return Ok(FilterExpr::Exists(left));
         };
-        let filter = Filter::Compare(left, comparison, self.term(TERMS)?);
+        let filter = FilterExpr::Compare(left, comparison, self.term(TERMS)?);
         self.could_compare = false;
-        Ok(if token == "!=" { Filter::Not(Box::new(filter)) } else { filter })
+        Ok(if token == "!=" { FilterExpr::Not(Box::new(filter)) } else { filter })
     }
 
     /// Parses the right side of `=~`. As in Redis, the filter never matches if the left side is a literal, or if the
     /// pattern is a literal that contains a backslash.
-    fn pattern(&mut self, left: FilterOperand) -> ParseResult<Filter> {
+    fn pattern(&mut self, left: FilterOperand) -> ParseResult<FilterExpr> {
         let start = self.at;
         let right = self.term(TERMS)?;
         self.could_compare = false;
         Ok(match (left, right) {
-            (FilterOperand::Literal(_), _) => Filter::NEVER,
-            (_, FilterOperand::Literal(_)) if self.text[start..self.at].contains('\\') => Filter::NEVER,
-            (left, right) => Filter::Matches(left, right),
+            (FilterOperand::Literal(_), _) => FilterExpr::NEVER,
+            (_, FilterOperand::Literal(_)) if self.text[start..self.at].contains('\\') => FilterExpr::NEVER,
+            (left, right) => FilterExpr::Matches(left, right),
         })
     }
 

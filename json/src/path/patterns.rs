@@ -4,7 +4,7 @@
 //! 100,000. That work must be charged to the command's budget, but the matchers in `regex-automata` do not report it
 //! and cannot be interrupted, so this module runs the NFA itself.
 
-use super::budget::{BudgetCounter, TooComplex};
+use super::budget::{BudgetCounter, BudgetExceeded};
 use foldhash::HashMap;
 use regex_automata::nfa::thompson::{NFA, State};
 use regex_automata::util::primitives::StateID;
@@ -33,7 +33,7 @@ pub(super) struct PatternCache {
     compiled: HashMap<Box<str>, Option<CompiledPattern>>,
     /// The total size of the cached patterns and their automata.
     kept_bytes: usize,
-    matcher: Matcher,
+    matcher: NfaMatcher,
 }
 
 struct CompiledPattern {
@@ -49,7 +49,7 @@ impl PatternCache {
         pattern: &str,
         text: &str,
         steps: &mut BudgetCounter,
-    ) -> Result<bool, TooComplex> {
+    ) -> Result<bool, BudgetExceeded> {
         let compiled = match self.compiled.get(pattern) {
             Some(compiled) => compiled,
             None => {
@@ -66,9 +66,9 @@ impl PatternCache {
     }
 }
 
-fn compile(pattern: &str, steps: &mut BudgetCounter) -> Result<Option<CompiledPattern>, TooComplex> {
+fn compile(pattern: &str, steps: &mut BudgetCounter) -> Result<Option<CompiledPattern>, BudgetExceeded> {
     if pattern.len() > MAX_PATTERN_BYTES {
-        return Err(TooComplex::Steps);
+        return Err(BudgetExceeded::Steps);
     }
     steps.spend(STEPS_PER_PATTERN + pattern.len() * STEPS_PER_PATTERN_BYTE)?;
     steps.spend(folded_classes(pattern) * STEPS_PER_FOLDED_CLASS)?;
@@ -110,7 +110,7 @@ fn folded_classes(pattern: &str) -> usize {
 
 /// Simulates an NFA by tracking all active states in parallel.
 #[derive(Default)]
-struct Matcher {
+struct NfaMatcher {
     /// Incremented for each input position, and not reset between texts.
     round: u64,
     /// The last round in which each state was active.
@@ -121,13 +121,13 @@ struct Matcher {
     following: Vec<StateID>,
 }
 
-impl Matcher {
+impl NfaMatcher {
     fn is_match(
         &mut self,
         compiled: &CompiledPattern,
         text: &str,
         steps: &mut BudgetCounter,
-    ) -> Result<bool, TooComplex> {
+    ) -> Result<bool, BudgetExceeded> {
         let CompiledPattern { automaton, min_bytes } = compiled;
         self.active_in.resize(self.active_in.len().max(automaton.states().len()), 0);
         self.pending.clear();

@@ -1,10 +1,10 @@
 //! Finds the matches of a path, depth first.
 
-use super::budget::{Budget, BudgetCounter, TooComplex};
+use super::budget::{BudgetCounter, BudgetExceeded, EvaluationBudget};
 use super::patterns::PatternCache;
-use super::syntax::{Comparison, Filter, FilterOperand, Step};
-use super::{Location, LocationStep, Path};
-use crate::value::{Value, View};
+use super::syntax::{ComparisonOperator, FilterExpr, FilterOperand, PathStep};
+use super::{LocationStep, Path, ValueLocation};
+use crate::value::{JsonValueView, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -14,46 +14,58 @@ pub(crate) const BYTES_PER_STEP: usize = 16;
 pub(crate) const MAX_RECURSION: usize = 800;
 
 impl Path {
-    /// Returns all matches, or an empty vector if the path is [`TooComplex`].
-    pub fn select<'a>(&self, root: &'a Value) -> Vec<View<'a>> {
-        self.try_select(root, Budget::default().with(root)).unwrap_or_default()
+    /// Returns all matches, or an empty vector if the path is [`BudgetExceeded`].
+    pub fn select<'a>(&self, root: &'a Value) -> Vec<JsonValueView<'a>> {
+        self.try_select(root, EvaluationBudget::default().with(root)).unwrap_or_default()
     }
 
-    pub fn try_select<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Vec<View<'a>>, TooComplex> {
+    pub fn try_select<'a>(
+        &self,
+        root: &'a Value,
+        budget: &mut EvaluationBudget,
+    ) -> Result<Vec<JsonValueView<'a>>, BudgetExceeded> {
         let mut matches = Vec::new();
         Path::search(&self.steps, root, budget, false, |value, _| matches.push(value))?;
         Ok(matches)
     }
 
     /// Returns the first match.
-    pub fn first<'a>(&self, root: &'a Value, budget: &mut Budget) -> Result<Option<View<'a>>, TooComplex> {
+    pub fn first<'a>(
+        &self,
+        root: &'a Value,
+        budget: &mut EvaluationBudget,
+    ) -> Result<Option<JsonValueView<'a>>, BudgetExceeded> {
         let mut first = None;
         Path::search(&self.steps, root, budget, false, |value, _| first = first.or(Some(value)))?;
         Ok(first)
     }
 
     /// Returns the locations of all matches.
-    pub fn locate(&self, root: &Value, budget: &mut Budget) -> Result<Vec<Location>, TooComplex> {
+    pub fn locate(
+        &self,
+        root: &Value,
+        budget: &mut EvaluationBudget,
+    ) -> Result<Vec<ValueLocation>, BudgetExceeded> {
         Path::locate_steps(&self.steps, root, budget)
     }
 
     pub(super) fn locate_steps(
-        steps: &[Step],
+        steps: &[PathStep],
         root: &Value,
-        budget: &mut Budget,
-    ) -> Result<Vec<Location>, TooComplex> {
+        budget: &mut EvaluationBudget,
+    ) -> Result<Vec<ValueLocation>, BudgetExceeded> {
         let mut matches = Vec::new();
-        Path::search(steps, root, budget, true, |_, trail| matches.push(Location::of(trail)))?;
+        Path::search(steps, root, budget, true, |_, trail| matches.push(ValueLocation::of(trail)))?;
         Ok(matches)
     }
 
     fn search<'a>(
-        steps: &[Step],
+        steps: &[PathStep],
         root: &'a Value,
-        budget: &mut Budget,
+        budget: &mut EvaluationBudget,
         has_trail: bool,
-        mut found: impl FnMut(View<'a>, &[LocationStep<'a>]),
-    ) -> Result<(), TooComplex> {
+        mut found: impl FnMut(JsonValueView<'a>, &[LocationStep<'a>]),
+    ) -> Result<(), BudgetExceeded> {
         let mut search = PathEvaluator {
             root: root.view(),
             work: budget.steps,
@@ -75,17 +87,18 @@ impl Path {
     }
 }
 
-type MatchCallback<'f, 'a> = &'f mut dyn FnMut(View<'a>, &[LocationStep<'a>]) -> Result<(), TooComplex>;
+type MatchCallback<'f, 'a> =
+    &'f mut dyn FnMut(JsonValueView<'a>, &[LocationStep<'a>]) -> Result<(), BudgetExceeded>;
 
 struct PathEvaluator<'a> {
-    root: View<'a>,
+    root: JsonValueView<'a>,
     work: BudgetCounter,
     recursion: usize,
     /// The path from the root to the current value. Only maintained if `has_trail` is set.
     trail: Vec<LocationStep<'a>>,
     has_trail: bool,
     /// Cached results of filter terms that start with `$`, keyed by their offset in the path text.
-    root_terms: BTreeMap<usize, Rc<[View<'a>]>>,
+    root_terms: BTreeMap<usize, Rc<[JsonValueView<'a>]>>,
     /// How many values a term may produce. Values cached in `root_terms` count against this limit.
     values_left: BudgetCounter,
     patterns: Option<Box<PatternCache>>,
@@ -94,18 +107,18 @@ struct PathEvaluator<'a> {
 impl<'a> PathEvaluator<'a> {
     fn follow(
         &mut self,
-        steps: &[Step],
-        value: View<'a>,
+        steps: &[PathStep],
+        value: JsonValueView<'a>,
         found: MatchCallback<'_, 'a>,
-    ) -> Result<(), TooComplex> {
+    ) -> Result<(), BudgetExceeded> {
         self.work.spend(1)?;
         let Some((step, rest)) = steps.split_first() else { return found(value, &self.trail) };
         match (step, value) {
-            (Step::Name(name), _) => self.member(name, rest, value, found),
-            (Step::Names(names), _) => {
+            (PathStep::Name(name), _) => self.member(name, rest, value, found),
+            (PathStep::Names(names), _) => {
                 names.iter().try_for_each(|name| self.member(name, rest, value, found))
             }
-            (Step::Indices(indices), View::Array(array)) => {
+            (PathStep::Indices(indices), JsonValueView::Array(array)) => {
                 self.work.spend(indices.len())?;
                 indices.iter().try_for_each(|&index| {
                     let index = from_start(index, array.len());
@@ -114,7 +127,7 @@ impl<'a> PathEvaluator<'a> {
                         .map_or(Ok(()), |child| self.enter(LocationStep::Index(index), rest, child, found))
                 })
             }
-            (Step::Slice { start, end, step }, View::Array(array)) => {
+            (PathStep::Slice { start, end, step }, JsonValueView::Array(array)) => {
                 let start = start.map_or(0, |start| from_start(start, array.len())).min(array.len());
                 let end = end.map_or(array.len(), |end| from_start(end, array.len()));
                 let elements = array.range(start..end);
@@ -123,12 +136,12 @@ impl<'a> PathEvaluator<'a> {
                 chosen
                     .try_for_each(|(index, child)| self.enter(LocationStep::Index(index), rest, child, found))
             }
-            (Step::Children, _) => children(value, |edge, child| self.enter(edge, rest, child, found)),
-            (Step::Descendants, _) => {
+            (PathStep::Children, _) => children(value, |edge, child| self.enter(edge, rest, child, found)),
+            (PathStep::Descendants, _) => {
                 self.follow(rest, value, found)?;
                 children(value, |edge, child| self.enter(edge, steps, child, found))
             }
-            (Step::Filter(filter), _) => children(value, |edge, child| {
+            (PathStep::Filter(filter), _) => children(value, |edge, child| {
                 if self.test(filter, child)? { self.enter(edge, rest, child, found) } else { Ok(()) }
             }),
             _ => Ok(()),
@@ -138,12 +151,14 @@ impl<'a> PathEvaluator<'a> {
     fn member(
         &mut self,
         name: &Value,
-        rest: &[Step],
-        parent: View<'a>,
+        rest: &[PathStep],
+        parent: JsonValueView<'a>,
         found: MatchCallback<'_, 'a>,
-    ) -> Result<(), TooComplex> {
+    ) -> Result<(), BudgetExceeded> {
         self.work.spend(1 + name.memory_bytes() / BYTES_PER_STEP)?;
-        let (View::Object(object), View::String(name)) = (parent, name.view()) else { return Ok(()) };
+        let (JsonValueView::Object(object), JsonValueView::String(name)) = (parent, name.view()) else {
+            return Ok(());
+        };
         object
             .entry(name)
             .map_or(Ok(()), |(name, child)| self.enter(LocationStep::Name(name), rest, child, found))
@@ -152,10 +167,10 @@ impl<'a> PathEvaluator<'a> {
     fn enter(
         &mut self,
         edge: LocationStep<'a>,
-        steps: &[Step],
-        child: View<'a>,
+        steps: &[PathStep],
+        child: JsonValueView<'a>,
         found: MatchCallback<'_, 'a>,
-    ) -> Result<(), TooComplex> {
+    ) -> Result<(), BudgetExceeded> {
         if self.has_trail {
             self.trail.push(edge);
         }
@@ -164,9 +179,12 @@ impl<'a> PathEvaluator<'a> {
         result
     }
 
-    fn nested<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, TooComplex>) -> Result<T, TooComplex> {
+    fn nested<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> Result<T, BudgetExceeded>,
+    ) -> Result<T, BudgetExceeded> {
         if self.recursion == MAX_RECURSION {
-            return Err(TooComplex::Steps);
+            return Err(BudgetExceeded::Steps);
         }
         self.recursion += 1;
         let result = run(self);
@@ -174,11 +192,11 @@ impl<'a> PathEvaluator<'a> {
         result
     }
 
-    fn test(&mut self, filter: &Filter, current: View<'a>) -> Result<bool, TooComplex> {
+    fn test(&mut self, filter: &FilterExpr, current: JsonValueView<'a>) -> Result<bool, BudgetExceeded> {
         self.work.spend(1)?;
         match filter {
-            Filter::Any(operands) | Filter::All(operands) => {
-                let decisive = matches!(filter, Filter::Any(_));
+            FilterExpr::Any(operands) | FilterExpr::All(operands) => {
+                let decisive = matches!(filter, FilterExpr::Any(_));
                 for operand in operands {
                     if self.nested(|search| search.test(operand, current))? == decisive {
                         return Ok(decisive);
@@ -186,20 +204,22 @@ impl<'a> PathEvaluator<'a> {
                 }
                 Ok(!decisive)
             }
-            Filter::Exists(term) => self.any(term, current, &mut |_, _| Ok(true)),
-            Filter::Not(inner) => Ok(!self.test(inner, current)?),
-            Filter::Matches(left, right) => self.any(left, current, &mut |search, text| {
+            FilterExpr::Exists(term) => self.any(term, current, &mut |_, _| Ok(true)),
+            FilterExpr::Not(inner) => Ok(!self.test(inner, current)?),
+            FilterExpr::Matches(left, right) => self.any(left, current, &mut |search, text| {
                 search.any(right, current, &mut |search, pattern| {
                     let strings =
-                        [text, pattern].into_iter().filter(|value| matches!(value, View::String(_)));
-                    search.work.spend(1 + strings.map(View::memory_bytes).sum::<usize>() / BYTES_PER_STEP)?;
+                        [text, pattern].into_iter().filter(|value| matches!(value, JsonValueView::String(_)));
+                    search.work.spend(
+                        1 + strings.map(JsonValueView::memory_bytes).sum::<usize>() / BYTES_PER_STEP,
+                    )?;
                     let (Some(text), Some(pattern)) = (text.as_str(), pattern.as_str()) else {
                         return Ok(false);
                     };
                     search.patterns.get_or_insert_default().is_match(pattern, text, &mut search.work)
                 })
             }),
-            Filter::Compare(left, comparison, right) => self.any(left, current, &mut |search, left| {
+            FilterExpr::Compare(left, comparison, right) => self.any(left, current, &mut |search, left| {
                 search.any(right, current, &mut |search, right| {
                     search.work.spend(left.memory_bytes().min(right.memory_bytes()) / BYTES_PER_STEP)?;
                     Ok(compare(left, *comparison, right))
@@ -212,13 +232,13 @@ impl<'a> PathEvaluator<'a> {
     fn any(
         &mut self,
         term: &FilterOperand,
-        current: View<'a>,
-        accepts: &mut dyn FnMut(&mut Self, View<'_>) -> Result<bool, TooComplex>,
-    ) -> Result<bool, TooComplex> {
+        current: JsonValueView<'a>,
+        accepts: &mut dyn FnMut(&mut Self, JsonValueView<'_>) -> Result<bool, BudgetExceeded>,
+    ) -> Result<bool, BudgetExceeded> {
         // A `$` term's values are cached, so evaluating it again would otherwise be free if it has none. Charge a step
         // anyway, because the term is tried once for each value on the other side of the comparison.
         self.work.spend(matches!(term, FilterOperand::Root(..)).into())?;
-        let mut first_accepted = |search: &mut Self, values: &[View<'a>]| {
+        let mut first_accepted = |search: &mut Self, values: &[JsonValueView<'a>]| {
             values
                 .iter()
                 .map(|value| accepts(search, *value))
@@ -242,9 +262,9 @@ impl<'a> PathEvaluator<'a> {
     /// does not allocate.
     fn values(
         &mut self,
-        steps: &[Step],
-        start: View<'a>,
-    ) -> Result<(Vec<View<'a>>, Option<View<'a>>), TooComplex> {
+        steps: &[PathStep],
+        start: JsonValueView<'a>,
+    ) -> Result<(Vec<JsonValueView<'a>>, Option<JsonValueView<'a>>), BudgetExceeded> {
         let mut earlier = Vec::new();
         let mut last = None;
         let mut values_left = self.values_left;
@@ -259,7 +279,11 @@ impl<'a> PathEvaluator<'a> {
 
     /// Returns the values of a filter term that starts with `$`. They do not depend on the value being filtered, so
     /// they are computed once and cached.
-    fn root_values(&mut self, steps: &[Step], position: usize) -> Result<Rc<[View<'a>]>, TooComplex> {
+    fn root_values(
+        &mut self,
+        steps: &[PathStep],
+        position: usize,
+    ) -> Result<Rc<[JsonValueView<'a>]>, BudgetExceeded> {
         if let Some(values) = self.root_terms.get(&position) {
             return Ok(Rc::clone(values));
         }
@@ -277,33 +301,33 @@ fn from_start(index: i64, len: usize) -> usize {
 }
 
 pub(crate) fn children<'a, E>(
-    parent: View<'a>,
-    mut visit: impl FnMut(LocationStep<'a>, View<'a>) -> Result<(), E>,
+    parent: JsonValueView<'a>,
+    mut visit: impl FnMut(LocationStep<'a>, JsonValueView<'a>) -> Result<(), E>,
 ) -> Result<(), E> {
     match parent {
-        View::Array(array) => {
+        JsonValueView::Array(array) => {
             array.iter().enumerate().try_for_each(|(at, child)| visit(LocationStep::Index(at), child))
         }
-        View::Object(object) => {
+        JsonValueView::Object(object) => {
             object.iter().try_for_each(|(name, child)| visit(LocationStep::Name(name), child))
         }
         _ => Ok(()),
     }
 }
 
-fn compare(left: View, comparison: Comparison, right: View) -> bool {
+fn compare(left: JsonValueView, comparison: ComparisonOperator, right: JsonValueView) -> bool {
     let order = match (left, right) {
-        (View::Number(left), View::Number(right)) => left.compare(right),
-        (View::String(left), View::String(right)) => Some(left.cmp(right)),
-        (View::Bool(left), View::Bool(right)) => Some(left.cmp(&right)),
-        (View::Null, View::Null) => Some(Ordering::Equal),
+        (JsonValueView::Number(left), JsonValueView::Number(right)) => left.compare(right),
+        (JsonValueView::String(left), JsonValueView::String(right)) => Some(left.cmp(right)),
+        (JsonValueView::Bool(left), JsonValueView::Bool(right)) => Some(left.cmp(&right)),
+        (JsonValueView::Null, JsonValueView::Null) => Some(Ordering::Equal),
         _ => None,
     };
     match comparison {
-        Comparison::Equal => order.map_or_else(|| left == right, Ordering::is_eq),
-        Comparison::Less => order.is_some_and(Ordering::is_lt),
-        Comparison::LessOrEqual => order.is_some_and(Ordering::is_le),
-        Comparison::Greater => order.is_some_and(Ordering::is_gt),
-        Comparison::GreaterOrEqual => order.is_some_and(Ordering::is_ge),
+        ComparisonOperator::Equal => order.map_or_else(|| left == right, Ordering::is_eq),
+        ComparisonOperator::Less => order.is_some_and(Ordering::is_lt),
+        ComparisonOperator::LessOrEqual => order.is_some_and(Ordering::is_le),
+        ComparisonOperator::Greater => order.is_some_and(Ordering::is_gt),
+        ComparisonOperator::GreaterOrEqual => order.is_some_and(Ordering::is_ge),
     }
 }

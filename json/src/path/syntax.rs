@@ -3,7 +3,7 @@
 use crate::value::Value;
 
 #[derive(Clone, Debug)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     /// `.name` or `['name']`.
     Name(Value),
     /// `['a','b']`.
@@ -17,28 +17,28 @@ pub(super) enum Step {
     /// `..`: a value and all of its descendants.
     Descendants,
     /// `[?(…)]`.
-    Filter(Box<Filter>),
+    Filter(Box<FilterExpr>),
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Filter {
-    Any(Vec<Filter>),
-    All(Vec<Filter>),
+pub(super) enum FilterExpr {
+    Any(Vec<FilterExpr>),
+    All(Vec<FilterExpr>),
     /// Negates a filter. Used to represent `!=` as the negation of `==`.
-    Not(Box<Filter>),
+    Not(Box<FilterExpr>),
     Exists(FilterOperand),
     /// True if the comparison holds for any pair of values from the two terms.
-    Compare(FilterOperand, Comparison, FilterOperand),
+    Compare(FilterOperand, ComparisonOperator, FilterOperand),
     /// `=~`: true if any string from the left term matches any regular expression from the right term.
     Matches(FilterOperand, FilterOperand),
 }
 
-impl Filter {
-    pub(super) const NEVER: Filter = Filter::Any(Vec::new());
+impl FilterExpr {
+    pub(super) const NEVER: FilterExpr = FilterExpr::Any(Vec::new());
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Comparison {
+pub(super) enum ComparisonOperator {
     Equal,
     Less,
     LessOrEqual,
@@ -50,8 +50,8 @@ pub(super) enum Comparison {
 pub(super) enum FilterOperand {
     Literal(Value),
     /// A path that starts at `@`, the value being filtered.
-    Current(Vec<Step>),
+    Current(Vec<PathStep>),
     /// A path that starts at `$`, the document root. The number is the term's offset in the path text, which serves as
     /// a unique ID.
-    Root(Vec<Step>, usize),
+    Root(Vec<PathStep>, usize),
 }

@@ -1,7 +1,7 @@
 //! Determines where JSON.SET writes: to the matches of a path or, if there are none, to a new object member.
 
-use super::syntax::Step;
-use super::{Budget, Location, Path, TooComplex};
+use super::syntax::PathStep;
+use super::{BudgetExceeded, EvaluationBudget, Path, ValueLocation};
 use crate::value::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,17 +14,17 @@ pub enum SetMode {
 }
 
 #[derive(Clone, Debug)]
-pub enum Target {
+pub enum SetTarget {
     /// Existing values to replace.
-    Matches(Vec<Location>),
+    Matches(Vec<ValueLocation>),
     /// An object member to create.
-    NewMember(Location),
+    NewMember(ValueLocation),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum TargetError {
+pub enum SetTargetError {
     #[error(transparent)]
-    TooComplex(#[from] TooComplex),
+    TooComplex(#[from] BudgetExceeded),
     /// The path can match several values, so the location of the new member is ambiguous.
     #[error("Err wrong static path")]
     NotStatic,
@@ -38,30 +38,32 @@ impl Path {
         &self,
         root: &Value,
         mode: SetMode,
-        budget: &mut Budget,
-    ) -> Result<Option<Target>, TargetError> {
+        budget: &mut EvaluationBudget,
+    ) -> Result<Option<SetTarget>, SetTargetError> {
         let matches = self.locate(root, budget)?;
         let is_present = !matches.is_empty();
         match mode {
-            SetMode::Always | SetMode::IfPresent if is_present => return Ok(Some(Target::Matches(matches))),
+            SetMode::Always | SetMode::IfPresent if is_present => {
+                return Ok(Some(SetTarget::Matches(matches)));
+            }
             SetMode::IfPresent => return Ok(None),
             _ => {}
         }
-        let is_static = |step: &Step| {
-            matches!(step, Step::Name(_)) || matches!(step, Step::Indices(all) if all.len() == 1)
+        let is_static = |step: &PathStep| {
+            matches!(step, PathStep::Name(_)) || matches!(step, PathStep::Indices(all) if all.len() == 1)
         };
         if !self.steps.iter().all(is_static) {
-            return Err(TargetError::NotStatic);
+            return Err(SetTargetError::NotStatic);
         }
         if is_present {
             return Ok(None);
         }
-        let Some((Step::Name(name), to_parent)) = self.steps.split_last() else {
-            return Err(TargetError::OutOfRange);
+        let Some((PathStep::Name(name), to_parent)) = self.steps.split_last() else {
+            return Err(SetTargetError::OutOfRange);
         };
         Ok(Path::locate_steps(to_parent, root, budget)?.pop().map(|mut location| {
             location.0.push(name.clone());
-            Target::NewMember(location)
+            SetTarget::NewMember(location)
         }))
     }
 }

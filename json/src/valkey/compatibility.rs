@@ -1,10 +1,10 @@
 //! Predicts whether a write produces the same document in Redis as in Valkey, without applying it.
 
-use super::edit::Edit;
-use super::syntax::{self, Step};
-use super::write::{self, Operation, WriteCommand, WritePlan};
-use crate::path::{Budget, Location, Path, Target};
-use crate::value::{Operator, Value, View};
+use super::edit::DocumentEdit;
+use super::syntax::{self, PathStep};
+use super::write::{self, WriteCommand, WriteOperation, WritePlan};
+use crate::path::{EvaluationBudget, Path, SetTarget, ValueLocation};
+use crate::value::{ArithmeticOperator, JsonValueView, Value};
 
 /// The longest path that Valkey accepts.
 const MAX_PATH_BYTES: usize = 128 << 10;
@@ -23,7 +23,12 @@ impl WriteCommand<'_> {
     /// Compares the results of this write in Redis and Valkey.
     ///
     /// Requires: `plan` was made from this write and `root`, and has not been applied.
-    pub fn agreement(&self, plan: &WritePlan, root: &Value, budget: &mut Budget) -> RedisCompatibility {
+    pub fn agreement(
+        &self,
+        plan: &WritePlan,
+        root: &Value,
+        budget: &mut EvaluationBudget,
+    ) -> RedisCompatibility {
         if !is_within_limits(self.path) || self.has_same_values(plan, root, budget) != Some(true) {
             return RedisCompatibility::None;
         }
@@ -32,16 +37,16 @@ impl WriteCommand<'_> {
     }
 
     /// Returns whether Redis would produce the same values, or `None` if it would reject the write.
-    fn has_same_values(&self, plan: &WritePlan, root: &Value, budget: &mut Budget) -> Option<bool> {
+    fn has_same_values(&self, plan: &WritePlan, root: &Value, budget: &mut EvaluationBudget) -> Option<bool> {
         let path = Path::parse(self.path).ok()?;
-        if let Operation::Set(text, mode) = self.operation {
+        if let WriteOperation::Set(text, mode) = self.operation {
             let depth = Value::parse(text).ok()?.view().depth();
             let has_room = plan.edits.0.iter().all(|(at, _)| at.has_room_for(depth));
             let is_same = match (path.target(root, mode, budget).ok()?, &plan.edits.0[..]) {
                 (None, edits) => edits.is_empty(),
-                (Some(Target::NewMember(location)), [(at, Edit::Add(_))]) => location == *at,
-                (Some(Target::NewMember(_)), _) => false,
-                (Some(Target::Matches(all)), edits) => {
+                (Some(SetTarget::NewMember(location)), [(at, DocumentEdit::Add(_))]) => location == *at,
+                (Some(SetTarget::NewMember(_)), _) => false,
+                (Some(SetTarget::Matches(all)), edits) => {
                     edits.len() == all.len() && plan.has_matches(all) && !plan.has_nested_matches()
                 }
             };
@@ -53,42 +58,43 @@ impl WriteCommand<'_> {
         let mut values = plan.locations.iter().filter_map(|location| root.at(location));
         let mut calculates = |operator, operand| {
             values.by_ref().zip(&plan.results).all(|(old, new)| match (old, new) {
-                (View::Number(old), Some(new)) => {
+                (JsonValueView::Number(old), Some(new)) => {
                     old.apply(operator, operand).is_ok_and(|own| *new == own.into())
                 }
                 _ => true,
             })
         };
         Some(match &self.operation {
-            Operation::Add(addend) => calculates(Operator::Add, *addend),
-            Operation::Multiply(factor) => calculates(Operator::Multiply, *factor),
-            Operation::Delete => {
+            WriteOperation::Add(addend) => calculates(ArithmeticOperator::Add, *addend),
+            WriteOperation::Multiply(factor) => calculates(ArithmeticOperator::Multiply, *factor),
+            WriteOperation::Delete => {
                 plan.locations.iter().all(|at| at.depth() > 0)
-                    && !Location::empty_the_root(&plan.locations, root)
+                    && !ValueLocation::empty_the_root(&plan.locations, root)
             }
-            Operation::Clear => {
+            WriteOperation::Clear => {
                 !plan.has_nested_matches() && values.all(|value| value.cleared() == write::cleared(value))
             }
-            Operation::AppendText(text) => {
+            WriteOperation::AppendText(text) => {
                 !Value::parse(text).ok()?.as_str()?.contains('\0')
-                    && plan.edits.0.iter().all(|(_, edit)| matches!(edit, Edit::Append(_)))
+                    && plan.edits.0.iter().all(|(_, edit)| matches!(edit, DocumentEdit::Append(_)))
             }
-            Operation::Insert(index, texts) => {
+            WriteOperation::Insert(index, texts) => {
                 let depths = texts.iter().map(|text| Some(1 + Value::parse(text).ok()?.view().depth()));
                 let depth = depths.collect::<Option<Vec<_>>>()?.into_iter().max()?;
                 let is_from_end = index.is_some_and(|index| index < 0);
                 plan.edits.0.iter().all(|(at, _)| at.has_room_for(depth))
                     && !plan.has_nested_arrays()
-                    && !(is_from_end && values.filter_map(View::as_array).any(|array| array.is_empty()))
+                    && !(is_from_end
+                        && values.filter_map(JsonValueView::as_array).any(|array| array.is_empty()))
             }
-            Operation::Trim(start, stop) => {
+            WriteOperation::Trim(start, stop) => {
                 !plan.has_nested_arrays()
                     && values
-                        .filter_map(View::as_array)
+                        .filter_map(JsonValueView::as_array)
                         .all(|array| array.trimmed(*start, *stop) == write::kept(*start, *stop, array.len()))
             }
-            Operation::Pop(_) => !plan.has_nested_arrays(),
-            Operation::Toggle | Operation::Set(..) => true,
+            WriteOperation::Pop(_) => !plan.has_nested_arrays(),
+            WriteOperation::Toggle | WriteOperation::Set(..) => true,
         })
     }
 }
@@ -99,7 +105,7 @@ impl WritePlan {
     pub fn may_interfere<'a>(plans: impl Iterator<Item = (&'a WriteCommand<'a>, &'a WritePlan)>) -> bool {
         let mut places = Vec::new();
         for (write, plan) in plans {
-            if plan.edits.is_empty() || syntax::Path::parse(write.path).steps.iter().any(Step::branches) {
+            if plan.edits.is_empty() || syntax::Path::parse(write.path).steps.iter().any(PathStep::branches) {
                 return true;
             }
             places.extend(plan.edits.0.iter().map(|(at, _)| at));
@@ -107,10 +113,10 @@ impl WritePlan {
         are_nested(places)
     }
 
-    fn has_matches(&self, mut others: Vec<Location>) -> bool {
+    fn has_matches(&self, mut others: Vec<ValueLocation>) -> bool {
         let mut own: Vec<_> = self.locations.iter().collect();
         own.sort_by(|left, right| left.change_order(right));
-        others.sort_by(Location::change_order);
+        others.sort_by(ValueLocation::change_order);
         own.into_iter().eq(&others)
     }
 
@@ -126,7 +132,7 @@ impl WritePlan {
 }
 
 /// Returns whether any location is equal to, or nested inside, another.
-fn are_nested(mut locations: Vec<&Location>) -> bool {
+fn are_nested(mut locations: Vec<&ValueLocation>) -> bool {
     locations.sort_by(|left, right| left.change_order(right));
     locations.windows(2).any(|two| two[0].0.starts_with(&two[1].0))
 }
@@ -136,5 +142,5 @@ fn are_nested(mut locations: Vec<&Location>) -> bool {
 fn is_within_limits(path: &[u8]) -> bool {
     let steps = syntax::Path::parse(path).steps;
     let mut within_branches = steps.iter().skip_while(|step| !step.branches()).skip(1);
-    path.len() <= MAX_PATH_BYTES && !within_branches.any(|step| matches!(step, Step::Containers))
+    path.len() <= MAX_PATH_BYTES && !within_branches.any(|step| matches!(step, PathStep::Containers))
 }

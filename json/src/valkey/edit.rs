@@ -1,10 +1,10 @@
-//! `Edit`: one change at one location. Unlike the write that produced it, an edit can be expressed as a command that
+//! `DocumentEdit`: one change at one location. Unlike the write that produced it, an edit can be expressed as a command that
 //! behaves the same in Redis and Valkey.
 
 use super::pointer;
 use crate::change::CopyMode;
-use crate::path::Location;
-use crate::value::{Number, Value, View};
+use crate::path::ValueLocation;
+use crate::value::{JsonValueView, Number, Value};
 use std::ops::Range;
 
 /// The maximum size of an object that is replicated whole to preserve its member order. If JSON.DEL would reorder such
@@ -14,7 +14,7 @@ const SMALL_OBJECT_BYTES: usize = 4096;
 const MAX_NAME_BYTES: usize = 256;
 
 #[derive(Clone, Debug)]
-pub enum Edit {
+pub enum DocumentEdit {
     /// Replaces a value, unless an earlier edit has removed it.
     Replace(Value),
     /// Adds a new object member. The last step of the location is the member's name.
@@ -32,7 +32,7 @@ pub enum Edit {
 
 /// Edits, in the order in which they are applied.
 #[derive(Clone, Debug, Default)]
-pub struct Edits(pub(super) Vec<(Location, Edit)>);
+pub struct EditList(pub(super) Vec<(ValueLocation, DocumentEdit)>);
 
 /// A command that replicates an edit. The key argument is omitted.
 pub struct ReplicatedCommand {
@@ -40,7 +40,7 @@ pub struct ReplicatedCommand {
     pub arguments: Vec<Vec<u8>>,
 }
 
-impl Edits {
+impl EditList {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -50,12 +50,12 @@ impl Edits {
     pub fn further_bytes(&self, root: &Value) -> (usize, usize) {
         let (mut added, mut freed) = (0_usize, 0_usize);
         for (location, edit) in self.0.iter().skip(1) {
-            let old = || root.at(location).map_or(0, View::memory_bytes);
+            let old = || root.at(location).map_or(0, JsonValueView::memory_bytes);
             let (more, less) = match edit {
-                Edit::Replace(new) => (new.memory_bytes(), old()),
-                Edit::Add(new) | Edit::Insert(_, new) => (new.view().memory_bytes(), 0),
+                DocumentEdit::Replace(new) => (new.memory_bytes(), old()),
+                DocumentEdit::Add(new) | DocumentEdit::Insert(_, new) => (new.view().memory_bytes(), 0),
                 // Count the old string too: if it is shared, appending copies it.
-                Edit::Append(suffix) => (suffix.memory_bytes() + old(), 0),
+                DocumentEdit::Append(suffix) => (suffix.memory_bytes() + old(), 0),
                 _ => (0, 0),
             };
             (added, freed) = (added.saturating_add(more), freed.saturating_add(less));
@@ -94,10 +94,11 @@ impl Edits {
         self,
         root: &mut Value,
         copies: CopyMode,
-        mut applied: impl FnMut(&Value, &Location, &Edit, bool),
+        mut applied: impl FnMut(&Value, &ValueLocation, &DocumentEdit, bool),
     ) {
         for (at, (location, edit)) in self.0.into_iter().enumerate() {
-            let is_displaced = at > 0 && matches!(edit, Edit::Replace(_)) && root.at(&location).is_none();
+            let is_displaced =
+                at > 0 && matches!(edit, DocumentEdit::Replace(_)) && root.at(&location).is_none();
             let Some(location) =
                 (if is_displaced { pointer::resolve(root, &location) } else { Some(location) })
             else {
@@ -105,7 +106,7 @@ impl Edits {
             };
             let keeps_order = edit.keeps_order_in_redis(root, &location);
             match &edit {
-                Edit::Add(new) => drop(root.add_member(&location, copies.make(new.clone()))),
+                DocumentEdit::Add(new) => drop(root.add_member(&location, copies.make(new.clone()))),
                 _ => drop(root.update(&location, |value| edit.change(value, copies))),
             }
             applied(root, &location, &edit, keeps_order);
@@ -113,18 +114,18 @@ impl Edits {
     }
 }
 
-impl Edit {
+impl DocumentEdit {
     fn change(&self, value: &mut Value, copies: CopyMode) {
         match self {
-            Edit::Replace(new) | Edit::Add(new) => *value = copies.make(new.clone()),
-            Edit::RemoveMembers(names) => value.remove_members_in_order(names),
-            Edit::Append(suffix) => drop(value.push_str(suffix.as_str().unwrap_or_default())),
-            Edit::Insert(at, new) => {
+            DocumentEdit::Replace(new) | DocumentEdit::Add(new) => *value = copies.make(new.clone()),
+            DocumentEdit::RemoveMembers(names) => value.remove_members_in_order(names),
+            DocumentEdit::Append(suffix) => drop(value.push_str(suffix.as_str().unwrap_or_default())),
+            DocumentEdit::Insert(at, new) => {
                 let new = new.elements().into_iter().flatten().map(|element| copies.make(element.to_value()));
                 value.splice(*at..*at, &Vec::from_iter(new));
             }
-            Edit::RemoveElement(at) => value.splice(*at..at + 1, &[]),
-            Edit::Keep(range) => {
+            DocumentEdit::RemoveElement(at) => value.splice(*at..at + 1, &[]),
+            DocumentEdit::Keep(range) => {
                 let len = value.view().as_array().map_or(0, |array| array.len());
                 for outside in [range.end..len, 0..range.start].into_iter().filter(|range| !range.is_empty())
                 {
@@ -138,9 +139,9 @@ impl Edit {
     /// position.
     ///
     /// Requires: the edit has not been applied.
-    pub(super) fn keeps_order_in_redis(&self, root: &Value, location: &Location) -> bool {
-        let Edit::RemoveMembers(names) = self else { return true };
-        let Some(object) = root.at(location).and_then(View::as_object) else { return true };
+    pub(super) fn keeps_order_in_redis(&self, root: &Value, location: &ValueLocation) -> bool {
+        let DocumentEdit::RemoveMembers(names) = self else { return true };
+        let Some(object) = root.at(location).and_then(JsonValueView::as_object) else { return true };
         let is_near_end = |name: &Value| {
             let position = name.as_str().and_then(|name| object.position(name.as_bytes()));
             position.is_some_and(|position| position + 2 >= object.len())
@@ -153,8 +154,8 @@ impl Edit {
 /// Valkey.
 fn effects(
     root: &Value,
-    location: &Location,
-    edit: &Edit,
+    location: &ValueLocation,
+    edit: &DocumentEdit,
     keeps_order: bool,
 ) -> Option<Vec<ReplicatedCommand>> {
     let path = portable_path(&location.0)?;
@@ -166,9 +167,9 @@ fn effects(
     let set = || command("JSON.SET", vec![text(root.at(location).filter(|_| location.depth() > 0)?)]);
     match edit {
         // Valkey treats a slash in a new member's name as a path separator, so JSON.SET cannot add this member.
-        Edit::Add(_) if location.0.last()?.as_str()?.contains('/') => None,
-        Edit::Replace(_) | Edit::Add(_) => set(),
-        Edit::RemoveMembers(names) => {
+        DocumentEdit::Add(_) if location.0.last()?.as_str()?.contains('/') => None,
+        DocumentEdit::Replace(_) | DocumentEdit::Add(_) => set(),
+        DocumentEdit::RemoveMembers(names) => {
             let object = root.at(location)?;
             // Use JSON.SET if the object is now empty, because Redis deletes the key when JSON.DEL empties a document.
             let is_empty = object.as_object()?.is_empty();
@@ -181,16 +182,18 @@ fn effects(
             };
             names.iter().map(delete).collect()
         }
-        Edit::Append(suffix) => command("JSON.STRAPPEND", vec![text(suffix.view())]),
-        Edit::Insert(at, new) => {
+        DocumentEdit::Append(suffix) => command("JSON.STRAPPEND", vec![text(suffix.view())]),
+        DocumentEdit::Insert(at, new) => {
             command("JSON.ARRINSERT", std::iter::once(number(*at)).chain(new.elements()?.map(text)).collect())
         }
-        Edit::RemoveElement(at) => command("JSON.ARRPOP", vec![number(*at)]),
-        Edit::Keep(range) => command("JSON.ARRTRIM", vec![number(range.start), number(range.end - 1)]),
+        DocumentEdit::RemoveElement(at) => command("JSON.ARRPOP", vec![number(*at)]),
+        DocumentEdit::Keep(range) => {
+            command("JSON.ARRTRIM", vec![number(range.start), number(range.end - 1)])
+        }
     }
 }
 
-fn text(value: View<'_>) -> Vec<u8> {
+fn text(value: JsonValueView<'_>) -> Vec<u8> {
     let mut text = Vec::new();
     value.write(&mut text);
     text
@@ -202,8 +205,8 @@ fn portable_path(edges: &[Value]) -> Option<Vec<u8>> {
     let mut path = b"$".to_vec();
     for edge in edges {
         match edge.view() {
-            View::Number(Number::Int(index)) => path.extend(format!("[{index}]").bytes()),
-            View::String(name)
+            JsonValueView::Number(Number::Int(index)) => path.extend(format!("[{index}]").bytes()),
+            JsonValueView::String(name)
                 if name.len() <= MAX_NAME_BYTES && !name.iter().any(|byte| b"\0'\\~".contains(byte)) =>
             {
                 path.extend([b"['", name, b"']"].concat());

@@ -1,6 +1,6 @@
 //! Paths and writes with the semantics of Valkey's JSON module, where these differ from Redis.
 //!
-//! A write has two phases. First, the [`WriteCommand`] is *planned*, which computes its [`Edit`]s and the results for the
+//! A write has two phases. First, the [`WriteCommand`] is *planned*, which computes its [`DocumentEdit`]s and the results for the
 //! reply without changing the document. Then the edits are applied. Only planning can fail.
 
 mod compatibility;
@@ -12,17 +12,17 @@ mod syntax;
 mod write;
 
 pub use compatibility::RedisCompatibility;
-pub use edit::{Edit, Edits, ReplicatedCommand};
+pub use edit::{DocumentEdit, EditList, ReplicatedCommand};
 pub use syntax::Path;
-pub use write::{LimitMode, Operation, WriteCommand, WritePlan};
+pub use write::{LimitMode, WriteCommand, WriteOperation, WritePlan};
 
-use crate::path::TooComplex;
+use crate::path::BudgetExceeded;
 
 /// A path or write error. The messages match Valkey's replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    TooComplex(#[from] TooComplex),
+    TooComplex(#[from] BudgetExceeded),
     #[error("SYNTAXERR Failed to parse JSON string due to syntax error")]
     InvalidJson,
     #[error("SYNTAXERR Invalid JSON path")]

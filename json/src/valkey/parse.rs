@@ -1,7 +1,7 @@
 //! Parses Valkey paths by recursive descent, without backtracking.
 
 use super::Error;
-use super::syntax::{Comparison, Filter, FilterSubject, Operand, Path, Step};
+use super::syntax::{ComparisonOperator, FilterExpr, FilterOperand, FilterSubject, Path, PathStep};
 use crate::value::Value;
 
 /// Maximum nesting depth of parentheses.
@@ -17,7 +17,7 @@ impl Path {
     pub fn is_only_in_redis(text: &[u8]) -> bool {
         matches!(text, [b'$' | b'.', ..])
             && text.windows(2).any(|pair| pair == b"[?")
-            && matches!(Path::parse(text).steps.last(), Some(Step::Fail(_)))
+            && matches!(Path::parse(text).steps.last(), Some(PathStep::Fail(_)))
             && crate::path::Path::parse(text).is_ok()
     }
 
@@ -27,7 +27,7 @@ impl Path {
         let mut steps = Vec::new();
         let rest = str::from_utf8(text).map_err(|_| Error::InvalidName);
         if let Err(error) = rest.and_then(|rest| Parser { rest, nesting: 0 }.steps(&mut steps)) {
-            steps.push(Step::Fail(error));
+            steps.push(PathStep::Fail(error));
         }
         Path { steps, is_legacy: !text.starts_with(b"$") }
     }
@@ -74,7 +74,7 @@ impl<'a> Parser<'a> {
         taken
     }
 
-    fn steps(&mut self, steps: &mut Vec<Step>) -> ParseResult<()> {
+    fn steps(&mut self, steps: &mut Vec<PathStep>) -> ParseResult<()> {
         if !self.eat("$") {
             self.eat_dot();
         }
@@ -82,9 +82,9 @@ impl<'a> Parser<'a> {
             self.step(steps)?;
             // After a step that can match several values, the remainder is parsed like a complete path, so it may start
             // with `$` or a dot.
-            if steps.last().is_some_and(Step::branches) {
+            if steps.last().is_some_and(PathStep::branches) {
                 if self.eat("$") {
-                    steps.push(Step::OnlyRoot);
+                    steps.push(PathStep::OnlyRoot);
                 } else {
                     self.eat_dot();
                 }
@@ -93,12 +93,12 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn step(&mut self, steps: &mut Vec<Step>) -> ParseResult<()> {
+    fn step(&mut self, steps: &mut Vec<PathStep>) -> ParseResult<()> {
         if self.eat("..") {
             if self.rest.starts_with('.') {
                 return Err(Error::InvalidDots);
             }
-            steps.push(Step::Containers);
+            steps.push(PathStep::Containers);
             return Ok(());
         }
         self.eat_dot();
@@ -107,7 +107,7 @@ impl<'a> Parser<'a> {
         } else if self.eat("*") {
             self.eat_dot();
             if self.rest.starts_with("[?") {
-                steps.push(Step::OnlyArray(Error::InvalidPath));
+                steps.push(PathStep::OnlyArray(Error::InvalidPath));
             }
             self.after_wildcard()?
         } else {
@@ -120,13 +120,13 @@ impl<'a> Parser<'a> {
 
     /// Returns the step for a wildcard that was just read. If a filter follows directly, Valkey ignores the wildcard,
     /// so the step is that filter.
-    fn after_wildcard(&mut self) -> ParseResult<Step> {
-        if self.eat("[?") { self.filter_step() } else { Ok(Step::Children) }
+    fn after_wildcard(&mut self) -> ParseResult<PathStep> {
+        if self.eat("[?") { self.filter_step() } else { Ok(PathStep::Children) }
     }
 
     /// Creates the step for a member name. Valkey treats a name as the last step if at most one token follows.
-    fn name_step(&self, name: Value) -> Step {
-        Step::Name { name, is_last: self.rest.len() <= 1 || TWO_CHARACTER_TOKENS.contains(&self.rest) }
+    fn name_step(&self, name: Value) -> PathStep {
+        PathStep::Name { name, is_last: self.rest.len() <= 1 || TWO_CHARACTER_TOKENS.contains(&self.rest) }
     }
 
     fn bare_name(&mut self) -> ParseResult<Value> {
@@ -137,7 +137,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the step after an opening bracket. May first push a type check onto `steps`.
-    fn bracket(&mut self, steps: &mut Vec<Step>) -> ParseResult<Step> {
+    fn bracket(&mut self, steps: &mut Vec<PathStep>) -> ParseResult<PathStep> {
         if self.eat_spaced("*") {
             self.expect_spaced("]")?;
             return self.after_wildcard();
@@ -152,9 +152,9 @@ impl<'a> Parser<'a> {
         let first = if self.rest.starts_with(':') { 0 } else { self.integer()? };
         self.skip_spaces();
         if !self.rest.starts_with([':', ',']) {
-            return self.expect_spaced("]").map(|()| Step::Index(first));
+            return self.expect_spaced("]").map(|()| PathStep::Index(first));
         }
-        steps.push(Step::OnlyArray(Error::NotArray));
+        steps.push(PathStep::OnlyArray(Error::NotArray));
         if self.eat_spaced(":") {
             return self.slice(first);
         }
@@ -165,24 +165,24 @@ impl<'a> Parser<'a> {
             }
             indices.push(self.integer()?);
         }
-        self.expect_spaced("]").map(|()| Step::Indices(indices))
+        self.expect_spaced("]").map(|()| PathStep::Indices(indices))
     }
 
-    fn names(&mut self) -> ParseResult<Step> {
+    fn names(&mut self) -> ParseResult<PathStep> {
         let mut names = vec![self.quoted_name()?];
         while self.eat_spaced(",") {
             names.push(self.quoted_name()?);
         }
         self.expect_spaced("]")?;
-        Ok(if names.len() == 1 { self.name_step(names.remove(0)) } else { Step::Names(names) })
+        Ok(if names.len() == 1 { self.name_step(names.remove(0)) } else { PathStep::Names(names) })
     }
 
     /// Parses the rest of a slice, after the first colon.
-    fn slice(&mut self, start: i64) -> ParseResult<Step> {
+    fn slice(&mut self, start: i64) -> ParseResult<PathStep> {
         let end = if self.rest.starts_with([':', ']']) { None } else { Some(self.integer()?) };
         let step = if self.eat_spaced(":") && !self.rest.starts_with(']') { self.integer()? } else { 1 };
         self.expect_spaced("]")?;
-        if step == 0 { Err(Error::ZeroStep) } else { Ok(Step::Slice { start, end, step }) }
+        if step == 0 { Err(Error::ZeroStep) } else { Ok(PathStep::Slice { start, end, step }) }
     }
 
     /// Parses a signed integer. As in Valkey, the value wraps around on overflow.
@@ -228,19 +228,20 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a filter step, after `[?`.
-    fn filter_step(&mut self) -> ParseResult<Step> {
+    fn filter_step(&mut self) -> ParseResult<PathStep> {
         self.expect("(")?;
         let filter = self.parenthesized()?;
-        self.expect_spaced("]").map(|()| Step::Filter(filter))
+        self.expect_spaced("]").map(|()| PathStep::Filter(filter))
     }
 
     /// Parses the rest of a parenthesized filter expression, after the `(`.
-    fn parenthesized(&mut self) -> ParseResult<Filter> {
+    fn parenthesized(&mut self) -> ParseResult<FilterExpr> {
         self.nesting += 1;
         if self.nesting > MAX_NESTING {
             return Err(Error::PathTooDeep);
         }
-        let filter = self.list("||", Filter::Any, |parser| parser.list("&&", Filter::All, Parser::test))?;
+        let filter =
+            self.list("||", FilterExpr::Any, |parser| parser.list("&&", FilterExpr::All, Parser::test))?;
         self.nesting -= 1;
         self.expect_spaced(")").map(|()| filter)
     }
@@ -248,9 +249,9 @@ impl<'a> Parser<'a> {
     fn list(
         &mut self,
         operator: &str,
-        combine: fn(Vec<Filter>) -> Filter,
-        operand: impl Fn(&mut Self) -> ParseResult<Filter>,
-    ) -> ParseResult<Filter> {
+        combine: fn(Vec<FilterExpr>) -> FilterExpr,
+        operand: impl Fn(&mut Self) -> ParseResult<FilterExpr>,
+    ) -> ParseResult<FilterExpr> {
         let mut operands = vec![operand(self)?];
         while self.eat_spaced(operator) {
             operands.push(operand(self)?);
@@ -258,7 +259,7 @@ impl<'a> Parser<'a> {
         Ok(if operands.len() == 1 { operands.remove(0) } else { combine(operands) })
     }
 
-    fn test(&mut self) -> ParseResult<Filter> {
+    fn test(&mut self) -> ParseResult<FilterExpr> {
         if self.eat_spaced("(") {
             return self.parenthesized();
         }
@@ -266,11 +267,11 @@ impl<'a> Parser<'a> {
             let (comparison, operand) = self.before_current()?;
             self.skip_spaces();
             if [")", "&&", "||"].iter().any(|end| self.rest.starts_with(end)) {
-                return Ok(Filter::Compare(FilterSubject::Current, comparison, operand));
+                return Ok(FilterExpr::Compare(FilterSubject::Current, comparison, operand));
             }
             let name = self.member()?.ok_or(Error::InvalidPath)?;
             let subject = if self.eat("[") { self.element(name)? } else { FilterSubject::Member(name) };
-            return Ok(Filter::Compare(subject, comparison, operand));
+            return Ok(FilterExpr::Compare(subject, comparison, operand));
         }
         let subject = match self.member()? {
             None => FilterSubject::Current,
@@ -283,14 +284,14 @@ impl<'a> Parser<'a> {
             Some(name) if ["<", ">", "==", "!="].iter().any(|start| self.rest.starts_with(start)) => {
                 FilterSubject::Member(name)
             }
-            Some(name) => return Ok(Filter::Has(name)),
+            Some(name) => return Ok(FilterExpr::Has(name)),
         };
-        Ok(Filter::Compare(subject, self.comparison()?, self.operand()?))
+        Ok(FilterExpr::Compare(subject, self.comparison()?, self.operand()?))
     }
 
     /// Parses the start of a comparison such as `1 < @`, up to and including the `@`. The returned operator is
     /// reversed, as if `@` were on the left.
-    fn before_current(&mut self) -> ParseResult<(Comparison, Operand)> {
+    fn before_current(&mut self) -> ParseResult<(ComparisonOperator, FilterOperand)> {
         let (operand, comparison) = (self.operand()?, self.comparison()?);
         self.expect("@").map(|()| (comparison.reversed(), operand))
     }
@@ -314,27 +315,27 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of a nested filter, after `@.name[?`.
-    fn any_element(&mut self, name: Value) -> ParseResult<Filter> {
+    fn any_element(&mut self, name: Value) -> ParseResult<FilterExpr> {
         self.expect("(")?;
         let (comparison, operand) =
             if self.eat("@") { (self.comparison()?, self.operand()?) } else { self.before_current()? };
         self.expect_spaced(")")?;
-        self.expect("]").map(|()| Filter::Compare(FilterSubject::AnyElement(name), comparison, operand))
+        self.expect("]").map(|()| FilterExpr::Compare(FilterSubject::AnyElement(name), comparison, operand))
     }
 
-    fn comparison(&mut self) -> ParseResult<Comparison> {
+    fn comparison(&mut self) -> ParseResult<ComparisonOperator> {
         let token = ["==", "!=", "<=", ">=", "<", ">"].into_iter().find(|token| self.eat_spaced(token));
         let token = token.ok_or(Error::InvalidPath)?;
-        Ok(Comparison {
+        Ok(ComparisonOperator {
             less: token.starts_with(['<', '!']),
             equal: token.ends_with('=') && token != "!=",
             greater: token.starts_with(['>', '!']),
         })
     }
 
-    fn operand(&mut self) -> ParseResult<Operand> {
+    fn operand(&mut self) -> ParseResult<FilterOperand> {
         if self.rest.starts_with('$') {
-            return self.inner_path().map(Operand::Path);
+            return self.inner_path().map(FilterOperand::Path);
         }
         let value = if self.eat("\"") {
             self.json_string()
@@ -348,7 +349,7 @@ impl<'a> Parser<'a> {
                 number => literal(number),
             }
         };
-        value.map(Operand::Literal)
+        value.map(FilterOperand::Literal)
     }
 
     /// Parses a `$` path used as a filter operand. Brackets in such a path may contain only numbers and quoted names.

@@ -2,28 +2,28 @@
 //! two cases: when an earlier write changes a match's parent, and when a new member's name contains `/` or `~`.
 
 use super::Error;
-use crate::path::{Budget, Location};
-use crate::value::{Number, ShapeBuilder, Value, View};
+use crate::path::{EvaluationBudget, ValueLocation};
+use crate::value::{JsonValueView, Number, ShapeBuilder, Value};
 
 /// Resolves `location` as a JSON Pointer in a document that has changed since the location was found. Unlike a
 /// location, a pointer does not distinguish the name `"0"` from the index 0.
-pub(super) fn resolve(root: &Value, location: &Location) -> Option<Location> {
+pub(super) fn resolve(root: &Value, location: &ValueLocation) -> Option<ValueLocation> {
     let mut value = root.view();
     let mut edges = Vec::new();
     for edge in &location.0 {
         let token = match edge.view() {
-            View::Number(Number::Int(index)) => index.to_string(),
+            JsonValueView::Number(Number::Int(index)) => index.to_string(),
             name => name.as_str()?.to_owned(),
         };
         (value, edges) = match value {
-            View::Array(array) => {
+            JsonValueView::Array(array) => {
                 let index = index_of(&token)?;
                 (array.get(index)?, [edges, vec![Number::from(index as u64).into()]].concat())
             }
             _ => (value.as_object()?.get(token.as_bytes())?, [edges, vec![token.as_str().into()]].concat()),
         };
     }
-    Some(Location(edges))
+    Some(ValueLocation(edges))
 }
 
 /// Splits a new member's name into pointer tokens. Valkey does not escape the name, so each `/` starts another level.
@@ -38,7 +38,7 @@ pub(super) fn create(
     place: &mut Value,
     tokens: &[String],
     new: &Value,
-    budget: &mut Budget,
+    budget: &mut EvaluationBudget,
 ) -> Result<(), Error> {
     let Some((token, rest)) = tokens.split_first() else {
         *place = new.clone();

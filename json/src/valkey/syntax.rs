@@ -7,15 +7,15 @@ use std::cmp::Ordering;
 /// A parsed Valkey path.
 ///
 /// Valkey parses a path while evaluating it, so a syntax error is reported only if evaluation gets that far. To match
-/// this behavior, parsing never fails here: a syntax error is stored as a final `Step::Fail`.
+/// this behavior, parsing never fails here: a syntax error is stored as a final `PathStep::Fail`.
 #[derive(Clone, Debug)]
 pub struct Path {
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<PathStep>,
     pub(super) is_legacy: bool,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     /// `.name` or `['name']`. JSON.SET creates a missing member only if `is_last` is true.
     Name {
         name: Value,
@@ -38,7 +38,7 @@ pub(super) enum Step {
     /// `..`: an array or object, and all arrays and objects nested in it.
     Containers,
     /// `[?(…)]`: tests each element of an array, or the value itself if it is not an array.
-    Filter(Filter),
+    Filter(FilterExpr),
     /// Fails with this error unless the value is an array.
     OnlyArray(Error),
     /// A `$` in the middle of a path. Fails unless the current value is the root.
@@ -47,12 +47,12 @@ pub(super) enum Step {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Filter {
-    Any(Vec<Filter>),
-    All(Vec<Filter>),
+pub(super) enum FilterExpr {
+    Any(Vec<FilterExpr>),
+    All(Vec<FilterExpr>),
     /// `@.name`: true if the member exists.
     Has(Value),
-    Compare(FilterSubject, Comparison, Operand),
+    Compare(FilterSubject, ComparisonOperator, FilterOperand),
 }
 
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub(super) enum FilterSubject {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Operand {
+pub(super) enum FilterOperand {
     Literal(Value),
     /// A path from `$`, which must match exactly one scalar.
     Path(Path),
@@ -76,17 +76,18 @@ pub(super) enum Operand {
 
 /// A comparison operator, represented as the set of orderings that it accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Comparison {
+pub(super) struct ComparisonOperator {
     pub less: bool,
     pub equal: bool,
     pub greater: bool,
 }
 
-impl Comparison {
-    pub(super) const EQUAL: Comparison = Comparison { less: false, equal: true, greater: false };
+impl ComparisonOperator {
+    pub(super) const EQUAL: ComparisonOperator =
+        ComparisonOperator { less: false, equal: true, greater: false };
 
-    pub(super) fn reversed(self) -> Comparison {
-        Comparison { less: self.greater, greater: self.less, ..self }
+    pub(super) fn reversed(self) -> ComparisonOperator {
+        ComparisonOperator { less: self.greater, greater: self.less, ..self }
     }
 
     pub(super) fn accepts(self, order: Ordering) -> bool {
@@ -98,10 +99,10 @@ impl Comparison {
     }
 }
 
-impl Step {
+impl PathStep {
     /// Whether the step can have several matches.
     pub(super) fn branches(&self) -> bool {
-        use Step::*;
+        use PathStep::*;
         matches!(self, Names(_) | Indices(_) | Slice { .. } | Children | Containers | Filter(_))
     }
 }

@@ -1,12 +1,12 @@
 //! Computes the edits and results of a write, with Valkey's semantics.
 
-use super::edit::{Edit, Edits};
-use super::select::{SearchMode, from_start};
+use super::edit::{DocumentEdit, EditList};
+use super::select::{EvaluationPurpose, from_start};
 use super::syntax::Path;
 use super::{Error, pointer};
 use crate::parse::MAX_STORED_DEPTH;
-use crate::path::{Budget, Location, SetMode};
-use crate::value::{MAX_DEPTH, Number, Operator, Value, View};
+use crate::path::{EvaluationBudget, SetMode, ValueLocation};
+use crate::value::{ArithmeticOperator, JsonValueView, MAX_DEPTH, Number, Value};
 use std::ops::Range;
 
 /// The magnitude below which a whole floating-point sum becomes an integer. Valkey formats results with 17 significant
@@ -20,11 +20,11 @@ const INTEGER_LIMIT: f64 = -(i64::MIN as f64);
 #[derive(Clone, Debug)]
 pub struct WriteCommand<'a> {
     pub path: &'a [u8],
-    pub operation: Operation<'a>,
+    pub operation: WriteOperation<'a>,
 }
 
 #[derive(Clone, Debug)]
-pub enum Operation<'a> {
+pub enum WriteOperation<'a> {
     Set(&'a [u8], SetMode),
     Delete,
     Clear,
@@ -50,7 +50,7 @@ pub enum LimitMode {
 /// The edits that a write will make, and the results for its reply.
 #[derive(Debug, Default)]
 pub struct WritePlan {
-    pub edits: Edits,
+    pub edits: EditList,
     /// For each match: the new number, boolean or length, or the removed element. `None` if the match has the wrong
     /// type.
     pub results: Vec<Option<Value>>,
@@ -60,7 +60,7 @@ pub struct WritePlan {
     pub is_prevented: bool,
     pub is_legacy: bool,
     /// The matches, without duplicates.
-    pub(super) locations: Vec<Location>,
+    pub(super) locations: Vec<ValueLocation>,
 }
 
 impl LimitMode {
@@ -87,27 +87,32 @@ impl WriteCommand<'_> {
     /// Computes the write's edits and results without modifying the document.
     ///
     /// Requires: for JSON.SET and JSON.DEL, the path is not the [root](Path::is_root).
-    pub fn plan(&self, root: &Value, limits: LimitMode, budget: &mut Budget) -> Result<WritePlan, Error> {
+    pub fn plan(
+        &self,
+        root: &Value,
+        limits: LimitMode,
+        budget: &mut EvaluationBudget,
+    ) -> Result<WritePlan, Error> {
         let path = Path::parse(self.path);
         let purpose = match self.operation {
-            Operation::Set(..) => SearchMode::Set,
-            Operation::Delete => SearchMode::Delete,
-            _ => SearchMode::Read,
+            WriteOperation::Set(..) => EvaluationPurpose::Set,
+            WriteOperation::Delete => EvaluationPurpose::Delete,
+            _ => EvaluationPurpose::Read,
         };
         let mut found = path.search(root.view(), purpose, budget);
         // JSON.TOGGLE handles path errors like a read command.
-        let is_lenient = matches!(self.operation, Operation::Toggle) && !path.is_legacy;
+        let is_lenient = matches!(self.operation, WriteOperation::Toggle) && !path.is_legacy;
         if let Some(error) = found.error.filter(|error| !is_lenient || error.ends_search()) {
             return Err(error);
         }
         found.deduplicate(found.matches.len());
         let (values, locations): (Vec<_>, _) =
-            found.matches.iter().map(|(value, trail)| (*value, Location::of(trail))).unzip();
+            found.matches.iter().map(|(value, trail)| (*value, ValueLocation::of(trail))).unzip();
         let mut plan = WritePlan { is_legacy: path.is_legacy, locations, ..WritePlan::default() };
         match self.operation {
-            Operation::Set(text, mode) => plan.set(root, found.missing, (text, mode), limits, budget)?,
-            Operation::Delete => plan.delete(),
-            Operation::Clear => plan.clear(&values),
+            WriteOperation::Set(text, mode) => plan.set(root, found.missing, (text, mode), limits, budget)?,
+            WriteOperation::Delete => plan.delete(),
+            WriteOperation::Clear => plan.clear(&values),
             _ => plan.change_each(&self.operation, &values, limits)?,
         }
         Ok(plan)
@@ -118,10 +123,10 @@ impl WritePlan {
     fn set(
         &mut self,
         root: &Value,
-        mut missing: Vec<(Location, Value)>,
+        mut missing: Vec<(ValueLocation, Value)>,
         (text, mode): (&[u8], SetMode),
         limits: LimitMode,
-        budget: &mut Budget,
+        budget: &mut EvaluationBudget,
     ) -> Result<(), Error> {
         self.is_prevented = match mode {
             SetMode::Always => false,
@@ -136,9 +141,9 @@ impl WritePlan {
         let tokens =
             missing.first().and_then(|(_, name)| pointer::tokens(name.as_str()?)).unwrap_or_default();
         let depths = missing.iter().map(|(parent, _)| parent.depth() + tokens.len());
-        let depth = self.locations.iter().map(Location::depth).chain(depths).max();
+        let depth = self.locations.iter().map(ValueLocation::depth).chain(depths).max();
         let new = limits.parse(text, depth.unwrap_or(0))?;
-        self.edits.0.extend(self.locations.iter().map(|at| (at.clone(), Edit::Replace(new.clone()))));
+        self.edits.0.extend(self.locations.iter().map(|at| (at.clone(), DocumentEdit::Replace(new.clone()))));
         let Some((name, inner)) = tokens.split_first() else { return Ok(()) };
         // Emulate a Valkey quirk: with exactly one match, Valkey swaps the new value into place instead of copying it.
         // Any members added afterward therefore receive the match's old value.
@@ -146,18 +151,19 @@ impl WritePlan {
         if swapped.is_some_and(|old| old.depth() + depth.unwrap_or(0) > limits.max_depth()) {
             return Err(Error::DocumentTooDeep);
         }
-        let new = swapped.map_or(new, View::to_value);
+        let new = swapped.map_or(new, JsonValueView::to_value);
         for (mut location, _) in missing {
             location.0.push(name.as_str().into());
             let old = root.at(&location);
-            let mut member = old.map_or(Value::NULL, View::to_value);
+            let mut member = old.map_or(Value::NULL, JsonValueView::to_value);
             // A name such as `a/1000` creates an array padded with nulls up to that index. Limit the padding even
             // during replay, when the caller's budget is unlimited.
-            let mut limited = (limits == LimitMode::OfReplay).then(Budget::default);
+            let mut limited = (limits == LimitMode::OfReplay).then(EvaluationBudget::default);
             pointer::create(&mut member, inner, &new, limited.as_mut().unwrap_or(budget))?;
-            self.edits
-                .0
-                .push((location, if old.is_some() { Edit::Replace(member) } else { Edit::Add(member) }));
+            self.edits.0.push((
+                location,
+                if old.is_some() { DocumentEdit::Replace(member) } else { DocumentEdit::Add(member) },
+            ));
         }
         Ok(())
     }
@@ -166,25 +172,25 @@ impl WritePlan {
     fn delete(&mut self) {
         let mut locations: Vec<_> = self.locations.iter().filter(|at| at.depth() > 0).cloned().collect();
         self.count = locations.len();
-        Location::keep_outermost(&mut locations);
+        ValueLocation::keep_outermost(&mut locations);
         // Sort deepest first, so that the members of each object are adjacent and no removal shifts a later location.
         locations.sort_by_key(|location| std::cmp::Reverse(location.depth()));
         for mut parent in locations {
             let Some(edge) = parent.0.pop() else { continue };
             match (edge.view(), self.edits.0.last_mut()) {
-                (View::Number(Number::Int(index)), _) => {
-                    self.edits.0.push((parent, Edit::RemoveElement(index as usize)));
+                (JsonValueView::Number(Number::Int(index)), _) => {
+                    self.edits.0.push((parent, DocumentEdit::RemoveElement(index as usize)));
                 }
-                (_, Some((last, Edit::RemoveMembers(names)))) if *last == parent => names.push(edge),
-                _ => self.edits.0.push((parent, Edit::RemoveMembers(vec![edge]))),
+                (_, Some((last, DocumentEdit::RemoveMembers(names)))) if *last == parent => names.push(edge),
+                _ => self.edits.0.push((parent, DocumentEdit::RemoveMembers(vec![edge]))),
             }
         }
     }
 
-    fn clear(&mut self, values: &[View<'_>]) {
+    fn clear(&mut self, values: &[JsonValueView<'_>]) {
         let changes =
             self.locations.iter().zip(values).filter_map(|(at, value)| Some((at, cleared(*value)?)));
-        self.edits.0 = changes.map(|(at, new)| (at.clone(), Edit::Replace(new))).collect();
+        self.edits.0 = changes.map(|(at, new)| (at.clone(), DocumentEdit::Replace(new))).collect();
         self.edits.0.sort_by(|(left, _), (right, _)| right.change_order(left));
         self.edits.0.dedup_by(|(inner, _), (outer, _)| inner.0.starts_with(&outer.0));
         self.count = self.edits.0.len();
@@ -193,16 +199,18 @@ impl WritePlan {
     /// Plans an operation that applies only to matches of a particular JSON type, such as numbers or arrays.
     fn change_each(
         &mut self,
-        operation: &Operation<'_>,
-        values: &[View<'_>],
+        operation: &WriteOperation<'_>,
+        values: &[JsonValueView<'_>],
         limits: LimitMode,
     ) -> Result<(), Error> {
-        let (applies_to, other_type): (fn(&View<'_>) -> bool, _) = match operation {
-            Operation::Add(_) | Operation::Multiply(_) => {
+        let (applies_to, other_type): (fn(&JsonValueView<'_>) -> bool, _) = match operation {
+            WriteOperation::Add(_) | WriteOperation::Multiply(_) => {
                 (|value| value.as_f64().is_some(), Error::NotNumber)
             }
-            Operation::Toggle => (|value| value.as_bool().is_some(), Error::NotBool),
-            Operation::AppendText(_) => (|value| matches!(value, View::String(_)), Error::NotString),
+            WriteOperation::Toggle => (|value| value.as_bool().is_some(), Error::NotBool),
+            WriteOperation::AppendText(_) => {
+                (|value| matches!(value, JsonValueView::String(_)), Error::NotString)
+            }
             _ => (|value| value.as_array().is_some(), Error::NotArray),
         };
         if self.is_legacy && !values.iter().any(applies_to) {
@@ -211,10 +219,10 @@ impl WritePlan {
         let changed = self.locations.iter().zip(values).filter(|(_, value)| applies_to(value));
         let depth = changed.map(|(location, _)| location.depth() + 1).max().unwrap_or(0);
         let operand = match operation {
-            Operation::AppendText(text) => {
+            WriteOperation::AppendText(text) => {
                 before_zero(limits.parse(text, 0)?.as_str().ok_or(Error::OperandNotString)?).into()
             }
-            Operation::Insert(_, texts) => {
+            WriteOperation::Insert(_, texts) => {
                 let new = texts.iter().map(|text| limits.parse(text, depth));
                 Value::array(&mut new.collect::<Result<Vec<_>, _>>()?)
             }
@@ -236,7 +244,7 @@ impl WritePlan {
     /// moves an array's elements and later changes one of them, it writes to the wrong element or to freed memory.
     ///
     /// Requires: the edits are sorted.
-    fn moves_a_changed_array(&self, values: &[View<'_>]) -> bool {
+    fn moves_a_changed_array(&self, values: &[JsonValueView<'_>]) -> bool {
         let arrays =
             self.locations.iter().zip(values).filter_map(|(at, value)| Some((at, value.as_array()?)));
         if arrays.clone().nth(1).is_none() {
@@ -244,20 +252,20 @@ impl WritePlan {
         }
         let mut matches: Vec<_> = self.locations.iter().enumerate().collect();
         matches.sort_by(|(_, left), (_, right)| left.change_order(right));
-        let position = |location: &Location| {
+        let position = |location: &ValueLocation| {
             let found = matches.binary_search_by(|(_, other)| other.change_order(location));
             found.ok().map(|at| matches[at].0)
         };
         arrays.into_iter().any(|(location, array)| {
             let edit = self.edits.0.binary_search_by(|(other, _)| other.change_order(location));
             let moved = match edit.map(|at| &self.edits.0[at].1) {
-                Ok(Edit::Insert(..)) => 0..array.len(),
-                Ok(Edit::RemoveElement(at)) if at + 1 < array.len() => *at..array.len(),
-                Ok(Edit::Keep(range)) if range.start > 0 => 0..range.end,
+                Ok(DocumentEdit::Insert(..)) => 0..array.len(),
+                Ok(DocumentEdit::RemoveElement(at)) if at + 1 < array.len() => *at..array.len(),
+                Ok(DocumentEdit::Keep(range)) if range.start > 0 => 0..range.end,
                 _ => return false,
             };
             let is_later_match = |index: usize| {
-                let element = Location([&location.0[..], &[Number::from(index as u64).into()]].concat());
+                let element = ValueLocation([&location.0[..], &[Number::from(index as u64).into()]].concat());
                 position(&element) > position(location)
             };
             array.range(moved.clone()).any(|element| element.as_array().is_some())
@@ -268,43 +276,50 @@ impl WritePlan {
 
 /// Returns the edit and the result for one match.
 fn change(
-    operation: &Operation<'_>,
+    operation: &WriteOperation<'_>,
     operand: &Value,
-    value: View<'_>,
-) -> Result<(Option<Edit>, Option<Value>), Error> {
-    let replace = |new: Value| (Some(Edit::Replace(new.clone())), Some(new));
+    value: JsonValueView<'_>,
+) -> Result<(Option<DocumentEdit>, Option<Value>), Error> {
+    let replace = |new: Value| (Some(DocumentEdit::Replace(new.clone())), Some(new));
     let length = |len: usize| Some(Number::from(len as u64).into());
     Ok(match (operation, value) {
-        (Operation::Add(addend), View::Number(old)) => replace(add(old, *addend)?.into()),
-        (Operation::Multiply(factor), View::Number(old)) => replace(multiply(old, *factor)?.into()),
-        (Operation::Toggle, View::Bool(old)) => replace((!old).into()),
-        (Operation::AppendText(_), View::String(old)) => {
+        (WriteOperation::Add(addend), JsonValueView::Number(old)) => replace(add(old, *addend)?.into()),
+        (WriteOperation::Multiply(factor), JsonValueView::Number(old)) => {
+            replace(multiply(old, *factor)?.into())
+        }
+        (WriteOperation::Toggle, JsonValueView::Bool(old)) => replace((!old).into()),
+        (WriteOperation::AppendText(_), JsonValueView::String(old)) => {
             let suffix = operand.as_str().unwrap_or_default();
             if old.contains(&0) {
                 let new = [before_zero(value.as_str().unwrap_or_default()), suffix].concat();
-                (Some(Edit::Replace(new.as_str().into())), length(new.len()))
+                (Some(DocumentEdit::Replace(new.as_str().into())), length(new.len()))
             } else {
-                (Some(Edit::Append(operand.clone())), length(old.len() + suffix.len()))
+                (Some(DocumentEdit::Append(operand.clone())), length(old.len() + suffix.len()))
             }
         }
-        (Operation::Insert(index, new), View::Array(array)) => {
+        (WriteOperation::Insert(index, new), JsonValueView::Array(array)) => {
             let len = array.len();
             let at = match *index {
                 None => Some(len),
                 Some(..0) if len == 0 => Some(0),
                 Some(index) => usize::try_from(from_start(index, len)).ok().filter(|&at| at <= len),
             };
-            (Some(Edit::Insert(at.ok_or(Error::OutOfRange)?, operand.clone())), length(len + new.len()))
+            (
+                Some(DocumentEdit::Insert(at.ok_or(Error::OutOfRange)?, operand.clone())),
+                length(len + new.len()),
+            )
         }
-        (Operation::Pop(index), View::Array(array)) if !array.is_empty() => {
+        (WriteOperation::Pop(index), JsonValueView::Array(array)) if !array.is_empty() => {
             let at = array.nearest(*index);
-            (Some(Edit::RemoveElement(at)), array.get(at).map(View::to_value))
+            (Some(DocumentEdit::RemoveElement(at)), array.get(at).map(JsonValueView::to_value))
         }
-        (Operation::Trim(start, stop), View::Array(array)) => match kept(*start, *stop, array.len()) {
-            kept if kept.len() == array.len() => (None, length(kept.len())),
-            kept if kept.is_empty() => (Some(Edit::Replace(Value::EMPTY_ARRAY)), length(0)),
-            kept => (Some(Edit::Keep(kept.clone())), length(kept.len())),
-        },
+        (WriteOperation::Trim(start, stop), JsonValueView::Array(array)) => {
+            match kept(*start, *stop, array.len()) {
+                kept if kept.len() == array.len() => (None, length(kept.len())),
+                kept if kept.is_empty() => (Some(DocumentEdit::Replace(Value::EMPTY_ARRAY)), length(0)),
+                kept => (Some(DocumentEdit::Keep(kept.clone())), length(kept.len())),
+            }
+        }
         _ => (None, None),
     })
 }
@@ -322,11 +337,11 @@ pub(super) fn kept(start: i64, stop: i64, len: usize) -> Range<usize> {
 }
 
 /// Returns the result of JSON.CLEAR on `value`, or `None` if the value would not change.
-pub(super) fn cleared(value: View<'_>) -> Option<Value> {
+pub(super) fn cleared(value: JsonValueView<'_>) -> Option<Value> {
     match value {
-        View::Bool(true) => Some(false.into()),
-        View::String([_, ..]) => Some("".into()),
-        View::Number(number @ (Number::Float(_) | Number::UInt(_))) if number.as_f64() != 0.0 => {
+        JsonValueView::Bool(true) => Some(false.into()),
+        JsonValueView::String([_, ..]) => Some("".into()),
+        JsonValueView::Number(number @ (Number::Float(_) | Number::UInt(_))) if number.as_f64() != 0.0 => {
             Some(Number::Float(0.0).into())
         }
         _ => value.cleared(),
@@ -335,7 +350,7 @@ pub(super) fn cleared(value: View<'_>) -> Option<Value> {
 
 /// Adds two numbers. If an integer sum overflows, the result is a double.
 fn add(left: Number, right: Number) -> Result<Number, Error> {
-    let exact = left.apply(Operator::Add, right).ok().filter(|sum| matches!(sum, Number::Int(_)));
+    let exact = left.apply(ArithmeticOperator::Add, right).ok().filter(|sum| matches!(sum, Number::Int(_)));
     exact.or_else(|| stored(left.as_f64() + right.as_f64(), PLAIN_DIGITS_LIMIT)).ok_or(Error::SumOverflow)
 }
 

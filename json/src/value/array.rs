@@ -5,9 +5,9 @@
 //! within one leaf is made in place, and a leaf that has grown keeps some spare capacity. Nodes are split when full and
 //! removed when empty.
 
-use super::block::{self, Block, ContainerSize};
-use super::packed::PackedType;
-use super::{Node, Value, View};
+use super::block::{self, ContainerSize, SharedAllocation};
+use super::packed::PackedElementType;
+use super::{JsonValueView, Value, ValueRepr};
 use std::ops::Range;
 use std::{iter, mem, slice};
 use triomphe::Arc;
@@ -28,15 +28,15 @@ pub(super) struct BranchChild {
 
 /// A borrowed array.
 #[derive(Clone, Copy)]
-pub struct Array<'a>(pub(super) &'a Value);
+pub struct ArrayRef<'a>(pub(super) &'a Value);
 
-impl<'a> Array<'a> {
+impl<'a> ArrayRef<'a> {
     #[inline]
     pub fn len(self) -> usize {
         match &self.0.0 {
-            Node::Items(len, ..) => usize::from(*len),
-            Node::Packed(_, len, _) => usize::from(*len),
-            Node::Branch(_, parts) => parts.last().map_or(0, |part| part.end),
+            ValueRepr::Items(len, ..) => usize::from(*len),
+            ValueRepr::Packed(_, len, _) => usize::from(*len),
+            ValueRepr::Branch(_, parts) => parts.last().map_or(0, |part| part.end),
             _ => 0,
         }
     }
@@ -45,18 +45,18 @@ impl<'a> Array<'a> {
         self.len() == 0
     }
 
-    pub fn get(self, index: usize) -> Option<View<'a>> {
+    pub fn get(self, index: usize) -> Option<JsonValueView<'a>> {
         self.leaf_from(index).next()
     }
 
     #[inline]
-    pub fn iter(self) -> Elements<'a> {
+    pub fn iter(self) -> ElementIter<'a> {
         self.range(0..self.len())
     }
 
-    /// Calls `visit` for each element. This is faster than [`Array::iter`].
+    /// Calls `visit` for each element. This is faster than [`ArrayRef::iter`].
     #[inline]
-    pub fn for_each(self, mut visit: impl FnMut(View<'a>)) {
+    pub fn for_each(self, mut visit: impl FnMut(JsonValueView<'a>)) {
         let mut index = 0;
         let len = self.len();
         while index < len {
@@ -69,8 +69,8 @@ impl<'a> Array<'a> {
 
     /// Returns the elements of the array that are in `range`.
     #[inline]
-    pub fn range(self, range: Range<usize>) -> Elements<'a> {
-        Elements {
+    pub fn range(self, range: Range<usize>) -> ElementIter<'a> {
+        ElementIter {
             array: self,
             leaf: self.leaf_from(range.start),
             rest: range.start..range.end.min(self.len()),
@@ -79,24 +79,24 @@ impl<'a> Array<'a> {
 
     /// Returns the elements from `index` to the end of its leaf.
     #[inline]
-    fn leaf_from(self, mut index: usize) -> Leaf<'a> {
+    fn leaf_from(self, mut index: usize) -> ArrayLeaf<'a> {
         let mut node = self.0;
         loop {
             match &node.0 {
-                Node::Items(len, _, items) => {
-                    return Leaf::Items(items.slice.get(index..usize::from(*len)).unwrap_or(&[]).iter());
+                ValueRepr::Items(len, _, items) => {
+                    return ArrayLeaf::Items(items.slice.get(index..usize::from(*len)).unwrap_or(&[]).iter());
                 }
-                Node::Packed(kind, len, bytes) => {
+                ValueRepr::Packed(kind, len, bytes) => {
                     let width = kind.width();
                     let rest = bytes.slice.get(index.saturating_mul(width)..usize::from(*len) * width);
-                    return Leaf::Packed(*kind, rest.unwrap_or(&[]));
+                    return ArrayLeaf::Packed(*kind, rest.unwrap_or(&[]));
                 }
-                Node::Branch(_, parts) => {
+                ValueRepr::Branch(_, parts) => {
                     let (at, start) = locate(parts, index);
                     node = &parts[at].array;
                     index -= start;
                 }
-                _ => return Leaf::Items([].iter()),
+                _ => return ArrayLeaf::Items([].iter()),
             }
         }
     }
@@ -110,22 +110,22 @@ fn locate(parts: &[BranchChild], index: usize) -> (usize, usize) {
 }
 
 #[derive(Clone)]
-enum Leaf<'a> {
+enum ArrayLeaf<'a> {
     Items(slice::Iter<'a, Value>),
-    Packed(PackedType, &'a [u8]),
+    Packed(PackedElementType, &'a [u8]),
 }
 
-impl<'a> Iterator for Leaf<'a> {
-    type Item = View<'a>;
+impl<'a> Iterator for ArrayLeaf<'a> {
+    type Item = JsonValueView<'a>;
 
     #[inline(always)]
-    fn next(&mut self) -> Option<View<'a>> {
+    fn next(&mut self) -> Option<JsonValueView<'a>> {
         match self {
-            Leaf::Items(items) => items.next().map(Value::view),
-            Leaf::Packed(kind, bytes) => {
+            ArrayLeaf::Items(items) => items.next().map(Value::view),
+            ArrayLeaf::Packed(kind, bytes) => {
                 let number = kind.read(bytes)?;
                 *bytes = &bytes[kind.width()..];
-                Some(View::Number(number))
+                Some(JsonValueView::Number(number))
             }
         }
     }
@@ -133,17 +133,17 @@ impl<'a> Iterator for Leaf<'a> {
 
 /// An iterator over the elements of an array.
 #[derive(Clone)]
-pub struct Elements<'a> {
-    array: Array<'a>,
-    leaf: Leaf<'a>,
+pub struct ElementIter<'a> {
+    array: ArrayRef<'a>,
+    leaf: ArrayLeaf<'a>,
     rest: Range<usize>,
 }
 
-impl<'a> Iterator for Elements<'a> {
-    type Item = View<'a>;
+impl<'a> Iterator for ElementIter<'a> {
+    type Item = JsonValueView<'a>;
 
     #[inline]
-    fn next(&mut self) -> Option<View<'a>> {
+    fn next(&mut self) -> Option<JsonValueView<'a>> {
         let index = self.rest.next()?;
         self.leaf.next().or_else(|| {
             self.leaf = self.array.leaf_from(index);
@@ -156,13 +156,13 @@ impl<'a> Iterator for Elements<'a> {
     }
 }
 
-impl ExactSizeIterator for Elements<'_> {}
+impl ExactSizeIterator for ElementIter<'_> {}
 
 impl Value {
     /// Creates an array by moving the values out of `items`, leaving nulls behind. Numbers that go into a packed leaf
     /// are copied instead.
     pub fn array(items: &mut [Value]) -> Value {
-        let kind = PackedType::of(items);
+        let kind = PackedElementType::of(items);
         match items.len() {
             0 => Value::EMPTY_ARRAY,
             len if len <= kind.map_or(MAX_ITEMS, |_| MAX_PACKED) => leaf(items, kind),
@@ -174,7 +174,7 @@ impl Value {
     ///
     /// Requires: `self` is an array, and `range` is within its bounds.
     pub fn splice(&mut self, range: Range<usize>, new: &[Value]) {
-        debug_assert!(matches!(self.view(), View::Array(array) if range.end <= array.len()));
+        debug_assert!(matches!(self.view(), JsonValueView::Array(array) if range.end <= array.len()));
         if !splice_in_place(self, range.clone(), new) {
             *self = join(splice(mem::take(self), range, new));
         }
@@ -202,10 +202,10 @@ fn update<R>(
     change: impl FnOnce(&mut Value) -> R,
 ) -> Option<R> {
     match &mut node.0 {
-        Node::Items(len, size, items) if index < usize::from(*len) => {
+        ValueRepr::Items(len, size, items) if index < usize::from(*len) => {
             block::modify(items, |items| Some(resized(size, &mut items[index], change)))
         }
-        Node::Packed(kind, len, bytes) if index < usize::from(*len) => {
+        ValueRepr::Packed(kind, len, bytes) if index < usize::from(*len) => {
             let place = index * kind.width()..(index + 1) * kind.width();
             let mut element = Value::from(kind.read(&bytes.slice[place.clone()])?);
             let result = change(&mut element);
@@ -216,7 +216,7 @@ fn update<R>(
             }
             Some(result)
         }
-        Node::Branch(size, parts) => {
+        ValueRepr::Branch(size, parts) => {
             let (at, start) = locate(parts, index);
             let part = &mut Arc::make_mut(parts)[at].array;
             resized(size, part, |part| update(part, index - start, misfit, change))
@@ -228,16 +228,16 @@ fn update<R>(
 /// Tries to replace a range without restructuring the tree. Returns false if the range spans several leaves, the new
 /// elements do not fit the leaf, or the leaf would become empty.
 fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool {
-    let old_len = Array(node).len();
+    let old_len = ArrayRef(node).len();
     let new_len = old_len - range.len() + new.len();
     match &mut node.0 {
-        Node::Items(len, size, items) if (1..=MAX_ITEMS).contains(&new_len) => {
+        ValueRepr::Items(len, size, items) if (1..=MAX_ITEMS).contains(&new_len) => {
             let before = block::bytes(items) + memory_bytes(&items.slice[range.clone()]);
             block::splice(items, old_len, MAX_ITEMS, range, new.len(), |gap| gap.clone_from_slice(new));
             size.adjust(before, block::bytes(items) + memory_bytes(new));
             *len = new_len as u8;
         }
-        Node::Packed(kind, len, bytes)
+        ValueRepr::Packed(kind, len, bytes)
             if (1..=MAX_PACKED).contains(&new_len) && new.iter().all(|item| kind.holds(item)) =>
         {
             let [start, end, used, max, added] =
@@ -245,7 +245,7 @@ fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool
             block::splice(bytes, used, max, start..end, added, |gap| kind.pack(new, gap));
             *len = new_len as u16;
         }
-        Node::Branch(size, parts) => {
+        ValueRepr::Branch(size, parts) => {
             let (at, start) = locate(parts, range.start);
             let parts = &mut Arc::make_mut(parts)[at..];
             let inner = range.start - start..range.end - start;
@@ -278,15 +278,16 @@ pub(super) fn resized<R>(
     result
 }
 
-fn leaf(items: &mut [Value], kind: Option<PackedType>) -> Value {
+fn leaf(items: &mut [Value], kind: Option<PackedElementType>) -> Value {
     if let Some(kind) = kind {
-        let mut bytes = Block::from_header_and_iter((), iter::repeat_n(0, items.len() * kind.width()));
+        let mut bytes =
+            SharedAllocation::from_header_and_iter((), iter::repeat_n(0, items.len() * kind.width()));
         block::modify(&mut bytes, |bytes| kind.pack(items, bytes));
-        return Value(Node::Packed(kind, items.len() as u16, bytes));
+        return Value(ValueRepr::Packed(kind, items.len() as u16, bytes));
     }
     let inner = memory_bytes(items);
-    let items = Block::from_header_and_iter((), items.iter_mut().map(mem::take));
-    Value(Node::Items(items.slice.len() as u8, ContainerSize::new(inner + block::bytes(&items)), items))
+    let items = SharedAllocation::from_header_and_iter((), items.iter_mut().map(mem::take));
+    Value(ValueRepr::Items(items.slice.len() as u8, ContainerSize::new(inner + block::bytes(&items)), items))
 }
 
 /// Returns the piece length that splits `len` items evenly into as few pieces as possible, each at most `max` long.
@@ -296,7 +297,7 @@ fn piece_len(len: usize, max: usize) -> usize {
 
 fn leaves(items: &mut [Value]) -> Vec<Value> {
     let mut leaves = Vec::new();
-    let is_packed = items.len() > MAX_ITEMS && PackedType::of(items).is_some();
+    let is_packed = items.len() > MAX_ITEMS && PackedElementType::of(items).is_some();
     // Long inputs produce full leaves, which waste no memory. An overfull leaf is split in half, to leave room for
     // insertions.
     let len = match items.len() {
@@ -305,7 +306,7 @@ fn leaves(items: &mut [Value]) -> Vec<Value> {
         _ => MAX_ITEMS,
     };
     for piece in items.chunks_mut(len) {
-        let kind = PackedType::of(piece);
+        let kind = PackedElementType::of(piece);
         leaves.push(leaf(piece, kind));
     }
     leaves
@@ -316,11 +317,11 @@ fn branch(mut parts: Vec<BranchChild>) -> Value {
     let mut end = 0;
     let mut bytes = branch_bytes(&parts);
     for part in &mut parts {
-        end += Array(&part.array).len();
+        end += ArrayRef(&part.array).len();
         bytes += part.array.memory_bytes();
         part.end = end;
     }
-    Value(Node::Branch(ContainerSize::new(bytes), Arc::new(parts)))
+    Value(ValueRepr::Branch(ContainerSize::new(bytes), Arc::new(parts)))
 }
 
 /// Returns the size of a branch node in bytes, excluding its children.
@@ -342,7 +343,7 @@ fn join(mut nodes: Vec<Value>) -> Value {
         nodes = branches(nodes);
     }
     let mut root = nodes.pop().unwrap_or(Value::EMPTY_ARRAY);
-    while let Node::Branch(_, parts) = &root.0
+    while let ValueRepr::Branch(_, parts) = &root.0
         && let [only] = &parts[..]
     {
         root = only.array.clone();
@@ -353,8 +354,8 @@ fn join(mut nodes: Vec<Value>) -> Value {
 /// Replaces a range of elements in the subtree `node`. Returns zero or more replacement nodes, none taller than `node`.
 fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value> {
     let mut items = match &mut node.0 {
-        Node::Items(len, _, items) => block::take(items, *len),
-        Node::Branch(_, parts) => {
+        ValueRepr::Items(len, _, items) => block::take(items, *len),
+        ValueRepr::Branch(_, parts) => {
             let (first, _) = locate(parts, range.start);
             let mut nodes = Vec::with_capacity(parts.len() + 1);
             let mut start = 0;
@@ -371,7 +372,7 @@ fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value>
             }
             return branches(nodes);
         }
-        _ => Array(&node).iter().map(View::to_value).collect(),
+        _ => ArrayRef(&node).iter().map(JsonValueView::to_value).collect(),
     };
     items.splice(range, new.iter().cloned());
     leaves(&mut items)

@@ -1,10 +1,10 @@
-//! `Block`: a header and a slice in one allocation, with a reference count.
+//! `SharedAllocation`: a header and a slice in one allocation, with a reference count.
 
 use std::mem;
 use std::ops::Range;
 use triomphe::{Arc, ThinArc};
 
-pub(super) type Block<H, T> = ThinArc<H, T>;
+pub(super) type SharedAllocation<H, T> = ThinArc<H, T>;
 
 /// Bytes per block for the reference count and the length.
 pub(super) const OVERHEAD_BYTES: usize = 16;
@@ -33,21 +33,21 @@ impl ContainerSize {
 }
 
 #[inline]
-pub(super) fn bytes<H, T>(block: &Block<H, T>) -> usize {
+pub(super) fn bytes<H, T>(block: &SharedAllocation<H, T>) -> usize {
     (OVERHEAD_BYTES + size_of::<H>() + size_of_val(&block.slice)).next_multiple_of(8)
 }
 
-pub(super) fn is_unique<H, T>(block: &Block<H, T>) -> bool {
+pub(super) fn is_unique<H, T>(block: &SharedAllocation<H, T>) -> bool {
     block.with_arc(Arc::is_unique)
 }
 
-pub(super) fn copy<H: Clone, T: Clone>(block: &Block<H, T>) -> Block<H, T> {
-    Block::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned())
+pub(super) fn copy<H: Clone, T: Clone>(block: &SharedAllocation<H, T>) -> SharedAllocation<H, T> {
+    SharedAllocation::from_header_and_iter(block.header.header.clone(), block.slice.iter().cloned())
 }
 
 /// Applies `change` to the slice. A shared block is copied first.
 pub(super) fn modify<H: Clone, T: Clone, R>(
-    block: &mut Block<H, T>,
+    block: &mut SharedAllocation<H, T>,
     change: impl FnOnce(&mut [T]) -> R,
 ) -> R {
     if !is_unique(block) {
@@ -57,7 +57,7 @@ pub(super) fn modify<H: Clone, T: Clone, R>(
 }
 
 /// Replaces the header. A shared block is copied first.
-pub(super) fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H) {
+pub(super) fn set_header<H: Clone, T: Clone>(block: &mut SharedAllocation<H, T>, header: H) {
     modify(block, |_| ());
     block.with_arc_mut(|arc| *Arc::get_mut(arc).expect("the block has one owner").header_mut() = header);
 }
@@ -67,7 +67,7 @@ pub(super) fn set_header<H: Clone, T: Clone>(block: &mut Block<H, T>, header: H)
 /// Items after `len` are spare capacity. A block that is too small or more than half empty is reallocated with 25%
 /// spare capacity, up to `max_len` items.
 pub(super) fn splice<H: Clone, T: Clone + Default>(
-    block: &mut Block<H, T>,
+    block: &mut SharedAllocation<H, T>,
     len: usize,
     max_len: usize,
     range: Range<usize>,
@@ -93,17 +93,17 @@ pub(super) fn splice<H: Clone, T: Clone + Default>(
     }
 }
 
-fn resize<H: Clone, T: Clone + Default>(block: &mut Block<H, T>, capacity: usize) {
+fn resize<H: Clone, T: Clone + Default>(block: &mut SharedAllocation<H, T>, capacity: usize) {
     let header = block.header.header.clone();
     *block = modify(block, |items| {
         let moved = (0..capacity).map(|index| items.get_mut(index).map(mem::take).unwrap_or_default());
-        Block::from_header_and_iter(header, moved)
+        SharedAllocation::from_header_and_iter(header, moved)
     });
 }
 
 /// Moves the first `len` items out of a block that is about to be dropped, or clones them if the block is shared. The
 /// returned vector has capacity for one more item.
-pub(super) fn take<H, T: Clone + Default>(block: &mut Block<H, T>, len: u8) -> Vec<T> {
+pub(super) fn take<H, T: Clone + Default>(block: &mut SharedAllocation<H, T>, len: u8) -> Vec<T> {
     let len = usize::from(len);
     let mut items = Vec::with_capacity(len + 1);
     block.with_arc_mut(|arc| match Arc::get_mut(arc) {

@@ -3,7 +3,7 @@
 //! Each thread has fixed-size, direct-mapped caches. A string is cached when it hits the same entry twice in a row, so
 //! strings that occur only once are never cached. No lock is needed, and dropping a value does not touch the cache.
 
-use super::block::Block;
+use super::block::SharedAllocation;
 use foldhash::fast::FixedState;
 use std::cell::RefCell;
 use std::hash::BuildHasher;
@@ -20,7 +20,7 @@ const MAX_NAMES_BYTES: usize = 4096;
 #[derive(Clone, Default)]
 struct CacheEntry {
     last_hash: u64,
-    kept: Option<Block<(), u8>>,
+    kept: Option<SharedAllocation<(), u8>>,
 }
 
 struct InternCache(Vec<CacheEntry>);
@@ -35,7 +35,7 @@ impl InternCache {
     /// Returns a block containing `bytes`, from the cache if possible. Calls `is_valid` only on a cache miss, and
     /// returns `None` if that check fails.
     #[inline]
-    fn share(&mut self, bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
+    fn share(&mut self, bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<SharedAllocation<(), u8>> {
         let hash = FixedState::default().hash_one(bytes);
         let index = hash as usize & (self.0.len() - 1);
         let place = &mut self.0[index];
@@ -44,7 +44,7 @@ impl InternCache {
         {
             return Some(kept.clone());
         }
-        let block = is_valid().then(|| Block::from_header_and_slice((), bytes))?;
+        let block = is_valid().then(|| SharedAllocation::from_header_and_slice((), bytes))?;
         if place.last_hash == hash {
             place.kept = Some(block.clone());
         }
@@ -53,23 +53,23 @@ impl InternCache {
     }
 }
 
-pub(super) fn text(bytes: &[u8]) -> Block<(), u8> {
+pub(super) fn text(bytes: &[u8]) -> SharedAllocation<(), u8> {
     let table = if bytes.len() <= MAX_TEXT_BYTES { &TEXTS } else { &LONG_TEXTS };
     let shared = (bytes.len() <= MAX_LONG_TEXT_BYTES)
         .then(|| table.with_borrow_mut(|table| table.share(bytes, || true)));
-    shared.flatten().unwrap_or_else(|| Block::from_header_and_slice((), bytes))
+    shared.flatten().unwrap_or_else(|| SharedAllocation::from_header_and_slice((), bytes))
 }
 
 /// Interns an encoded list of member names. If the list is not cached, calls `is_valid` and returns `None` if the check
 /// fails.
-pub(super) fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<Block<(), u8>> {
+pub(super) fn names(bytes: &[u8], is_valid: impl FnOnce() -> bool) -> Option<SharedAllocation<(), u8>> {
     if bytes.len() > MAX_NAMES_BYTES {
-        return is_valid().then(|| Block::from_header_and_slice((), bytes));
+        return is_valid().then(|| SharedAllocation::from_header_and_slice((), bytes));
     }
     NAMES.with_borrow_mut(|table| table.share(bytes, is_valid))
 }
 
 /// Interns a list of member names that is known to be valid.
-pub(super) fn valid_names(bytes: &[u8]) -> Block<(), u8> {
+pub(super) fn valid_names(bytes: &[u8]) -> SharedAllocation<(), u8> {
     names(bytes, || true).expect("the list is not refused")
 }

@@ -1,8 +1,8 @@
 //! Traversals of a value's memory blocks: measuring unshared memory, making deep copies, and defragmenting.
 
-use super::block::{self, Block};
+use super::block::{self, SharedAllocation};
 use super::wide::WideObject;
-use super::{Node, Value, array};
+use super::{Value, ValueRepr, array};
 use triomphe::Arc;
 
 /// Strings and name lists up to this size stay shared in a deep copy. A deep copy should use as much memory as a
@@ -20,25 +20,25 @@ pub trait DefragPolicy {
 impl Value {
     /// Returns the number of bytes that dropping the value would free.
     pub fn unshared_bytes(&self) -> usize {
-        fn of_parent<H>(block: &Block<H, Value>) -> usize {
+        fn of_parent<H>(block: &SharedAllocation<H, Value>) -> usize {
             block::bytes(block) + block.slice.iter().map(Value::unshared_bytes).sum::<usize>()
         }
         match &self.0 {
-            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block)
+            ValueRepr::Text(block) | ValueRepr::Growing(_, block) | ValueRepr::Packed(.., block)
                 if block::is_unique(block) =>
             {
                 block::bytes(block)
             }
-            Node::Items(.., block) if block::is_unique(block) => of_parent(block),
-            Node::Record(.., block) if block::is_unique(block) => {
+            ValueRepr::Items(.., block) if block::is_unique(block) => of_parent(block),
+            ValueRepr::Record(.., block) if block::is_unique(block) => {
                 let shape = &block.header.header;
                 of_parent(block) + if block::is_unique(shape) { block::bytes(shape) } else { 0 }
             }
-            Node::Branch(_, parts) if parts.is_unique() => {
+            ValueRepr::Branch(_, parts) if parts.is_unique() => {
                 array::branch_bytes(parts)
                     + parts.iter().map(|part| part.array.unshared_bytes()).sum::<usize>()
             }
-            Node::WideObject(_, wide) if wide.is_unique() => {
+            ValueRepr::WideObject(_, wide) if wide.is_unique() => {
                 let shared = |array: &Value| array.memory_bytes() - array.unshared_bytes();
                 wide.memory_bytes() - shared(&wide.names) - shared(&wide.values) - wide.table.shared_bytes()
             }
@@ -49,23 +49,26 @@ impl Value {
     /// Copies the shared blocks, so that the value uses as much memory as it would after being saved and reloaded.
     pub fn unshare(&mut self) {
         let unshare_all = |children: &mut [Value]| children.iter_mut().for_each(Value::unshare);
-        let copy = |block: &Block<(), u8>| Block::from_header_and_slice((), &block.slice);
+        let copy =
+            |block: &SharedAllocation<(), u8>| SharedAllocation::from_header_and_slice((), &block.slice);
         match &mut self.0 {
-            Node::Text(block) if block.slice.len() <= MAX_SHARED_BYTES => {}
-            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block)
+            ValueRepr::Text(block) if block.slice.len() <= MAX_SHARED_BYTES => {}
+            ValueRepr::Text(block) | ValueRepr::Growing(_, block) | ValueRepr::Packed(.., block)
                 if !block::is_unique(block) =>
             {
                 *block = copy(block);
             }
-            Node::Items(.., block) => block::modify(block, unshare_all),
-            Node::Record(.., block) => {
+            ValueRepr::Items(.., block) => block::modify(block, unshare_all),
+            ValueRepr::Record(.., block) => {
                 block::modify(block, unshare_all);
                 if block.header.header.slice.len() > MAX_SHARED_BYTES {
                     block::set_header(block, copy(&block.header.header));
                 }
             }
-            Node::Branch(_, parts) => Arc::make_mut(parts).iter_mut().for_each(|part| part.array.unshare()),
-            Node::WideObject(_, wide) => {
+            ValueRepr::Branch(_, parts) => {
+                Arc::make_mut(parts).iter_mut().for_each(|part| part.array.unshare())
+            }
+            ValueRepr::WideObject(_, wide) => {
                 let WideObject { names, values, table } = Arc::make_mut(wide);
                 [names, values].into_iter().for_each(Value::unshare);
                 table.segments.iter_mut().for_each(|segment| _ = Arc::make_mut(segment));
@@ -83,16 +86,16 @@ impl Value {
             self.move_own_blocks(mover);
         }
         match &mut self.0 {
-            Node::Items(.., block) if block::is_unique(block) => {
+            ValueRepr::Items(.., block) if block::is_unique(block) => {
                 block::modify(block, |items| defragment_all(items, mover, from))
             }
-            Node::Record(.., block) if block::is_unique(block) => {
+            ValueRepr::Record(.., block) if block::is_unique(block) => {
                 block::modify(block, |values| defragment_all(values, mover, from))
             }
-            Node::Branch(_, parts) => {
+            ValueRepr::Branch(_, parts) => {
                 defragment_all(Arc::get_mut(parts)?.iter_mut().map(|part| &mut part.array), mover, from)
             }
-            Node::WideObject(_, wide) => {
+            ValueRepr::WideObject(_, wide) => {
                 let WideObject { names, values, .. } = Arc::get_mut(wide)?;
                 defragment_all([names, values], mover, from)
             }
@@ -102,9 +105,11 @@ impl Value {
 
     fn move_own_blocks(&mut self, mover: &mut impl DefragPolicy) {
         match &mut self.0 {
-            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block) => move_block(block, mover),
-            Node::Items(.., block) => move_block(block, mover),
-            Node::Record(.., block) if block::is_unique(block) => {
+            ValueRepr::Text(block) | ValueRepr::Growing(_, block) | ValueRepr::Packed(.., block) => {
+                move_block(block, mover)
+            }
+            ValueRepr::Items(.., block) => move_block(block, mover),
+            ValueRepr::Record(.., block) if block::is_unique(block) => {
                 move_block(block, mover);
                 block.with_arc_mut(|arc| {
                     if let Some(record) = Arc::get_mut(arc) {
@@ -112,8 +117,8 @@ impl Value {
                     }
                 });
             }
-            Node::Branch(_, parts) => move_vec(parts, mover),
-            Node::WideObject(_, wide) if wide.is_unique() => {
+            ValueRepr::Branch(_, parts) => move_vec(parts, mover),
+            ValueRepr::WideObject(_, wide) if wide.is_unique() => {
                 if mover.must_move(&**wide, size_of::<WideObject>()) {
                     *wide = Arc::new(WideObject::clone(wide));
                 }
@@ -146,7 +151,7 @@ fn defragment_all<'a>(
     None
 }
 
-fn move_block<H: Clone, T: Clone>(block: &mut Block<H, T>, mover: &mut impl DefragPolicy) {
+fn move_block<H: Clone, T: Clone>(block: &mut SharedAllocation<H, T>, mover: &mut impl DefragPolicy) {
     if block::is_unique(block)
         && block.slice.first().is_some_and(|first| mover.must_move(first, block::bytes(block)))
     {

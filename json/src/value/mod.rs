@@ -12,16 +12,16 @@ mod object;
 mod view;
 mod memory;
 
-pub use array::{Array, Elements};
+pub use array::{ArrayRef, ElementIter};
 pub use memory::DefragPolicy;
-pub use number::{ArithmeticError, Number, Operator};
-pub use object::{Members, Object};
+pub use number::{ArithmeticError, ArithmeticOperator, Number};
+pub use object::{MemberIter, ObjectRef};
 pub use packed::FloatType;
-pub(crate) use packed::PackedType;
+pub(crate) use packed::PackedElementType;
 pub(crate) use shape::ShapeBuilder;
-pub use view::View;
+pub use view::JsonValueView;
 
-use block::{Block, ContainerSize};
+use block::{ContainerSize, SharedAllocation};
 use std::fmt;
 use triomphe::Arc;
 
@@ -32,12 +32,12 @@ const MAX_SHORT_BYTES: usize = 14;
 const MIN_GROWING_BYTES: usize = 1024;
 
 #[derive(Clone, Default)]
-pub struct Value(Node);
+pub struct Value(ValueRepr);
 
 const _: () = assert!(size_of::<Value>() == 16);
 
 #[derive(Clone, Default)]
-enum Node {
+enum ValueRepr {
     #[default]
     Null,
     Bool(bool),
@@ -48,58 +48,60 @@ enum Node {
     Float(f64),
     /// A short string stored inline, with its length. Every string variant holds valid UTF-8.
     Short(u8, [u8; MAX_SHORT_BYTES]),
-    Text(Block<(), u8>),
+    Text(SharedAllocation<(), u8>),
     /// A long string that has been appended to. The first field is its length, and the rest of the block is spare
     /// capacity.
-    Growing(ContainerSize, Block<(), u8>),
+    Growing(ContainerSize, SharedAllocation<(), u8>),
     EmptyArray,
     /// A short array, or one leaf of a long array. The first field is the element count, and the rest of the block is
     /// spare capacity.
-    Items(u8, ContainerSize, Block<(), Value>),
+    Items(u8, ContainerSize, SharedAllocation<(), Value>),
     /// A short array, or one leaf of a long array, that stores numbers of a single type as raw bytes. The second field
     /// is the element count.
-    Packed(packed::PackedType, u16, Block<(), u8>),
+    Packed(packed::PackedElementType, u16, SharedAllocation<(), u8>),
     /// A branch node in the tree that represents a long array.
     Branch(ContainerSize, Arc<Vec<array::BranchChild>>),
     EmptyObject,
     /// A small object. The first field is the member count. The names are in a separate block, which objects with the
     /// same names can share.
-    Record(u8, ContainerSize, Block<shape::Shape, Value>),
+    Record(u8, ContainerSize, SharedAllocation<shape::ObjectShape, Value>),
     /// An object with too many members, or too long a member name, for `Record`.
     WideObject(ContainerSize, Arc<wide::WideObject>),
 }
 
 impl Value {
-    pub const NULL: Value = Value(Node::Null);
-    pub const EMPTY_ARRAY: Value = Value(Node::EmptyArray);
-    pub const EMPTY_OBJECT: Value = Value(Node::EmptyObject);
+    pub const NULL: Value = Value(ValueRepr::Null);
+    pub const EMPTY_ARRAY: Value = Value(ValueRepr::EmptyArray);
+    pub const EMPTY_OBJECT: Value = Value(ValueRepr::EmptyObject);
 
     /// Creates a string value. Requires: `text` is valid UTF-8.
     #[inline]
     pub(crate) fn from_utf8(text: &[u8]) -> Value {
         if text.len() > MAX_SHORT_BYTES {
-            return Value(Node::Text(intern::text(text)));
+            return Value(ValueRepr::Text(intern::text(text)));
         }
         let mut bytes = [0; MAX_SHORT_BYTES];
         bytes[..text.len()].copy_from_slice(text);
-        Value(Node::Short(text.len() as u8, bytes))
+        Value(ValueRepr::Short(text.len() as u8, bytes))
     }
 
     #[inline]
-    pub fn view(&self) -> View<'_> {
+    pub fn view(&self) -> JsonValueView<'_> {
         match &self.0 {
-            Node::Null => View::Null,
-            Node::Bool(value) => View::Bool(*value),
-            Node::Int(value) => View::Number(Number::Int(*value)),
-            Node::UInt(value) => View::Number(Number::UInt(*value)),
-            Node::Float(value) => View::Number(Number::Float(*value)),
-            Node::Short(len, bytes) => View::String(&bytes[..usize::from(*len)]),
-            Node::Text(block) => View::String(&block.slice),
-            Node::Growing(len, block) => View::String(&block.slice[..len.get()]),
-            Node::EmptyArray | Node::Items(..) | Node::Packed(..) | Node::Branch(..) => {
-                View::Array(Array(self))
+            ValueRepr::Null => JsonValueView::Null,
+            ValueRepr::Bool(value) => JsonValueView::Bool(*value),
+            ValueRepr::Int(value) => JsonValueView::Number(Number::Int(*value)),
+            ValueRepr::UInt(value) => JsonValueView::Number(Number::UInt(*value)),
+            ValueRepr::Float(value) => JsonValueView::Number(Number::Float(*value)),
+            ValueRepr::Short(len, bytes) => JsonValueView::String(&bytes[..usize::from(*len)]),
+            ValueRepr::Text(block) => JsonValueView::String(&block.slice),
+            ValueRepr::Growing(len, block) => JsonValueView::String(&block.slice[..len.get()]),
+            ValueRepr::EmptyArray | ValueRepr::Items(..) | ValueRepr::Packed(..) | ValueRepr::Branch(..) => {
+                JsonValueView::Array(ArrayRef(self))
             }
-            Node::EmptyObject | Node::Record(..) | Node::WideObject(..) => View::Object(Object(self)),
+            ValueRepr::EmptyObject | ValueRepr::Record(..) | ValueRepr::WideObject(..) => {
+                JsonValueView::Object(ObjectRef(self))
+            }
         }
     }
 
@@ -119,17 +121,17 @@ impl Value {
         self.view().as_str()
     }
 
-    pub fn elements(&self) -> Option<Elements<'_>> {
+    pub fn elements(&self) -> Option<ElementIter<'_>> {
         self.view().elements()
     }
 
     /// Appends to a string, and returns its new length in bytes. Returns `None` if this is not a string.
     pub fn push_str(&mut self, suffix: &str) -> Option<usize> {
-        let View::String(text) = self.view() else { return None };
+        let JsonValueView::String(text) = self.view() else { return None };
         let old_len = text.len();
         let len = text.len() + suffix.len();
         match &mut self.0 {
-            Node::Growing(size, block) if len <= block.slice.len() && block::is_unique(block) => {
+            ValueRepr::Growing(size, block) if len <= block.slice.len() && block::is_unique(block) => {
                 block::modify(block, |bytes| bytes[old_len..len].copy_from_slice(suffix.as_bytes()));
                 *size = ContainerSize::new(len);
             }
@@ -140,24 +142,29 @@ impl Value {
 
     /// Returns a copy of this string with `suffix` appended. A long result gets 12.5% spare capacity.
     fn joined(&self, suffix: &str) -> Option<Value> {
-        let View::String(text) = self.view() else { return None };
+        let JsonValueView::String(text) = self.view() else { return None };
         let len = text.len() + suffix.len();
         if len < MIN_GROWING_BYTES {
             return Some(Value::from_utf8(&[text, suffix.as_bytes()].concat()));
         }
         let bytes = [text, suffix.as_bytes(), &vec![0; len / 8]].concat();
-        Some(Value(Node::Growing(ContainerSize::new(len), Block::from_header_and_slice((), &bytes))))
+        Some(Value(ValueRepr::Growing(
+            ContainerSize::new(len),
+            SharedAllocation::from_header_and_slice((), &bytes),
+        )))
     }
 
     /// Returns the size of all blocks, including shared ones, in constant time.
     #[inline]
     pub fn memory_bytes(&self) -> usize {
         match &self.0 {
-            Node::Text(block) | Node::Growing(_, block) | Node::Packed(.., block) => block::bytes(block),
-            Node::Items(_, size, _)
-            | Node::Branch(size, _)
-            | Node::Record(_, size, _)
-            | Node::WideObject(size, _) => size.get(),
+            ValueRepr::Text(block) | ValueRepr::Growing(_, block) | ValueRepr::Packed(.., block) => {
+                block::bytes(block)
+            }
+            ValueRepr::Items(_, size, _)
+            | ValueRepr::Branch(size, _)
+            | ValueRepr::Record(_, size, _)
+            | ValueRepr::WideObject(size, _) => size.get(),
             _ => 0,
         }
     }
@@ -165,7 +172,7 @@ impl Value {
 
 impl From<bool> for Value {
     fn from(value: bool) -> Value {
-        Value(Node::Bool(value))
+        Value(ValueRepr::Bool(value))
     }
 }
 
@@ -180,9 +187,9 @@ impl From<Number> for Value {
     #[inline]
     fn from(number: Number) -> Value {
         Value(match number {
-            Number::Int(value) => Node::Int(value),
-            Number::UInt(value) => Node::UInt(value),
-            Number::Float(value) => Node::Float(value),
+            Number::Int(value) => ValueRepr::Int(value),
+            Number::UInt(value) => ValueRepr::UInt(value),
+            Number::Float(value) => ValueRepr::Float(value),
         })
     }
 }

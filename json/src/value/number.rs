@@ -13,7 +13,7 @@ pub enum Number {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Operator {
+pub enum ArithmeticOperator {
     Add,
     Multiply,
     Power,
@@ -29,20 +29,22 @@ pub enum ArithmeticError {
 
 impl Number {
     /// Applies an arithmetic operator. The result is an integer if both operands are signed 64-bit integers.
-    pub fn apply(self, operator: Operator, operand: Number) -> Result<Number, ArithmeticError> {
+    pub fn apply(self, operator: ArithmeticOperator, operand: Number) -> Result<Number, ArithmeticError> {
         if let (Number::Int(left), Number::Int(right)) = (self, operand) {
             let result = match operator {
-                Operator::Add => left.checked_add(right),
-                Operator::Multiply => left.checked_mul(right),
-                Operator::Power => u32::try_from(right).ok().and_then(|exponent| left.checked_pow(exponent)),
+                ArithmeticOperator::Add => left.checked_add(right),
+                ArithmeticOperator::Multiply => left.checked_mul(right),
+                ArithmeticOperator::Power => {
+                    u32::try_from(right).ok().and_then(|exponent| left.checked_pow(exponent))
+                }
             };
             return result.map(Number::Int).ok_or(ArithmeticError::Overflow);
         }
         let (left, right) = (self.as_f64(), operand.as_f64());
         let result = match operator {
-            Operator::Add => left + right,
-            Operator::Multiply => left * right,
-            Operator::Power => left.powf(right),
+            ArithmeticOperator::Add => left + right,
+            ArithmeticOperator::Multiply => left * right,
+            ArithmeticOperator::Power => left.powf(right),
         };
         if result.is_finite() { Ok(Number::Float(result)) } else { Err(ArithmeticError::NotFinite) }
     }

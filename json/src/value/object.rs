@@ -1,23 +1,23 @@
 //! JSON objects. Members are kept in insertion order, except that a Redis-style removal moves the last member into the
 //! vacated position.
 
-use super::array::{self, Array, Elements};
-use super::block::{self, Block, ContainerSize};
-use super::shape::{self, NameIter, Shape, ShapeBuilder};
+use super::array::{self, ArrayRef, ElementIter};
+use super::block::{self, ContainerSize, SharedAllocation};
+use super::shape::{self, NameIter, ObjectShape, ShapeBuilder};
 use super::wide::{self, WideObject};
-use super::{Node, Value, View};
+use super::{JsonValueView, Value, ValueRepr};
 use std::{mem, slice};
 use triomphe::Arc;
 
 /// A borrowed object. Its names are UTF-8.
 #[derive(Clone, Copy)]
-pub struct Object<'a>(pub(super) &'a Value);
+pub struct ObjectRef<'a>(pub(super) &'a Value);
 
-impl<'a> Object<'a> {
+impl<'a> ObjectRef<'a> {
     pub fn len(self) -> usize {
         match &self.0.0 {
-            Node::Record(len, ..) => usize::from(*len),
-            Node::WideObject(_, wide) => wide.len(),
+            ValueRepr::Record(len, ..) => usize::from(*len),
+            ValueRepr::WideObject(_, wide) => wide.len(),
             _ => 0,
         }
     }
@@ -26,42 +26,42 @@ impl<'a> Object<'a> {
         self.len() == 0
     }
 
-    pub fn get(self, name: &[u8]) -> Option<View<'a>> {
+    pub fn get(self, name: &[u8]) -> Option<JsonValueView<'a>> {
         self.entry(name).map(|(_, value)| value)
     }
 
     /// Returns the stored name and the value of a member.
-    pub(crate) fn entry(self, name: &[u8]) -> Option<(&'a [u8], View<'a>)> {
+    pub(crate) fn entry(self, name: &[u8]) -> Option<(&'a [u8], JsonValueView<'a>)> {
         match &self.0.0 {
-            Node::Record(.., record) => {
+            ValueRepr::Record(.., record) => {
                 let (position, name) = shape::find(&record.header.header, name)?;
                 Some((name, record.slice[position].view()))
             }
-            Node::WideObject(_, wide) => {
+            ValueRepr::WideObject(_, wide) => {
                 let position = wide.position(name)?;
-                Some((wide.name(position), Array(&wide.values).get(position)?))
+                Some((wide.name(position), ArrayRef(&wide.values).get(position)?))
             }
             _ => None,
         }
     }
 
     #[inline]
-    pub fn iter(self) -> Members<'a> {
-        Members(match &self.0.0 {
-            Node::Record(.., record) => {
-                MembersRepr::Record(NameIter(&record.header.header.slice), record.slice.iter())
+    pub fn iter(self) -> MemberIter<'a> {
+        MemberIter(match &self.0.0 {
+            ValueRepr::Record(.., record) => {
+                MemberIterRepr::Record(NameIter(&record.header.header.slice), record.slice.iter())
             }
-            Node::WideObject(_, wide) => {
-                MembersRepr::WideObject(Box::new([&wide.names, &wide.values].map(|all| Array(all).iter())))
-            }
-            _ => MembersRepr::Record(NameIter(&[]), [].iter()),
+            ValueRepr::WideObject(_, wide) => MemberIterRepr::WideObject(Box::new(
+                [&wide.names, &wide.values].map(|all| ArrayRef(all).iter()),
+            )),
+            _ => MemberIterRepr::Record(NameIter(&[]), [].iter()),
         })
     }
 
-    /// Calls `visit` for each member. This is faster than [`Object::iter`].
+    /// Calls `visit` for each member. This is faster than [`ObjectRef::iter`].
     #[inline]
-    pub fn for_each(self, mut visit: impl FnMut(&'a [u8], View<'a>)) {
-        if let Node::Record(.., record) = &self.0.0 {
+    pub fn for_each(self, mut visit: impl FnMut(&'a [u8], JsonValueView<'a>)) {
+        if let ValueRepr::Record(.., record) = &self.0.0 {
             let members = NameIter(&record.header.header.slice).zip(&record.slice);
             members.for_each(|(name, value)| visit(name, value.view()));
         } else {
@@ -71,31 +71,31 @@ impl<'a> Object<'a> {
 
     pub(crate) fn position(self, name: &[u8]) -> Option<usize> {
         match &self.0.0 {
-            Node::Record(.., record) => {
+            ValueRepr::Record(.., record) => {
                 shape::find(&record.header.header, name).map(|(position, _)| position)
             }
-            Node::WideObject(_, wide) => wide.position(name),
+            ValueRepr::WideObject(_, wide) => wide.position(name),
             _ => None,
         }
     }
 }
 
 /// An iterator over an object's members, as `(name, value)` pairs.
-pub struct Members<'a>(MembersRepr<'a>);
+pub struct MemberIter<'a>(MemberIterRepr<'a>);
 
-enum MembersRepr<'a> {
+enum MemberIterRepr<'a> {
     Record(NameIter<'a>, slice::Iter<'a, Value>),
-    WideObject(Box<[Elements<'a>; 2]>),
+    WideObject(Box<[ElementIter<'a>; 2]>),
 }
 
-impl<'a> Iterator for Members<'a> {
-    type Item = (&'a [u8], View<'a>);
+impl<'a> Iterator for MemberIter<'a> {
+    type Item = (&'a [u8], JsonValueView<'a>);
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
-            MembersRepr::Record(names, values) => Some((names.next()?, values.next()?.view())),
-            MembersRepr::WideObject(both) => Some((wide::text(both[0].next()?), both[1].next()?)),
+            MemberIterRepr::Record(names, values) => Some((names.next()?, values.next()?.view())),
+            MemberIterRepr::WideObject(both) => Some((wide::text(both[0].next()?), both[1].next()?)),
         }
     }
 }
@@ -118,7 +118,7 @@ impl Value {
         }
         let mut names: Vec<_> = names.into_iter().map(Value::from_utf8).collect();
         let wide = WideObject { names: Value::array(&mut names), values: Value::array(&mut values), table };
-        Value(Node::WideObject(ContainerSize::new(wide.memory_bytes()), Arc::new(wide)))
+        Value(ValueRepr::WideObject(ContainerSize::new(wide.memory_bytes()), Arc::new(wide)))
     }
 
     /// Creates an object. If a name is repeated, the last value wins.
@@ -131,12 +131,12 @@ impl Value {
 
     /// Applies `change` to a member's value. Returns `None` if there is no such member.
     pub fn update_member<R>(&mut self, name: &[u8], change: impl FnOnce(&mut Value) -> R) -> Option<R> {
-        let position = Object(self).position(name)?;
+        let position = ObjectRef(self).position(name)?;
         match &mut self.0 {
-            Node::Record(_, size, record) => {
+            ValueRepr::Record(_, size, record) => {
                 Some(block::modify(record, |values| array::resized(size, &mut values[position], change)))
             }
-            Node::WideObject(size, wide) => {
+            ValueRepr::WideObject(size, wide) => {
                 change_wide(size, wide, |wide| wide.values.update_element(position, change))
             }
             _ => None,
@@ -147,11 +147,11 @@ impl Value {
     ///
     /// Requires: the names are UTF-8, distinct, and not already in the object.
     pub(crate) fn add_members(&mut self, names: &[u8], values: &mut [Value]) {
-        let old_len = Object(self).len();
+        let old_len = ObjectRef(self).len();
         match &mut self.0 {
             _ if values.is_empty() => {}
-            Node::EmptyObject => *self = Value::object(names, values),
-            Node::Record(len, size, record)
+            ValueRepr::EmptyObject => *self = Value::object(names, values),
+            ValueRepr::Record(len, size, record)
                 if old_len + values.len() <= shape::MAX_NAMES && shape::are_short(names) =>
             {
                 let before = own_bytes(record);
@@ -163,12 +163,12 @@ impl Value {
                 size.adjust(before, own_bytes(record) + added);
                 *len += values.len() as u8;
             }
-            Node::Record(len, _, record) => {
+            ValueRepr::Record(len, _, record) => {
                 let mut all = block::take(record, *len);
                 all.extend(values.iter_mut().map(mem::take));
                 *self = Value::object(&[&record.header.header.slice, names].concat(), &mut all);
             }
-            Node::WideObject(size, wide) => change_wide(size, wide, |wide| {
+            ValueRepr::WideObject(size, wide) => change_wide(size, wide, |wide| {
                 NameIter(names).zip(values).for_each(|(name, value)| wide.push(name, mem::take(value)));
             }),
             _ => {}
@@ -181,18 +181,20 @@ impl Value {
         /// With at least this many removals, rebuilding a large object is faster than renumbering its members after
         /// each one.
         const MANY: usize = 64;
-        let position = |object: &Value, name: &Value| Object(object).position(wide::text(name.view()));
-        if matches!(self.0, Node::WideObject(..)) && names.len() < MANY.min(Object(self).len()) {
+        let position = |object: &Value, name: &Value| ObjectRef(object).position(wide::text(name.view()));
+        if matches!(self.0, ValueRepr::WideObject(..)) && names.len() < MANY.min(ObjectRef(self).len()) {
             for name in names {
-                if let (Some(position), Node::WideObject(size, wide)) = (position(self, name), &mut self.0) {
+                if let (Some(position), ValueRepr::WideObject(size, wide)) =
+                    (position(self, name), &mut self.0)
+                {
                     change_wide(size, wide, |wide| wide.shift_remove(position));
                 }
             }
             return;
         }
-        let mut is_removed = vec![false; Object(self).len()];
+        let mut is_removed = vec![false; ObjectRef(self).len()];
         names.iter().filter_map(|name| position(self, name)).for_each(|position| is_removed[position] = true);
-        let kept = Object(self).iter().zip(is_removed).filter(|(_, is_removed)| !is_removed);
+        let kept = ObjectRef(self).iter().zip(is_removed).filter(|(_, is_removed)| !is_removed);
         let (names, mut values): (_, Vec<_>) =
             kept.map(|((name, value), _)| (name, value.to_value())).unzip();
         *self = Value::object(&list(names).0, &mut values);
@@ -200,13 +202,13 @@ impl Value {
 
     /// Removes a member and moves the last member into its position, as Redis does. Returns whether the member existed.
     pub fn remove_member(&mut self, name: &[u8]) -> bool {
-        let Some(position) = Object(self).position(name) else { return false };
-        let last = Object(self).len() - 1;
+        let Some(position) = ObjectRef(self).position(name) else { return false };
+        let last = ObjectRef(self).len() - 1;
         match &mut self.0 {
-            Node::WideObject(size, wide) if last > 0 => {
+            ValueRepr::WideObject(size, wide) if last > 0 => {
                 change_wide(size, wide, |wide| wide.swap_remove(position))
             }
-            Node::Record(len, size, record) if last > 0 => {
+            ValueRepr::Record(len, size, record) if last > 0 => {
                 let before = own_bytes(record) + record.slice[position].memory_bytes();
                 block::modify(record, |values| values.swap(position, last));
                 block::splice(record, last + 1, shape::MAX_NAMES, last..last + 1, 0, |_| {});
@@ -227,15 +229,15 @@ fn list(names: Vec<&[u8]>) -> ShapeBuilder {
 }
 
 #[inline]
-fn record(shape: Shape, values: &mut [Value]) -> Value {
+fn record(shape: ObjectShape, values: &mut [Value]) -> Value {
     let inner = array::memory_bytes(values);
-    let record = Block::from_header_and_iter(shape, values.iter_mut().map(mem::take));
-    Value(Node::Record(values.len() as u8, ContainerSize::new(inner + own_bytes(&record)), record))
+    let record = SharedAllocation::from_header_and_iter(shape, values.iter_mut().map(mem::take));
+    Value(ValueRepr::Record(values.len() as u8, ContainerSize::new(inner + own_bytes(&record)), record))
 }
 
 /// Returns the size in bytes of an object's value block and name block, excluding allocations owned by the values.
 #[inline]
-fn own_bytes(record: &Block<Shape, Value>) -> usize {
+fn own_bytes(record: &SharedAllocation<ObjectShape, Value>) -> usize {
     block::bytes(record) + block::bytes(&record.header.header)
 }
 

@@ -1,6 +1,6 @@
 //! Packs all-integer and all-float arrays into the narrowest number type that is lossless.
 
-use super::{Node, Number, Value};
+use super::{Number, Value, ValueRepr};
 use half::{bf16, f16};
 use std::slice;
 
@@ -28,7 +28,7 @@ impl FloatType {
 
 /// The element type of a packed array. Elements are little-endian.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum PackedType {
+pub(crate) enum PackedElementType {
     I8,
     U8,
     I16,
@@ -42,70 +42,77 @@ pub(crate) enum PackedType {
     F64,
 }
 
-impl PackedType {
+impl PackedElementType {
     /// Returns the narrowest type that represents every item exactly, or `None` if the items cannot be packed.
-    pub(crate) fn of(items: &[Value]) -> Option<PackedType> {
+    pub(crate) fn of(items: &[Value]) -> Option<PackedElementType> {
         match items.first()?.0 {
-            Node::Int(_) => PackedType::of_integers(items),
-            Node::Float(_) => PackedType::of_floats(items),
+            ValueRepr::Int(_) => PackedElementType::of_integers(items),
+            ValueRepr::Float(_) => PackedElementType::of_floats(items),
             _ => None,
         }
     }
 
-    fn of_integers(items: &[Value]) -> Option<PackedType> {
+    fn of_integers(items: &[Value]) -> Option<PackedElementType> {
         let (mut min, mut max) = (0, 0);
         for item in items {
-            let Node::Int(value) = item.0 else { return None };
+            let ValueRepr::Int(value) = item.0 else { return None };
             (min, max) = (value.min(min), value.max(max));
         }
-        let fits = |kind: &PackedType| match 8 * kind.width() {
-            bits if matches!(kind, PackedType::U8 | PackedType::U16 | PackedType::U32) => {
+        let fits = |kind: &PackedElementType| match 8 * kind.width() {
+            bits if matches!(
+                kind,
+                PackedElementType::U8 | PackedElementType::U16 | PackedElementType::U32
+            ) =>
+            {
                 min == 0 && max < 1 << bits
             }
             bits => min >= -1 << (bits - 1) && max < 1 << (bits - 1),
         };
         let narrow = [
-            PackedType::I8,
-            PackedType::U8,
-            PackedType::I16,
-            PackedType::U16,
-            PackedType::I32,
-            PackedType::U32,
+            PackedElementType::I8,
+            PackedElementType::U8,
+            PackedElementType::I16,
+            PackedElementType::U16,
+            PackedElementType::I32,
+            PackedElementType::U32,
         ];
-        Some(narrow.into_iter().find(fits).unwrap_or(PackedType::I64))
+        Some(narrow.into_iter().find(fits).unwrap_or(PackedElementType::I64))
     }
 
-    fn of_floats(items: &[Value]) -> Option<PackedType> {
-        if !items.iter().all(|item| matches!(item.0, Node::Float(_))) {
+    fn of_floats(items: &[Value]) -> Option<PackedElementType> {
+        if !items.iter().all(|item| matches!(item.0, ValueRepr::Float(_))) {
             return None;
         }
         let holds = |float: FloatType| items.iter().filter_map(Value::as_f64).all(|x| float.round(x) == x);
         Some(if !holds(FloatType::F32) {
-            PackedType::F64
+            PackedElementType::F64
         } else if holds(FloatType::F16) {
-            PackedType::F16
+            PackedElementType::F16
         } else if holds(FloatType::Bf16) {
-            PackedType::Bf16
+            PackedElementType::Bf16
         } else {
-            PackedType::F32
+            PackedElementType::F32
         })
     }
 
     #[inline]
     pub(crate) fn width(self) -> usize {
         match self {
-            PackedType::I8 | PackedType::U8 => 1,
-            PackedType::I16 | PackedType::U16 | PackedType::F16 | PackedType::Bf16 => 2,
-            PackedType::I32 | PackedType::U32 | PackedType::F32 => 4,
-            PackedType::I64 | PackedType::F64 => 8,
+            PackedElementType::I8 | PackedElementType::U8 => 1,
+            PackedElementType::I16
+            | PackedElementType::U16
+            | PackedElementType::F16
+            | PackedElementType::Bf16 => 2,
+            PackedElementType::I32 | PackedElementType::U32 | PackedElementType::F32 => 4,
+            PackedElementType::I64 | PackedElementType::F64 => 8,
         }
     }
 
     /// Returns whether this type can represent `item` exactly.
     pub(crate) fn holds(self, item: &Value) -> bool {
         let number = match item.0 {
-            Node::Int(value) => Number::Int(value),
-            Node::Float(value) => Number::Float(value),
+            ValueRepr::Int(value) => Number::Int(value),
+            ValueRepr::Float(value) => Number::Float(value),
             _ => return false,
         };
         let mut bytes = [0; 8];
@@ -116,11 +123,11 @@ impl PackedType {
     /// Encodes `items` into `out`. Requires: this type can represent every item.
     pub(crate) fn pack(self, items: &[Value], out: &mut [u8]) {
         let bits = |item: &Value| match (self, &item.0) {
-            (PackedType::F16, Node::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),
-            (PackedType::Bf16, Node::Float(value)) => u64::from(bf16::from_f64(*value).to_bits()),
-            (PackedType::F32, Node::Float(value)) => u64::from((*value as f32).to_bits()),
-            (_, Node::Float(value)) => value.to_bits(),
-            (_, Node::Int(value)) => *value as u64,
+            (PackedElementType::F16, ValueRepr::Float(value)) => u64::from(f16::from_f64(*value).to_bits()),
+            (PackedElementType::Bf16, ValueRepr::Float(value)) => u64::from(bf16::from_f64(*value).to_bits()),
+            (PackedElementType::F32, ValueRepr::Float(value)) => u64::from((*value as f32).to_bits()),
+            (_, ValueRepr::Float(value)) => value.to_bits(),
+            (_, ValueRepr::Int(value)) => *value as u64,
             _ => unreachable!("only numbers are packed"),
         };
         fn fill<const WIDTH: usize>(out: &mut [u8], elements: impl Iterator<Item = u64>) {
@@ -140,17 +147,17 @@ impl PackedType {
     #[inline]
     pub(crate) fn read(self, bytes: &[u8]) -> Option<Number> {
         Some(match self {
-            PackedType::I8 => Number::Int(i8::from_le_bytes(*bytes.first_chunk()?).into()),
-            PackedType::U8 => Number::Int((*bytes.first()?).into()),
-            PackedType::I16 => Number::Int(i16::from_le_bytes(*bytes.first_chunk()?).into()),
-            PackedType::U16 => Number::Int(u16::from_le_bytes(*bytes.first_chunk()?).into()),
-            PackedType::I32 => Number::Int(i32::from_le_bytes(*bytes.first_chunk()?).into()),
-            PackedType::U32 => Number::Int(u32::from_le_bytes(*bytes.first_chunk()?).into()),
-            PackedType::I64 => Number::Int(i64::from_le_bytes(*bytes.first_chunk()?)),
-            PackedType::F16 => Number::Float(f16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
-            PackedType::Bf16 => Number::Float(bf16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
-            PackedType::F32 => Number::Float(f32::from_le_bytes(*bytes.first_chunk()?).into()),
-            PackedType::F64 => Number::Float(f64::from_le_bytes(*bytes.first_chunk()?)),
+            PackedElementType::I8 => Number::Int(i8::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedElementType::U8 => Number::Int((*bytes.first()?).into()),
+            PackedElementType::I16 => Number::Int(i16::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedElementType::U16 => Number::Int(u16::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedElementType::I32 => Number::Int(i32::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedElementType::U32 => Number::Int(u32::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedElementType::I64 => Number::Int(i64::from_le_bytes(*bytes.first_chunk()?)),
+            PackedElementType::F16 => Number::Float(f16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
+            PackedElementType::Bf16 => Number::Float(bf16::from_le_bytes(*bytes.first_chunk()?).to_f64()),
+            PackedElementType::F32 => Number::Float(f32::from_le_bytes(*bytes.first_chunk()?).into()),
+            PackedElementType::F64 => Number::Float(f64::from_le_bytes(*bytes.first_chunk()?)),
         })
     }
 }

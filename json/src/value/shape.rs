@@ -1,9 +1,9 @@
-//! `Shape`: an object's member names in one block, each prefixed with a length byte.
+//! `ObjectShape`: an object's member names in one block, each prefixed with a length byte.
 
-use super::block::Block;
+use super::block::SharedAllocation;
 use super::intern;
 
-pub(super) type Shape = Block<(), u8>;
+pub(super) type ObjectShape = SharedAllocation<(), u8>;
 
 /// Maximum number of names in a shape, kept small because lookup is a linear search.
 pub(super) const MAX_NAMES: usize = 254;
@@ -50,7 +50,7 @@ impl<'a> Iterator for NameIter<'a> {
 }
 
 /// Returns the shape for `count` names, or `None` if there are too many, or one is too long or repeated.
-pub(super) fn shape(names: &[u8], count: usize) -> Option<Shape> {
+pub(super) fn shape(names: &[u8], count: usize) -> Option<ObjectShape> {
     if count > MAX_NAMES {
         return None;
     }
@@ -68,7 +68,7 @@ pub(super) fn are_short(names: &[u8]) -> bool {
 
 /// Finds `name`, and returns its position and the copy stored in the shape.
 #[inline]
-pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8])> {
+pub(super) fn find<'a>(shape: &'a ObjectShape, name: &[u8]) -> Option<(usize, &'a [u8])> {
     // Comparing the last byte first rejects most names without calling `memcmp`.
     NameIter(&shape.slice).enumerate().find(|(_, other)| other.last() == name.last() && *other == name)
 }
@@ -76,12 +76,12 @@ pub(super) fn find<'a>(shape: &'a Shape, name: &[u8]) -> Option<(usize, &'a [u8]
 /// Returns a copy of `shape` with `names` appended.
 ///
 /// Requires: the names are [short](are_short) and not already in `shape`.
-pub(super) fn extended(shape: &Shape, names: &[u8]) -> Shape {
+pub(super) fn extended(shape: &ObjectShape, names: &[u8]) -> ObjectShape {
     intern::valid_names(&[&shape.slice, names].concat())
 }
 
 /// Returns a copy of `shape` with the name at `position` removed and the last name moved into its place.
-pub(super) fn swap_removed(shape: &Shape, position: usize) -> Shape {
+pub(super) fn swap_removed(shape: &ObjectShape, position: usize) -> ObjectShape {
     let mut names = NameIter(&shape.slice);
     let removed_bytes = names.nth(position).map_or(0, |name| 1 + name.len());
     let before = &shape.slice[..shape.slice.len() - names.0.len() - removed_bytes];

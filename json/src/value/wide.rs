@@ -1,8 +1,8 @@
 //! `WideObject`: a large JSON object, stored as parallel arrays of names and values. A hash table maps each name to its
 //! position in the arrays.
 
-use super::array::Array;
-use super::{Value, View};
+use super::array::ArrayRef;
+use super::{JsonValueView, Value};
 use foldhash::fast::RandomState;
 use std::hash::BuildHasher;
 use triomphe::Arc;
@@ -92,8 +92,8 @@ impl NameIndex {
     }
 }
 
-pub(super) fn text(name: View<'_>) -> &[u8] {
-    if let View::String(text) = name { text } else { &[] }
+pub(super) fn text(name: JsonValueView<'_>) -> &[u8] {
+    if let JsonValueView::String(text) = name { text } else { &[] }
 }
 
 /// Removes duplicate members. A repeated name keeps its first position and its last value.
@@ -120,11 +120,11 @@ pub(super) fn without_duplicates<'a>(
 
 impl WideObject {
     pub(super) fn len(&self) -> usize {
-        Array(&self.names).len()
+        ArrayRef(&self.names).len()
     }
 
     pub(super) fn name(&self, position: usize) -> &[u8] {
-        Array(&self.names).get(position).map_or(&[], text)
+        ArrayRef(&self.names).get(position).map_or(&[], text)
     }
 
     pub(super) fn position(&self, name: &[u8]) -> Option<usize> {
@@ -151,7 +151,7 @@ impl WideObject {
             self.table.put(bucket, hash, position);
         }
         for array in [&mut self.names, &mut self.values] {
-            let moved = Array(array).get(last).map(View::to_value).unwrap_or_default();
+            let moved = ArrayRef(array).get(last).map(JsonValueView::to_value).unwrap_or_default();
             array.splice(last..last + 1, &[]);
             array.update_element(position, |element| *element = moved);
         }
@@ -204,7 +204,7 @@ impl WideObject {
 
     fn rebuild_table(&mut self) {
         self.table = NameIndex::new(self.len() + 1);
-        for (position, name) in Array(&self.names).iter().enumerate() {
+        for (position, name) in ArrayRef(&self.names).iter().enumerate() {
             self.table.insert(text(name), position);
         }
     }

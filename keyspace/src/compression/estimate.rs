@@ -1,7 +1,7 @@
 //! Lets the command-line tools estimate how much memory string compression would save, without running a server.
 
 use super::train::{TRAINING_BYTES, TRAINING_STRINGS, train};
-use crate::compressor::{Codec, KeyLayout};
+use crate::compressor::{DictionaryCodec, KeyLayout};
 use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,11 +12,11 @@ const MEASURED_BYTES: usize = 48 << 20;
 const NODE_OVERHEAD_BYTES: u64 = 224 << 10;
 
 /// Computes the exact size that strings would have in a server using a given dictionary.
-pub struct SizeMeter(Codec);
+pub struct CompressedSizeCalculator(DictionaryCodec);
 
-impl SizeMeter {
-    pub fn new(dictionary: DictionaryContent) -> SizeMeter {
-        SizeMeter(Codec::new(Dictionary::for_measuring(dictionary)))
+impl CompressedSizeCalculator {
+    pub fn new(dictionary: DictionaryContent) -> CompressedSizeCalculator {
+        CompressedSizeCalculator(DictionaryCodec::new(Dictionary::for_measuring(dictionary)))
     }
 
     /// Returns the size in bytes of a key and its stored string, including allocator rounding.
@@ -26,7 +26,7 @@ impl SizeMeter {
 }
 
 /// A weighted random sample of limited size (Efraimidis-Spirakis).
-pub struct Reservoir<T> {
+pub struct ReservoirSample<T> {
     /// The items and their sizes, keyed by a random rank. Heavier items tend to get lower ranks, and the lowest ranks
     /// are kept.
     items: BTreeMap<u64, (T, usize)>,
@@ -36,9 +36,9 @@ pub struct Reservoir<T> {
     cutoff: f64,
 }
 
-impl<T> Reservoir<T> {
+impl<T> ReservoirSample<T> {
     pub fn new(max_bytes: usize) -> Self {
-        Reservoir { items: BTreeMap::new(), bytes: 0, max_bytes, cutoff: f64::INFINITY }
+        ReservoirSample { items: BTreeMap::new(), bytes: 0, max_bytes, cutoff: f64::INFINITY }
     }
 
     /// Considers an item for the sample. Its rank is derived from the hash of `id`, so the same keys always yield the
@@ -72,7 +72,7 @@ impl<T> Reservoir<T> {
     }
 }
 
-/// The metadata that an [`Estimator`] needs to sample a string without reading its contents.
+/// The metadata that a [`SavingsEstimator`] needs to sample a string without reading its contents.
 #[derive(Clone, Copy)]
 pub struct StringMetadata {
     pub key_len: usize,
@@ -92,23 +92,23 @@ impl StringMetadata {
 /// Estimates how much memory compression would save. Trains a dictionary on a uniform sample of the strings, then
 /// evaluates the dictionary on a second sample weighted by size. `T` is either a string or a handle for reading the
 /// string later.
-pub struct Estimator<T> {
-    training: Reservoir<T>,
-    measured: Reservoir<(StringMetadata, T)>,
+pub struct SavingsEstimator<T> {
+    training: ReservoirSample<T>,
+    measured: ReservoirSample<(StringMetadata, T)>,
     total_bytes: f64,
 }
 
-impl<T> Default for Estimator<T> {
+impl<T> Default for SavingsEstimator<T> {
     fn default() -> Self {
-        Estimator {
-            training: Reservoir::new(TRAINING_BYTES),
-            measured: Reservoir::new(MEASURED_BYTES),
+        SavingsEstimator {
+            training: ReservoirSample::new(TRAINING_BYTES),
+            measured: ReservoirSample::new(MEASURED_BYTES),
             total_bytes: 0.0,
         }
     }
 }
 
-impl<T> Estimator<T> {
+impl<T> SavingsEstimator<T> {
     /// Considers a string for both samples. `id` must uniquely identify the string's key.
     pub fn add(&mut self, id: impl Hash, string: StringMetadata, item: impl Fn() -> T) {
         self.total_bytes += string.weighted_bytes();
@@ -129,7 +129,7 @@ impl<T> Estimator<T> {
         read(&Vec::from_iter(self.training.items()), &mut |index, text| {
             texts.extend(LENGTHS.contains(&text.len()).then(|| (index, text.to_vec())));
         })?;
-        let meter = SizeMeter::new(train(texts.into_values()));
+        let meter = CompressedSizeCalculator::new(train(texts.into_values()));
         let mut saved_bytes = 0.0;
         let (strings, items): (Vec<_>, Vec<_>) =
             self.measured.items().map(|(string, item)| (*string, item)).unzip();
@@ -148,7 +148,7 @@ impl<T> Estimator<T> {
     }
 }
 
-impl Estimator<Vec<u8>> {
+impl SavingsEstimator<Vec<u8>> {
     pub fn add_text(&mut self, id: impl Hash, key_len: usize, expires: bool, text: &[u8]) {
         let bytes = KeyLayout { key_len, expires }.memory_bytes(text.len());
         self.add(id, StringMetadata { key_len, expires, bytes, weight: 1.0 }, || text.to_vec());

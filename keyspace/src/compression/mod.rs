@@ -17,23 +17,25 @@ mod pass;
 mod sample;
 mod train;
 
-pub use crate::compressor::{Compression, for_each_block};
-pub use crate::dictionary::{Compressed, CompressedString, CompressionTotals, DictionaryContent, LENGTHS};
-pub use estimate::{Estimator, Reservoir, SizeMeter, StringMetadata};
+pub use crate::compressor::{StringCompressor, for_each_block};
+pub use crate::dictionary::{
+    CompressedString, CompressedStringRef, CompressionTotals, DictionaryContent, LENGTHS,
+};
+pub use estimate::{CompressedSizeCalculator, ReservoirSample, SavingsEstimator, StringMetadata};
 pub use pass::{RecompressionPass, convert_key};
 pub use train::{TRAINING_BYTES, train};
 
-use crate::compressor::Codec;
+use crate::compressor::DictionaryCodec;
 use crate::db::Keyspace;
 use crate::dictionary::Dictionary;
-use sample::{DictionaryComparison, RandomStrings};
+use sample::{DictionaryComparison, StringSampler};
 use std::sync::Arc;
-use train::Trainer;
+use train::DictionaryTrainer;
 
 /// Recompressing all keys is worthwhile only if it saves more than `1 / MIN_GAIN_DIVISOR` of their memory.
 const MIN_GAIN_DIVISOR: usize = 32;
 
-/// Which dictionary [`Compression::review`] prefers if both are about equally good.
+/// Which dictionary [`StringCompressor::review`] prefers if both are about equally good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DictionaryPreference {
     /// Keep the current dictionary, because a small gain does not justify recompressing all keys.
@@ -42,8 +44,8 @@ pub enum DictionaryPreference {
     New,
 }
 
-/// The result of [`Compression::review`].
-pub enum ReviewOutcome {
+/// The result of [`StringCompressor::review`].
+pub enum DictionaryReviewOutcome {
     Unchanged,
     /// The dictionary stays, but a [`RecompressionPass`] would save memory.
     Convert,
@@ -51,7 +53,7 @@ pub enum ReviewOutcome {
     Replaced(RecompressionPass),
 }
 
-impl Compression {
+impl StringCompressor {
     /// Trains a dictionary on a sample of `keyspace`, and adopts it if it beats the current one. Calls `pace`
     /// frequently with the review's memory usage in bytes, so that the caller can throttle the work.
     ///
@@ -62,10 +64,10 @@ impl Compression {
         preference: DictionaryPreference,
         rng: &mut fastrand::Rng,
         pace: &mut dyn FnMut(usize),
-    ) -> ReviewOutcome {
+    ) -> DictionaryReviewOutcome {
         let current = self.codec.load_full();
-        let mut strings = RandomStrings::new(keyspace, rng.fork());
-        let mut trainer = Trainer::default();
+        let mut strings = StringSampler::new(keyspace, rng.fork());
+        let mut trainer = DictionaryTrainer::default();
         let mut pace = |bytes| pace(bytes + sample::WORK_BYTES);
         while !trainer.is_full()
             && let Some(string) = strings.next(&current, &mut || pace(trainer.memory_bytes()))
@@ -78,10 +80,10 @@ impl Compression {
             if current.dictionary.is_unused() {
                 self.codec.compare_and_swap(&current, Arc::default());
             }
-            return ReviewOutcome::Unchanged;
+            return DictionaryReviewOutcome::Unchanged;
         }
         let candidate = trainer.finish(&mut pace);
-        let strings = RandomStrings::new(keyspace, rng.fork()).favoring_long();
+        let strings = StringSampler::new(keyspace, rng.fork()).favoring_long();
         let DictionaryComparison { stored_bytes, old, new } =
             DictionaryComparison::of(strings, &current, &candidate, &mut || pace(sample::ENCODER_BYTES));
         let is_better = match preference {
@@ -89,11 +91,15 @@ impl Compression {
             DictionaryPreference::New => new.bytes <= old.bytes,
         };
         if is_better && let Some(conversion) = self.begin_trial(&current, candidate, new.incompressible()) {
-            return ReviewOutcome::Replaced(conversion);
+            return DictionaryReviewOutcome::Replaced(conversion);
         }
         let has_skipped = current.set_skipped(old.incompressible());
         let gains = old.bytes + stored_bytes / MIN_GAIN_DIVISOR < stored_bytes;
-        if has_skipped || gains { ReviewOutcome::Convert } else { ReviewOutcome::Unchanged }
+        if has_skipped || gains {
+            DictionaryReviewOutcome::Convert
+        } else {
+            DictionaryReviewOutcome::Unchanged
+        }
     }
 
     /// Adopts a dictionary, and returns the recompression pass that the caller must run. Returns `None` if the
@@ -104,14 +110,14 @@ impl Compression {
 
     fn begin_trial(
         &self,
-        current: &Arc<Codec>,
+        current: &Arc<DictionaryCodec>,
         content: DictionaryContent,
         skipped: u32,
     ) -> Option<RecompressionPass> {
         if content == current.dictionary.shared_content() {
             return None;
         }
-        let candidate = Arc::new(Codec::new(Dictionary::new(content)?));
+        let candidate = Arc::new(DictionaryCodec::new(Dictionary::new(content)?));
         candidate.set_skipped(skipped);
         // FLUSHALL resets the codec, so that no fragments of the flushed values survive in the dictionary. Adopt the
         // candidate only if the codec is still `current`, because the candidate may have been trained on those values.

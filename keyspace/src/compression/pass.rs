@@ -12,11 +12,11 @@
 //! **Invariant:** at no point do the strings need more memory than before the trial.
 
 use super::sample::SLOT_TIMEOUT;
-use crate::compressor::{Codec, Compression, KeyLayout};
+use crate::compressor::{DictionaryCodec, KeyLayout, StringCompressor};
 use crate::db::Keyspace;
-use crate::defrag::PassStatus;
+use crate::defrag::DefragPassStatus;
 use crate::entry::Entry;
-use crate::table::Item;
+use crate::table::TableItem;
 use protocol::Slot;
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ const STEP_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
 pub struct RecompressionPass {
-    position: Position,
+    position: KeyspaceCursor,
     trial: Option<DictionaryTrial>,
     freed_bytes: i64,
 }
 
 #[derive(Default)]
-struct Position {
+struct KeyspaceCursor {
     db: usize,
     slot: usize,
     /// The scan cursor within the slot.
@@ -41,15 +41,18 @@ struct Position {
 }
 
 struct DictionaryTrial {
-    previous: Arc<Codec>,
-    candidate: Arc<Codec>,
+    previous: Arc<DictionaryCodec>,
+    candidate: Arc<DictionaryCodec>,
     /// The net bytes that the candidate saves over all visited strings. Strings that would grow count negatively.
     gain_bytes: i64,
     needs_second_pass: bool,
 }
 
 impl RecompressionPass {
-    pub(super) fn with_trial(previous: Arc<Codec>, candidate: Arc<Codec>) -> RecompressionPass {
+    pub(super) fn with_trial(
+        previous: Arc<DictionaryCodec>,
+        candidate: Arc<DictionaryCodec>,
+    ) -> RecompressionPass {
         let trial = DictionaryTrial { previous, candidate, gain_bytes: 0, needs_second_pass: false };
         RecompressionPass { trial: Some(trial), ..RecompressionPass::default() }
     }
@@ -59,19 +62,19 @@ impl RecompressionPass {
     }
 
     /// Advances the pass by recompressing a small batch of strings in one slot.
-    pub fn step(&mut self, keyspace: &Keyspace) -> PassStatus {
+    pub fn step(&mut self, keyspace: &Keyspace) -> DefragPassStatus {
         let compression = keyspace.compression();
         let position = &mut self.position;
         let Some(db) = keyspace.db(position.db) else { return self.end_pass(compression) };
         let Some(slot) = db.key_counts().and_then(|key_counts| key_counts.next(position.slot)) else {
-            *position = Position { db: position.db + 1, ..Position::default() };
-            return PassStatus::Continues;
+            *position = KeyspaceCursor { db: position.db + 1, ..KeyspaceCursor::default() };
+            return DefragPassStatus::Continues;
         };
         if slot.index() != position.slot {
             position.slot = slot.index();
             position.cursor = 0;
         }
-        let Some(mut guard) = db.try_lock_for(slot, SLOT_TIMEOUT) else { return PassStatus::Blocked };
+        let Some(mut guard) = db.try_lock_for(slot, SLOT_TIMEOUT) else { return DefragPassStatus::Blocked };
         let (mut found, mut keys, mut bytes) = (Vec::<Box<[u8]>>::new(), 0, 0);
         loop {
             position.cursor = guard.scan(position.cursor, |entry| {
@@ -99,10 +102,10 @@ impl RecompressionPass {
             guard.entry_to_move(&key).into_iter().for_each(|entry| self.convert(compression, entry));
         }
         guard.unlock_fairly();
-        PassStatus::Continues
+        DefragPassStatus::Continues
     }
 
-    fn convert(&mut self, compression: &Compression, entry: &mut Entry) {
+    fn convert(&mut self, compression: &StringCompressor, entry: &mut Entry) {
         let Some(converted) = compression.converted(entry) else { return };
         let gain_bytes = memory_bytes(entry) - memory_bytes(&converted);
         if let Some(trial) = &mut self.trial {
@@ -116,16 +119,16 @@ impl RecompressionPass {
         *entry = converted;
     }
 
-    fn end_pass(&mut self, compression: &Compression) -> PassStatus {
+    fn end_pass(&mut self, compression: &StringCompressor) -> DefragPassStatus {
         match self.trial.take() {
             Some(trial) if trial.gain_bytes < 0 => {
                 compression.codec.compare_and_swap(&trial.candidate, trial.previous);
             }
             Some(trial) if trial.needs_second_pass => {}
-            _ => return PassStatus::Complete,
+            _ => return DefragPassStatus::Complete,
         }
-        self.position = Position::default();
-        PassStatus::Continues
+        self.position = KeyspaceCursor::default();
+        DefragPassStatus::Continues
     }
 }
 

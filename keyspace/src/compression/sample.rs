@@ -1,11 +1,11 @@
 //! Draws random strings from a keyspace, and compares two dictionaries on them. Strings are processed one at a time, so a
 //! large sample needs little memory.
 
-use crate::compressor::{Codec, KeyLayout, length_class};
+use crate::compressor::{DictionaryCodec, KeyLayout, length_class};
 use crate::db::Keyspace;
 use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use crate::hash::hash;
-use crate::table::Item;
+use crate::table::TableItem;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const SKIPPED_MIN_STRINGS: usize = 64;
 const LENGTH_CLASSES: usize = LENGTHS.end().ilog2() as usize + 1;
 /// Writes always try to compress strings of at least this length, because even a few successes save a lot of memory.
 const SKIPPED_MAX_BYTES: usize = 16 * 1024;
-/// The approximate memory usage of [`RandomStrings`].
+/// The approximate memory usage of [`StringSampler`].
 pub(super) const WORK_BYTES: usize = 128 * 1024;
 /// The approximate memory usage of the encoder for a [`DictionaryComparison`].
 pub(super) const ENCODER_BYTES: usize = 256 * 1024;
@@ -44,7 +44,7 @@ pub(super) struct SampledString {
 }
 
 /// Samples string values from all databases without repetition, including keys in slots that are still being imported.
-pub(super) struct RandomStrings<'k> {
+pub(super) struct StringSampler<'k> {
     keyspace: &'k Keyspace,
     rng: fastrand::Rng,
     /// Cumulative key counts, one per database.
@@ -55,7 +55,7 @@ pub(super) struct RandomStrings<'k> {
     favors_long: bool,
 }
 
-impl<'k> RandomStrings<'k> {
+impl<'k> StringSampler<'k> {
     pub(super) fn new(keyspace: &'k Keyspace, rng: fastrand::Rng) -> Self {
         let mut keys = 0;
         let ends = Vec::from_iter(keyspace.dbs().iter().map(|db| {
@@ -63,7 +63,7 @@ impl<'k> RandomStrings<'k> {
             keys
         }));
         let draws_left = MAX_DRAWS.min(4 * keys);
-        RandomStrings {
+        StringSampler {
             keyspace,
             rng,
             ends,
@@ -76,12 +76,16 @@ impl<'k> RandomStrings<'k> {
 
     /// Skips most short strings, so that a sample of limited size finds rare long ones.
     pub(super) fn favoring_long(self) -> Self {
-        RandomStrings { favors_long: true, ..self }
+        StringSampler { favors_long: true, ..self }
     }
 
     /// Returns the next sampled string. Calls `pace` before each draw, with no slot locked, so that the caller can
     /// throttle the work.
-    pub(super) fn next(&mut self, current: &Codec, pace: &mut dyn FnMut()) -> Option<SampledString> {
+    pub(super) fn next(
+        &mut self,
+        current: &DictionaryCodec,
+        pace: &mut dyn FnMut(),
+    ) -> Option<SampledString> {
         loop {
             self.draws_left = self.draws_left.checked_sub(1)?;
             pace();
@@ -91,7 +95,7 @@ impl<'k> RandomStrings<'k> {
         }
     }
 
-    fn draw(&mut self, current: &Codec) -> Option<SampledString> {
+    fn draw(&mut self, current: &DictionaryCodec) -> Option<SampledString> {
         let rank = self.rng.usize(..*self.ends.last()?);
         let index = self.ends.partition_point(|end| *end <= rank);
         let db = &self.keyspace.dbs()[index];
@@ -128,19 +132,19 @@ pub(super) struct DictionaryComparison {
 
 impl DictionaryComparison {
     pub(super) fn of(
-        mut strings: RandomStrings<'_>,
-        current: &Codec,
+        mut strings: StringSampler<'_>,
+        current: &DictionaryCodec,
         candidate: &DictionaryContent,
         pace: &mut dyn FnMut(),
     ) -> DictionaryComparison {
-        let candidate = Codec::new(Dictionary::for_measuring(candidate.clone()));
+        let candidate = DictionaryCodec::new(Dictionary::for_measuring(candidate.clone()));
         let mut result = DictionaryComparison::default();
         let mut compared_bytes = 0;
         while compared_bytes < COMPARED_BYTES
             && let Some(string) = strings.next(current, pace)
         {
             let stored_bytes = string.shape.memory_bytes(string.stored_len);
-            let bytes_with = |codec: &Codec| codec.memory_bytes(string.shape, &string.text);
+            let bytes_with = |codec: &DictionaryCodec| codec.memory_bytes(string.shape, &string.text);
             compared_bytes += string.text.len();
             result.stored_bytes += stored_bytes * string.weight;
             result.old.add(&string, if string.is_converted { stored_bytes } else { bytes_with(current) });

@@ -1,5 +1,5 @@
 use super::*;
-use crate::defrag::PassStatus;
+use crate::defrag::DefragPassStatus;
 use crate::entry::{Entry, NewValue, ValueRef};
 use fastrand::Rng;
 use protocol::Slot;
@@ -60,19 +60,19 @@ fn memory_bytes(keyspace: &Keyspace) -> usize {
     keyspace.dbs().iter().map(of_db).sum()
 }
 
-fn review(keyspace: &Keyspace, preference: DictionaryPreference) -> ReviewOutcome {
+fn review(keyspace: &Keyspace, preference: DictionaryPreference) -> DictionaryReviewOutcome {
     keyspace.compression().review(keyspace, preference, &mut Rng::with_seed(1), &mut |_| ())
 }
 
 fn convert(keyspace: &Keyspace) {
     let mut pass = RecompressionPass::default();
-    while pass.step(keyspace) != PassStatus::Complete {}
+    while pass.step(keyspace) != DefragPassStatus::Complete {}
 }
 
 fn trained() -> Keyspace {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| record(1, number));
-    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Replaced(_)));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), DictionaryReviewOutcome::Replaced(_)));
     convert(&keyspace);
     keyspace
 }
@@ -86,7 +86,7 @@ fn a_dictionary_shrinks_strings_that_do_not_repeat_themselves() {
     let keyspace = trained();
     assert!(memory_bytes(&keyspace) < plain_bytes / 2, "{} of {plain_bytes}", memory_bytes(&keyspace));
     assert_filled(&keyspace, 0, |number| record(1, number));
-    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), DictionaryReviewOutcome::Unchanged));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn other_data_gets_another_dictionary_and_the_old_one_goes_with_its_last_string(
     let exists = keyspace.compression().codec.load().dictionary.watch();
     let kept = copy(&keyspace, 0, "key:7");
     fill(&keyspace, 1, |number| record(2, number));
-    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Replaced(_)));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), DictionaryReviewOutcome::Replaced(_)));
     assert_filled(&keyspace, 0, |number| record(1, number));
     convert(&keyspace);
     assert!((0..2).all(|db| copy(&keyspace, db, "key:7").is_compressed()));
@@ -163,11 +163,11 @@ fn a_conversion_keeps_expiry_and_access_bits() {
 fn incompressible_lengths_are_skipped_until_a_sample_shows_a_gain() {
     let keyspace = keyspace();
     fill(&keyspace, 0, |number| noise(400, number));
-    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), DictionaryReviewOutcome::Unchanged));
     fill(&keyspace, 1, |_| vec![b'a'; 400]);
     set(&keyspace, 1, "longer", &[b'a'; 4000]);
     assert!(!copy(&keyspace, 1, "key:0").is_compressed() && copy(&keyspace, 1, "longer").is_compressed());
-    assert!(!matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
+    assert!(!matches!(review(&keyspace, DictionaryPreference::Current), DictionaryReviewOutcome::Unchanged));
     convert(&keyspace);
     assert!(!copy(&keyspace, 0, "key:0").is_compressed() && copy(&keyspace, 1, "key:0").is_compressed());
 }
@@ -199,7 +199,7 @@ fn a_dictionary_of_flushed_keys_is_not_taken() {
         &mut Rng::with_seed(1),
         &mut flush,
     );
-    assert!(keyspace.is_empty() && matches!(verdict, ReviewOutcome::Unchanged));
+    assert!(keyspace.is_empty() && matches!(verdict, DictionaryReviewOutcome::Unchanged));
     assert!(keyspace.compression().codec.load().dictionary.content().is_empty());
 }
 
@@ -211,8 +211,8 @@ fn an_old_dictionary_is_replaced_by_one_that_is_as_good() {
     keyspace.compression().set_dictionary(DictionaryContent(with_deleted_value.into()));
     convert(&keyspace);
     let exists = keyspace.compression().codec.load().dictionary.watch();
-    assert!(matches!(review(&keyspace, DictionaryPreference::Current), ReviewOutcome::Unchanged));
-    assert!(matches!(review(&keyspace, DictionaryPreference::New), ReviewOutcome::Replaced(_)));
+    assert!(matches!(review(&keyspace, DictionaryPreference::Current), DictionaryReviewOutcome::Unchanged));
+    assert!(matches!(review(&keyspace, DictionaryPreference::New), DictionaryReviewOutcome::Replaced(_)));
     convert(&keyspace);
     assert!(!exists());
 }
@@ -226,7 +226,7 @@ fn a_trial_never_inflates_the_keys_and_keeps_the_better_dictionary() {
         let (previous, before) = (keyspace.compression().dictionary().unwrap(), memory_bytes(&keyspace));
         let candidate = train((0..300).map(|number| record(2, number)));
         let mut conversion = keyspace.compression().try_dictionary(candidate.clone()).unwrap();
-        while conversion.step(&keyspace) != PassStatus::Complete {
+        while conversion.step(&keyspace) != DefragPassStatus::Complete {
             assert!(memory_bytes(&keyspace) <= before);
         }
         assert!(keyspace.compression().dictionary() == Some(if is_kept { candidate } else { previous }));
@@ -241,7 +241,7 @@ fn a_dictionary_covers_a_rare_layout_and_the_end_of_a_long_one() {
         39 => [noise(8000, 1), noise(50, number + 2)].concat(),
         _ => [noise(36_000, 0), noise(50, number + 2)].concat(),
     };
-    let meter = SizeMeter::new(train((0..400).map(page)));
+    let meter = CompressedSizeCalculator::new(train((0..400).map(page)));
     for text in [page(438), page(439)] {
         let bytes = meter.memory_bytes(10, false, &text);
         assert!(bytes < text.len() / 10, "{bytes} for {}", text.len());
@@ -259,7 +259,7 @@ fn an_encoded_dictionary_is_validated() {
 
 #[test]
 fn the_estimate_is_what_a_keyspace_needs() {
-    let (mut estimator, mut plain_bytes) = (Estimator::default(), 0);
+    let (mut estimator, mut plain_bytes) = (SavingsEstimator::default(), 0);
     for number in 0..300 {
         let (key, text) = (format!("key:{number}"), record(1, number));
         estimator.add_text(&key, key.len(), false, &text);
@@ -271,7 +271,7 @@ fn the_estimate_is_what_a_keyspace_needs() {
 
 #[test]
 fn the_training_announces_its_table_before_its_first_string() {
-    let (text, mut trainer, mut announced) = (noise(1 << 15, 0), Trainer::default(), Vec::new());
+    let (text, mut trainer, mut announced) = (noise(1 << 15, 0), DictionaryTrainer::default(), Vec::new());
     trainer.add(&text, &mut |_| ());
     trainer.finish(&mut |bytes| announced.push(bytes));
     // One call before the table exists, and one for each of the two passes over the string.

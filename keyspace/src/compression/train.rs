@@ -35,21 +35,21 @@ const MIN_PIECE_GRAMS: usize = 4;
 const MAX_PIECE_GRAMS: usize = 256;
 
 #[derive(Clone, Copy, Default)]
-struct GramCount {
+struct NgramCount {
     strings: u16,
     /// The 1-based index of the last string that contained this gram.
     last: u16,
 }
 
-struct GramCounts {
-    by_hash: Vec<GramCount>,
+struct NgramCountTable {
+    by_hash: Vec<NgramCount>,
     shift: u32,
     strings: u16,
     used_cells: usize,
     frequent_cells: usize,
 }
 
-impl GramCounts {
+impl NgramCountTable {
     /// Counts the grams of a string, and returns how many of them have just reached a count of `MIN_STRINGS`.
     fn add(&mut self, string: &[u8]) -> usize {
         self.strings += 1;
@@ -60,7 +60,7 @@ impl GramCounts {
             let count = self.of(gram);
             let is_first = count.last != number;
             used += usize::from(count.strings == 0);
-            *count = GramCount { strings: count.strings + u16::from(is_first), last: number };
+            *count = NgramCount { strings: count.strings + u16::from(is_first), last: number };
             frequent += usize::from(is_first & (count.strings == MIN_STRINGS));
         }
         self.used_cells += used;
@@ -80,7 +80,7 @@ impl GramCounts {
     }
 
     #[inline]
-    fn of(&mut self, gram: &[u8]) -> &mut GramCount {
+    fn of(&mut self, gram: &[u8]) -> &mut NgramCount {
         let index = self.index(gram);
         &mut self.by_hash[index]
     }
@@ -94,7 +94,7 @@ impl GramCounts {
 
 /// A substring of a kept string that is a candidate for the dictionary.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Piece {
+struct CandidateSubstring {
     score: u32,
     string: u16,
     len: u16,
@@ -104,23 +104,23 @@ struct Piece {
 /// Builds a dictionary from strings, which must be added in random order. Its methods regularly call `pace` with the
 /// trainer's memory usage in bytes.
 #[derive(Default)]
-pub(super) struct Trainer {
+pub(super) struct DictionaryTrainer {
     kept: Vec<Vec<u8>>,
     kept_bytes: usize,
     added_bytes: usize,
     /// The gram table. It is created only after the first strings are collected, so that a small sample gets a small
     /// table.
-    counts: Option<GramCounts>,
+    counts: Option<NgramCountTable>,
 }
 
-impl Trainer {
+impl DictionaryTrainer {
     pub(super) fn is_empty(&self) -> bool {
         self.kept.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
         let is_full =
-            |counts: &GramCounts| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
+            |counts: &NgramCountTable| counts.is_full() || usize::from(counts.strings) >= TRAINING_STRINGS;
         self.added_bytes >= TRAINING_BYTES || self.counts.as_ref().is_some_and(is_full)
     }
 
@@ -134,7 +134,7 @@ impl Trainer {
         // Ignore the tail of a long string: from there, most of the dictionary is outside LZ4's 64 KB window.
         let string = &string[..string.len().min(DICTIONARY_BYTES)];
         self.added_bytes += string.len();
-        let is_new = |counts: &mut GramCounts| counts.add(string) > string.len() / NEW_LAYOUT_DIVISOR;
+        let is_new = |counts: &mut NgramCountTable| counts.add(string) > string.len() / NEW_LAYOUT_DIVISOR;
         if self.counts.as_mut().is_none_or(is_new) && self.kept_bytes < KEPT_BYTES {
             self.kept_bytes += string.len();
             self.kept.push(string.to_vec());
@@ -144,15 +144,15 @@ impl Trainer {
         }
     }
 
-    fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> GramCounts {
+    fn count_kept(&self, pace: &mut dyn FnMut(usize)) -> NgramCountTable {
         let cells = (self.kept_bytes.min(FIRST_BYTES) / 2).max(1 << 12).next_power_of_two();
-        let memory_bytes = self.memory_bytes() + cells * size_of::<GramCount>();
+        let memory_bytes = self.memory_bytes() + cells * size_of::<NgramCount>();
         // The server exempts the memory reported through `pace` from `maxmemory`. Report the table's size before
         // allocating it, so that the allocation cannot cause evictions.
         pace(memory_bytes);
-        let by_hash = vec![GramCount::default(); cells];
+        let by_hash = vec![NgramCount::default(); cells];
         let shift = u64::BITS - cells.ilog2();
-        let mut counts = GramCounts { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
+        let mut counts = NgramCountTable { by_hash, shift, strings: 0, used_cells: 0, frequent_cells: 0 };
         for string in &self.kept {
             pace(memory_bytes);
             counts.add(string);
@@ -164,14 +164,14 @@ impl Trainer {
     pub(super) fn finish(mut self, pace: &mut dyn FnMut(usize)) -> DictionaryContent {
         let counts = self.counts.take().unwrap_or_else(|| self.count_kept(pace));
         let memory_bytes = self.memory_bytes() + size_of_val(&counts.by_hash[..]);
-        let pace = |pieces| pace(memory_bytes + pieces * size_of::<Piece>());
+        let pace = |pieces| pace(memory_bytes + pieces * size_of::<CandidateSubstring>());
         DictionaryContent(choose_pieces(&self.kept, counts, pace).into())
     }
 }
 
 /// Trains a dictionary as a server would. Requires: the strings are in random order.
 pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryContent {
-    let mut trainer = Trainer::default();
+    let mut trainer = DictionaryTrainer::default();
     let mut strings = strings.into_iter();
     while !trainer.is_full()
         && let Some(string) = strings.next()
@@ -183,7 +183,7 @@ pub fn train(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> DictionaryC
 
 /// Selects the best pieces and concatenates them into a dictionary. Regularly calls `pace` with the capacity of the
 /// candidate heap, in pieces.
-fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnMut(usize)) -> Vec<u8> {
+fn choose_pieces(strings: &[Vec<u8>], mut counts: NgramCountTable, mut pace: impl FnMut(usize)) -> Vec<u8> {
     let mut pieces = BinaryHeap::new();
     for (number, string) in (0..).zip(strings) {
         let most = pieces.len() + string.len() / MIN_PIECE_GRAMS;
@@ -201,7 +201,9 @@ fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnM
         // the best if its recomputed score is close to its stored score.
         match counts.score(text) {
             0 => {}
-            score if score < piece.score - piece.score / 8 => pieces.push(Piece { score, ..piece }),
+            score if score < piece.score - piece.score / 8 => {
+                pieces.push(CandidateSubstring { score, ..piece })
+            }
             _ if len + text.len() > DICTIONARY_BYTES => break,
             _ => {
                 text.windows(GRAM).for_each(|gram| counts.of(gram).strings = 0);
@@ -220,7 +222,12 @@ fn choose_pieces(strings: &[Vec<u8>], mut counts: GramCounts, mut pace: impl FnM
     Vec::from_iter(chosen.into_iter().map(|(_, text)| text)).concat()
 }
 
-fn find_pieces(counts: &mut GramCounts, number: u16, string: &[u8], pieces: &mut BinaryHeap<Piece>) {
+fn find_pieces(
+    counts: &mut NgramCountTable,
+    number: u16,
+    string: &[u8],
+    pieces: &mut BinaryHeap<CandidateSubstring>,
+) {
     let (mut grams, mut sum) = (0, 0);
     for at in 0..=(string.len() + 1).saturating_sub(GRAM) {
         let count = string.get(at..at + GRAM).map_or(0, |gram| counts.of(gram).strings);
@@ -228,7 +235,12 @@ fn find_pieces(counts: &mut GramCounts, number: u16, string: &[u8], pieces: &mut
             if grams >= MIN_PIECE_GRAMS {
                 let start = (at - grams) as u32;
                 let len = (grams + GRAM - 1) as u16;
-                pieces.push(Piece { score: sum * 16 / u32::from(len), string: number, len, start });
+                pieces.push(CandidateSubstring {
+                    score: sum * 16 / u32::from(len),
+                    string: number,
+                    len,
+                    start,
+                });
             }
             grams = 0;
             sum = 0;

@@ -1,7 +1,7 @@
-//! `Codec`: compresses strings with one dictionary.
+//! `DictionaryCodec`: compresses strings with one dictionary.
 
 use super::KeyLayout;
-use crate::dictionary::{Compressed, Dictionary, DictionaryContent, HEADER_BYTES, LENGTHS};
+use crate::dictionary::{CompressedStringRef, Dictionary, DictionaryContent, HEADER_BYTES, LENGTHS};
 use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_output_size};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -10,17 +10,17 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 const TABLE_ENTRIES: usize = 16 * 1024;
 
 #[derive(Default)]
-pub(crate) struct Codec {
+pub(crate) struct DictionaryCodec {
     pub dictionary: Dictionary,
     /// A bitmask of the [length classes](length_class) that writes leave uncompressed, because the last sample found no
     /// compressible strings in them.
     skipped: AtomicU32,
     /// A pool of idle encoders. Each holds a copy of the dictionary, so they are pooled per codec instead of per
     /// thread. The pool grows to the peak number of concurrent users.
-    idle: Mutex<Vec<Encoder>>,
+    idle: Mutex<Vec<Lz4Encoder>>,
 }
 
-struct Encoder {
+struct Lz4Encoder {
     lz4: DictCompressorN<TABLE_ENTRIES>,
     buffer: Vec<u8>,
 }
@@ -30,9 +30,9 @@ pub(crate) fn length_class(len: usize) -> usize {
     len.ilog2() as usize
 }
 
-impl Codec {
-    pub(crate) fn new(dictionary: Dictionary) -> Codec {
-        Codec { dictionary, ..Codec::default() }
+impl DictionaryCodec {
+    pub(crate) fn new(dictionary: Dictionary) -> DictionaryCodec {
+        DictionaryCodec { dictionary, ..DictionaryCodec::default() }
     }
 
     #[inline]
@@ -55,13 +55,13 @@ impl Codec {
         &self,
         shape: KeyLayout,
         text: &[u8],
-        store: impl FnOnce(Option<Compressed<'_>>) -> R,
+        store: impl FnOnce(Option<CompressedStringRef<'_>>) -> R,
     ) -> R {
         if !LENGTHS.contains(&text.len()) {
             return store(None);
         }
         let idle = self.idle.lock().pop();
-        let mut encoder = idle.unwrap_or_else(|| Encoder {
+        let mut encoder = idle.unwrap_or_else(|| Lz4Encoder {
             lz4: DictCompressorN::new(self.dictionary.content()),
             buffer: Vec::new(),
         });
@@ -76,8 +76,13 @@ impl Codec {
     }
 }
 
-impl Encoder {
-    fn encode(&mut self, dictionary: &Dictionary, shape: KeyLayout, text: &[u8]) -> Option<Compressed<'_>> {
+impl Lz4Encoder {
+    fn encode(
+        &mut self,
+        dictionary: &Dictionary,
+        shape: KeyLayout,
+        text: &[u8],
+    ) -> Option<CompressedStringRef<'_>> {
         let room_bytes = HEADER_BYTES + get_maximum_output_size(text.len());
         if self.buffer.len() < room_bytes + text.len() {
             self.buffer = vec![0; (room_bytes + text.len()).next_multiple_of(4096)];
@@ -95,14 +100,16 @@ impl Encoder {
         let is_right = decoded_len.is_ok_and(|len| len == text.len()) && decoded == text;
         debug_assert!(is_right, "the encoder has changed a string");
         stored[..HEADER_BYTES].copy_from_slice(&dictionary.header(text.len()));
-        is_right.then_some(Compressed(&stored[..len]))
+        is_right.then_some(CompressedStringRef(&stored[..len]))
     }
 }
 
 /// Compresses each of `texts` with `dictionary`, and calls `check` with the text, its LZ4 block and the decompressed
 /// result. Skips texts that stay uncompressed. Used to test against an independent decoder.
 pub fn for_each_block(dictionary: &[u8], texts: &[&[u8]], mut check: impl FnMut(&[u8], &[u8], &[u8])) {
-    let Some(codec) = Dictionary::new(DictionaryContent(dictionary.to_vec().into())).map(Codec::new) else {
+    let Some(codec) =
+        Dictionary::new(DictionaryContent(dictionary.to_vec().into())).map(DictionaryCodec::new)
+    else {
         return;
     };
     for text in texts {

@@ -1,13 +1,13 @@
-//! `Compression`: compresses new and existing strings with the current dictionary, which [`crate::compression`] trains.
+//! `StringCompressor`: compresses new and existing strings with the current dictionary, which [`crate::compression`] trains.
 
 mod codec;
 
 pub use codec::for_each_block;
-pub(crate) use codec::{Codec, length_class};
+pub(crate) use codec::{DictionaryCodec, length_class};
 
 use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use crate::entry::{Entry, NewValue, string_memory_bytes};
-use crate::table::Item;
+use crate::table::TableItem;
 use crate::types::string::StringRef;
 use arc_swap::ArcSwap;
 use std::sync::Arc;
@@ -31,9 +31,9 @@ impl KeyLayout {
 }
 
 /// A keyspace's string compression state: whether compression is enabled, and the current dictionary.
-pub struct Compression {
+pub struct StringCompressor {
     is_on: AtomicBool,
-    pub(crate) codec: ArcSwap<Codec>,
+    pub(crate) codec: ArcSwap<DictionaryCodec>,
     generation: AtomicU64,
 }
 
@@ -42,14 +42,14 @@ fn next_generation() -> u64 {
     LAST.fetch_add(1, Relaxed) + 1
 }
 
-impl Default for Compression {
+impl Default for StringCompressor {
     fn default() -> Self {
         let generation = AtomicU64::new(next_generation());
-        Compression { is_on: AtomicBool::new(false), codec: ArcSwap::default(), generation }
+        StringCompressor { is_on: AtomicBool::new(false), codec: ArcSwap::default(), generation }
     }
 }
 
-impl Compression {
+impl StringCompressor {
     #[inline]
     pub fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
@@ -78,7 +78,7 @@ impl Compression {
 
     /// Replaces the dictionary for new strings. A dictionary that is still being trained will not be adopted.
     pub fn set_dictionary(&self, content: DictionaryContent) {
-        self.codec.store(Arc::new(Codec::new(Dictionary::new(content).unwrap_or_default())));
+        self.codec.store(Arc::new(DictionaryCodec::new(Dictionary::new(content).unwrap_or_default())));
         self.generation.store(next_generation(), Relaxed);
     }
 
@@ -96,7 +96,7 @@ impl Compression {
     }
 
     /// Swaps dictionaries and generations with `other`. Called when two keyspaces swap their keys.
-    pub(crate) fn swap(&self, other: &Compression) {
+    pub(crate) fn swap(&self, other: &StringCompressor) {
         other.codec.store(self.codec.swap(other.codec.load_full()));
         other.generation.store(self.generation.swap(other.generation(), Relaxed), Relaxed);
     }
@@ -127,7 +127,7 @@ impl Compression {
         stored.unwrap_or_else(|store| store(value))
     }
 
-    /// Returns the entry's string if [`Compression::convert`] should try to compress it: the string has an eligible
+    /// Returns the entry's string if [`StringCompressor::convert`] should try to compress it: the string has an eligible
     /// length, and is not already compressed with the current dictionary.
     pub(crate) fn unconverted<'e>(&self, entry: &'e Entry) -> Option<StringRef<'e>> {
         let string = entry.compressible()?;

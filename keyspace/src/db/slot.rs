@@ -23,17 +23,17 @@ use std::ops::{Bound, Range};
 
 use protocol::{Module, ModuleSet};
 
-use crate::compressor::Compression;
-use crate::db::snapshot::{EVERYTHING, IncrementalSave, KeyChangeKind, StepLimit};
-use crate::defragmenter::{Defragmenter, ResumePoint, is_name_sparse};
+use crate::compressor::StringCompressor;
+use crate::db::snapshot::{EVERYTHING, IncrementalSave, KeyChangeKind, SaveStepLimit};
+use crate::defragmenter::{DefragResumePoint, Defragmenter, is_name_sparse};
 use crate::entry::{Entry, NewValue, RefMut};
 use crate::hash::hash;
 use crate::object::{Object, SharedObject, TypedValue};
-use crate::prefetch::Address;
-use crate::side::SideTables;
-use crate::table::{END, Item, Table};
+use crate::prefetch::PrefetchAddress;
+use crate::side::KeyClientTables;
+use crate::table::{END, Table, TableItem};
 use crate::types::LARGE_BYTES;
-use crate::types::deadlines::Deadlines;
+use crate::types::deadlines::ExpiryIndex;
 use crate::types::stream::StreamValue;
 
 /// The data of one slot. It is protected by the slot's lock.
@@ -44,7 +44,7 @@ pub struct SlotData {
     expires: u32,
     /// The ID of the last snapshot that saved this slot, or began saving it.
     pub(crate) epoch: u32,
-    extras: Option<Box<SlotExtras>>,
+    extras: Option<Box<OptionalSlotState>>,
 }
 
 /// What became of a key's previous value when it was overwritten.
@@ -58,8 +58,8 @@ pub enum OldValue {
 
 /// State that most slots do not need, allocated on demand.
 #[derive(Default)]
-struct SlotExtras {
-    side: Option<Box<SideTables>>,
+struct OptionalSlotState {
+    side: Option<Box<KeyClientTables>>,
     incremental_save: Option<Box<IncrementalSave>>,
     /// The progress of a snapshot of this slot alone, for slot migration. It is independent of `incremental_save`,
     /// which belongs to a snapshot of the whole keyspace.
@@ -67,7 +67,7 @@ struct SlotExtras {
     /// An index of the table regions that contain expiring keys. Used only if such keys are rare.
     expiring: Option<Box<expiring::ExpiryBitmap>>,
     /// For each hash or set with expiring fields, the earliest expiry.
-    timed: Deadlines,
+    timed: ExpiryIndex,
     /// The number of sets in `timed`.
     timed_sets: u32,
     /// The keys of [extended streams](StreamValue::is_extended). May include stale keys, which are removed lazily.
@@ -76,7 +76,7 @@ struct SlotExtras {
     modules: ModuleSet,
 }
 
-impl SlotExtras {
+impl OptionalSlotState {
     fn is_empty(&self) -> bool {
         self.side.is_none()
             && self.incremental_save.is_none()
@@ -136,13 +136,13 @@ impl SlotData {
 
     /// Returns the address of the bucket for `hash`, for prefetching.
     #[inline]
-    pub(crate) fn bucket_address(&self, hash: u64) -> Option<Address> {
+    pub(crate) fn bucket_address(&self, hash: u64) -> Option<PrefetchAddress> {
         self.table.bucket_address(hash)
     }
 
     /// Returns the address that a lookup of `hash` reads after the bucket, for prefetching.
     #[inline]
-    pub(crate) fn address_after_bucket(&self, hash: u64) -> Option<Address> {
+    pub(crate) fn address_after_bucket(&self, hash: u64) -> Option<PrefetchAddress> {
         self.table.address_after_bucket(hash, Entry::address)
     }
 
@@ -310,7 +310,11 @@ impl SlotData {
     }
 
     /// Returns the address that [`SlotData::sample`] usually reads first, for prefetching.
-    pub(crate) fn sample_address(&self, only_expiring: bool, ranks: &Range<usize>) -> Option<Address> {
+    pub(crate) fn sample_address(
+        &self,
+        only_expiring: bool,
+        ranks: &Range<usize>,
+    ) -> Option<PrefetchAddress> {
         self.table.address_of_parts(ranks, self.population(only_expiring))
     }
 
@@ -339,13 +343,13 @@ impl SlotData {
         self.table.memory_bytes() + self.table.iter().map(Entry::memory_bytes).sum::<usize>()
     }
 
-    /// Removes and returns all keys. The [`SideTables`] (watching, tracking and blocked clients) are kept.
+    /// Removes and returns all keys. The [`KeyClientTables`] (watching, tracking and blocked clients) are kept.
     pub fn take(&mut self) -> Table<Entry> {
         self.finish_incremental_save();
         self.expires = 0;
         if let Some(extras) = &mut self.extras {
             extras.expiring = None;
-            extras.timed = Deadlines::default();
+            extras.timed = ExpiryIndex::default();
             extras.timed_sets = 0;
             extras.streams.clear();
             extras.modules = ModuleSet::NONE;
@@ -396,13 +400,13 @@ impl SlotData {
     }
 
     #[inline]
-    pub fn side(&self) -> Option<&SideTables> {
+    pub fn side(&self) -> Option<&KeyClientTables> {
         self.extras.as_ref()?.side.as_deref()
     }
 
     /// Returns the side tables (watching, tracking and blocked clients), creating them if necessary. Call
     /// [`SlotData::trim`] after removing clients.
-    pub fn side_mut(&mut self) -> &mut SideTables {
+    pub fn side_mut(&mut self) -> &mut KeyClientTables {
         self.extras.get_or_insert_default().side.get_or_insert_default()
     }
 
@@ -494,7 +498,7 @@ fn module_of(value: &NewValue<'_>) -> Option<Module> {
 }
 
 #[inline]
-fn note_module(extras: &mut Option<Box<SlotExtras>>, module: Option<Module>) {
+fn note_module(extras: &mut Option<Box<OptionalSlotState>>, module: Option<Module>) {
     if let Some(module) = module {
         extras.get_or_insert_default().modules.insert(module);
     }
@@ -503,7 +507,7 @@ fn note_module(extras: &mut Option<Box<SlotExtras>>, module: Option<Module>) {
 /// Support for snapshots that save a slot in several steps ([`IncrementalSave`]).
 impl SlotData {
     /// The bytes that a slot allocates for an [`IncrementalSave`].
-    pub(crate) const INCREMENTAL_SAVE_BYTES: usize = crate::types::allocated(size_of::<SlotExtras>())
+    pub(crate) const INCREMENTAL_SAVE_BYTES: usize = crate::types::allocated(size_of::<OptionalSlotState>())
         + crate::types::allocated(size_of::<IncrementalSave>());
 
     pub(crate) fn start_incremental_save(&mut self, save: IncrementalSave) {
@@ -517,7 +521,7 @@ impl SlotData {
     }
 
     /// Saves the next batch of keys for the running snapshot. Returns true if none are left to save.
-    pub(crate) fn step_incremental_save(&mut self, portion: StepLimit) -> bool {
+    pub(crate) fn step_incremental_save(&mut self, portion: SaveStepLimit) -> bool {
         let Some(save) = self.extras.as_mut().and_then(|extras| extras.incremental_save.as_mut()) else {
             return true;
         };
@@ -533,7 +537,7 @@ impl SlotData {
     }
 
     /// Saves the next batch of keys for the snapshot of this slot alone. Returns true if none are left to save.
-    pub(crate) fn step_single_slot_save(&mut self, portion: StepLimit) -> bool {
+    pub(crate) fn step_single_slot_save(&mut self, portion: SaveStepLimit) -> bool {
         let Some(extras) = &mut self.extras else { return true };
         extras.single_slot_save.take_if(|save| save.step(&self.table, portion));
         let is_done = extras.single_slot_save.is_none();
@@ -593,10 +597,10 @@ impl SlotData {
     /// Defragments the slot's auxiliary indexes. Returns where to resume if the budget ran out.
     pub(crate) fn defragment_extras(
         &mut self,
-        from: ResumePoint,
+        from: DefragResumePoint,
         defragmenter: &mut Defragmenter,
-    ) -> Option<ResumePoint> {
-        let SlotExtras { side, timed, streams, .. } = defragmenter.boxed(self.extras.as_mut()?);
+    ) -> Option<DefragResumePoint> {
+        let OptionalSlotState { side, timed, streams, .. } = defragmenter.boxed(self.extras.as_mut()?);
         if let Some(side) = side {
             defragmenter.boxed(side);
         }
@@ -614,7 +618,7 @@ impl SlotData {
 pub struct EntryMut<'a> {
     entry: &'a mut Entry,
     expires: &'a mut u32,
-    extras: &'a mut Option<Box<SlotExtras>>,
+    extras: &'a mut Option<Box<OptionalSlotState>>,
 }
 
 impl<'a> EntryMut<'a> {
@@ -666,7 +670,7 @@ impl<'a> EntryMut<'a> {
     }
 
     /// Recompresses a string after it has been modified in place.
-    pub fn compress(&mut self, compression: &Compression) {
+    pub fn compress(&mut self, compression: &StringCompressor) {
         compression.convert(self.entry);
     }
 

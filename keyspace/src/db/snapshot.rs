@@ -30,22 +30,22 @@ use crate::db::slot::SlotData;
 use crate::db::{Db, Keyspace};
 use crate::entry::Entry;
 use crate::hash::hash;
-use crate::table::{Item, Table, position};
+use crate::table::{Table, TableItem, position};
 
 /// Limits how much one step saves. The step ends when either limit is reached.
 #[derive(Clone, Copy)]
-pub(crate) struct StepLimit {
+pub(crate) struct SaveStepLimit {
     keys: usize,
     bytes: usize,
 }
 
 /// A slot within these limits is saved in one step, because copying its keys takes no more memory than an
 /// [`IncrementalSave`] would.
-const SMALL_SLOT: StepLimit =
-    StepLimit { keys: 16, bytes: SlotData::INCREMENTAL_SAVE_BYTES + ChangeMarks::BUCKET_BYTES };
+const SMALL_SLOT: SaveStepLimit =
+    SaveStepLimit { keys: 16, bytes: SlotData::INCREMENTAL_SAVE_BYTES + ChangeMarkTable::BUCKET_BYTES };
 /// How much the snapshot thread saves each time it locks a slot.
-const WALK_STEP: StepLimit = StepLimit { keys: 64, bytes: 32 * 1024 };
-pub(crate) const EVERYTHING: StepLimit = StepLimit { keys: usize::MAX, bytes: usize::MAX };
+const WALK_STEP: SaveStepLimit = SaveStepLimit { keys: 64, bytes: 32 * 1024 };
+pub(crate) const EVERYTHING: SaveStepLimit = SaveStepLimit { keys: usize::MAX, bytes: usize::MAX };
 
 /// Receives the keys of a snapshot, from the walk and from commands.
 pub trait SlotSaver: Send + Sync {
@@ -264,16 +264,16 @@ enum ChangeMark {
     OldExpiry(Option<[u8; 8]>),
 }
 
-impl Item for ([u8; 8], ChangeMark) {
+impl TableItem for ([u8; 8], ChangeMark) {
     fn key(&self) -> &[u8] {
         &self.0
     }
 }
 
 #[derive(Default)]
-struct ChangeMarks(Table<([u8; 8], ChangeMark)>);
+struct ChangeMarkTable(Table<([u8; 8], ChangeMark)>);
 
-impl ChangeMarks {
+impl ChangeMarkTable {
     const BUCKET_BYTES: usize = 128;
 
     fn get(&self, key_hash: u64) -> Option<ChangeMark> {
@@ -305,13 +305,19 @@ pub(crate) struct IncrementalSave {
     /// Keys before this [`Table::scan`] position are already saved.
     cursor: u64,
     /// Marks for the changed keys that still exist and lie ahead of the cursor.
-    marks: ChangeMarks,
+    marks: ChangeMarkTable,
 }
 
 impl IncrementalSave {
     fn new(saver: &Arc<dyn SlotSaver>, db: usize, slot: Slot) -> IncrementalSave {
         saver.note_bookkeeping(SlotData::INCREMENTAL_SAVE_BYTES as isize);
-        IncrementalSave { saver: Arc::downgrade(saver), db, slot, cursor: 0, marks: ChangeMarks::default() }
+        IncrementalSave {
+            saver: Arc::downgrade(saver),
+            db,
+            slot,
+            cursor: 0,
+            marks: ChangeMarkTable::default(),
+        }
     }
 
     fn set_mark(&mut self, saver: &dyn SlotSaver, key_hash: u64, mark: Option<ChangeMark>) {
@@ -321,7 +327,7 @@ impl IncrementalSave {
     }
 
     /// Saves the next keys, up to about `portion` but at least one bucket. Returns true if all keys are saved.
-    pub(crate) fn step(&mut self, table: &Table<Entry>, portion: StepLimit) -> bool {
+    pub(crate) fn step(&mut self, table: &Table<Entry>, portion: SaveStepLimit) -> bool {
         let Some(saver) = self.saver.upgrade() else { return true };
         let expected_keys = portion.keys.min(WALK_STEP.keys);
         table.prefetch_scan(self.cursor, expected_keys, Entry::prefetch_with_value);

@@ -1,4 +1,4 @@
-//! `Block`: the raw allocation behind an entry, wrapped in a safe API.
+//! `EntryAllocation`: the raw allocation behind an entry, wrapped in a safe API.
 //!
 //! ```text
 //!  ptr ──▶ ┌────────┬────────────┬───────────┬────────┬────────────┬────────┬─────────┐
@@ -24,7 +24,7 @@ use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::{self, NonNull};
 use std::slice;
 
-use crate::dictionary::Compressed;
+use crate::dictionary::CompressedStringRef;
 use crate::object::SharedObject;
 use crate::types::allocated;
 use crate::types::bytes::INLINE_MAX;
@@ -34,7 +34,7 @@ pub(super) const WIDE_KEY: usize = 1 << (32 - KEY_SHIFT);
 pub(super) const WORD_BYTES: usize = 8;
 const STRING_BITS: u32 = INLINE_MAX.trailing_ones();
 const _: () = assert!(INLINE_MAX >> STRING_BITS == 0);
-/// The bit of `Header::lengths` that holds the highest access bit.
+/// The bit of `EntryHeader::lengths` that holds the highest access bit.
 const ACCESS_HIGH: u32 = 1 << STRING_BITS;
 const KEY_SHIFT: u32 = STRING_BITS + 1;
 
@@ -49,21 +49,21 @@ const OBJECT: u8 = 8;
 /// The upper four flag bits hold the tag of an inline value.
 const TAG_SHIFT: u32 = 4;
 /// The tag of a compressed string. Each stored string holds a reference to its compression dictionary. The caller must
-/// [add that reference](Compressed::retain) before storing the string, and the block releases it when the string is
+/// [add that reference](CompressedStringRef::retain) before storing the string, and the block releases it when the string is
 /// overwritten or freed.
 pub(super) const COMPRESSED: u8 = 7;
 
-pub(super) struct Block(NonNull<u8>);
+pub(super) struct EntryAllocation(NonNull<u8>);
 
-const _: () = assert!(size_of::<Option<Block>>() == WORD_BYTES);
+const _: () = assert!(size_of::<Option<EntryAllocation>>() == WORD_BYTES);
 const _: () = assert!(size_of::<Option<SharedObject>>() == WORD_BYTES);
-const _: () = assert!(size_of::<Header>() == WORD_BYTES);
-const _: () = assert!(BlockLayout { flags: 0, key_len: 16, string_len: 32 }.size() == 56);
+const _: () = assert!(size_of::<EntryHeader>() == WORD_BYTES);
+const _: () = assert!(EntryLayout { flags: 0, key_len: 16, string_len: 32 }.size() == 56);
 
 // SAFETY: a block has one owner, and its contents, bytes and a `SharedObject`, are Send (asserted below).
-unsafe impl Send for Block {}
+unsafe impl Send for EntryAllocation {}
 // SAFETY: shared access only reads, and `SharedObject` is Sync (asserted below).
-unsafe impl Sync for Block {}
+unsafe impl Sync for EntryAllocation {}
 
 const _: () = {
     const fn is_send_and_sync<T: Send + Sync>() {}
@@ -82,7 +82,7 @@ pub(super) enum StoredValue<'a, O> {
 }
 
 /// The decoded fields of a block. Reads of fields that the caller ignores are optimized away.
-pub(super) struct BlockFields<'a> {
+pub(super) struct EntryFields<'a> {
     pub access: u32,
     pub expire_at_ms: Option<i64>,
     pub key: &'a [u8],
@@ -90,33 +90,33 @@ pub(super) struct BlockFields<'a> {
 }
 
 /// The fields of a block that can be modified without changing its layout.
-pub(super) struct BlockFieldsMut<'a> {
-    header: &'a mut Header,
+pub(super) struct EntryFieldsMut<'a> {
+    header: &'a mut EntryHeader,
     pub expire_at_ms: Option<&'a mut i64>,
     /// The object, if the value is stored as one. The inner `Option` lets the caller take ownership of it.
     pub object: Option<&'a mut Option<SharedObject>>,
 }
 
-impl BlockFieldsMut<'_> {
+impl EntryFieldsMut<'_> {
     #[inline(always)]
     pub(super) fn set_access(self, access: u32) {
         self.header.set_access(access);
     }
 }
 
-impl Block {
+impl EntryAllocation {
     #[inline]
     pub(super) fn new(
         key: &[u8],
         value: StoredValue<'_, SharedObject>,
         expire_at_ms: Option<i64>,
         access: u32,
-    ) -> Block {
-        let shape = BlockLayout::of(key.len(), &value, expire_at_ms.is_some());
+    ) -> EntryAllocation {
+        let shape = EntryLayout::of(key.len(), &value, expire_at_ms.is_some());
         let layout = shape.layout();
         // SAFETY: the layout's size is nonzero, because every block has a header.
         let Some(memory) = NonNull::new(unsafe { alloc(layout) }) else { handle_alloc_error(layout) };
-        let mut block = Block(memory);
+        let mut block = EntryAllocation(memory);
         // SAFETY: the memory was just allocated for `shape`, which was computed from these contents. Nothing here
         // panics, so the block is not dropped before it is fully initialized.
         unsafe {
@@ -134,9 +134,9 @@ impl Block {
     pub(super) fn replace(&mut self, value: StoredValue<'_, SharedObject>, expire_at_ms: Option<i64>) {
         let old = self.shape();
         let access = self.parts().access;
-        let new = BlockLayout::of(old.key_len, &value, expire_at_ms.is_some());
+        let new = EntryLayout::of(old.key_len, &value, expire_at_ms.is_some());
         if (new.size(), new.key_at()) != (old.size(), old.key_at()) {
-            *self = Block::new(self.parts().key, value, expire_at_ms, access);
+            *self = EntryAllocation::new(self.parts().key, value, expire_at_ms, access);
             return;
         }
         self.release_string();
@@ -154,7 +154,7 @@ impl Block {
     #[inline(always)]
     unsafe fn write(
         &mut self,
-        shape: BlockLayout,
+        shape: EntryLayout,
         value: StoredValue<'_, SharedObject>,
         expire_at_ms: Option<i64>,
         access: u32,
@@ -164,7 +164,7 @@ impl Block {
         // SAFETY: `shape` has room for each field, and its words are aligned. `bytes` cannot overlap the block, because
         // `self` is borrowed mutably.
         unsafe {
-            self.at::<Header>(0).write(shape.header(access));
+            self.at::<EntryHeader>(0).write(shape.header(access));
             if let Some(at_ms) = expire_at_ms {
                 self.at::<i64>(shape.expire_at()).write(at_ms);
             }
@@ -181,7 +181,7 @@ impl Block {
     }
 
     #[inline(always)]
-    pub(super) fn parts(&self) -> BlockFields<'_> {
+    pub(super) fn parts(&self) -> EntryFields<'_> {
         let shape = self.shape();
         // SAFETY: by the module invariant, every field in `shape` is initialized. None changes while `self` is
         // borrowed.
@@ -194,8 +194,8 @@ impl Block {
                 let bytes = slice::from_raw_parts(self.at(shape.string_at()), shape.string_len);
                 StoredValue::String { bytes, tag: shape.flags >> TAG_SHIFT }
             };
-            BlockFields {
-                access: (*self.at::<Header>(0)).access(),
+            EntryFields {
+                access: (*self.at::<EntryHeader>(0)).access(),
                 expire_at_ms: shape.has(EXPIRES).then(|| *self.at(shape.expire_at())),
                 key: slice::from_raw_parts(self.at(shape.key_at()), shape.key_len),
                 value,
@@ -204,11 +204,11 @@ impl Block {
     }
 
     #[inline(always)]
-    pub(super) fn parts_mut(&mut self) -> BlockFieldsMut<'_> {
+    pub(super) fn parts_mut(&mut self) -> EntryFieldsMut<'_> {
         let shape = self.shape();
         // SAFETY: as in `parts`. The parts do not overlap, and `self` is borrowed mutably.
         unsafe {
-            BlockFieldsMut {
+            EntryFieldsMut {
                 header: &mut *self.at(0),
                 expire_at_ms: shape.has(EXPIRES).then(|| &mut *self.at(shape.expire_at())),
                 object: shape.has(OBJECT).then(|| &mut *self.at(shape.word_at())),
@@ -225,9 +225,9 @@ impl Block {
     #[inline(always)]
     fn release_string(&self) {
         #[inline(never)]
-        fn release(block: &Block) {
-            if let BlockFields { key, value: StoredValue::String { bytes, .. }, .. } = block.parts() {
-                let string = Compressed(bytes);
+        fn release(block: &EntryAllocation) {
+            if let EntryFields { key, value: StoredValue::String { bytes, .. }, .. } = block.parts() {
+                let string = CompressedStringRef(bytes);
                 string.release(super::saved_inline_bytes(string, key.len(), block.has_expiry()));
             }
         }
@@ -253,14 +253,14 @@ impl Block {
     }
 
     #[inline(always)]
-    fn shape(&self) -> BlockLayout {
+    fn shape(&self) -> EntryLayout {
         // SAFETY: every block begins with an aligned header. If `WIDE` is set, the key length follows it.
         let (header, key_len) = unsafe {
-            let header = *self.at::<Header>(0);
+            let header = *self.at::<EntryHeader>(0);
             let narrow = (header.lengths >> KEY_SHIFT) as usize;
             (header, if header.flags & WIDE == 0 { narrow } else { *self.at(WORD_BYTES) })
         };
-        BlockLayout { flags: header.flags, key_len, string_len: header.lengths as usize & INLINE_MAX }
+        EntryLayout { flags: header.flags, key_len, string_len: header.lengths as usize & INLINE_MAX }
     }
 
     #[inline(always)]
@@ -269,7 +269,7 @@ impl Block {
     }
 }
 
-impl Drop for Block {
+impl Drop for EntryAllocation {
     fn drop(&mut self) {
         self.release_string();
         drop(self.take_object());
@@ -281,14 +281,14 @@ impl Drop for Block {
 /// The first word of a block.
 #[derive(Clone, Copy)]
 #[repr(C, align(8))]
-struct Header {
+struct EntryHeader {
     flags: u8,
     access: [u8; 3],
     /// Key length in the high bits, then [`ACCESS_HIGH`], and string length in the low [`STRING_BITS`].
     lengths: u32,
 }
 
-impl Header {
+impl EntryHeader {
     #[inline(always)]
     fn access(&self) -> u32 {
         let [low, middle, high] = self.access;
@@ -306,15 +306,15 @@ impl Header {
 
 /// The properties that determine the layout and size of a block.
 #[derive(Clone, Copy)]
-struct BlockLayout {
+struct EntryLayout {
     flags: u8,
     key_len: usize,
     string_len: usize,
 }
 
-impl BlockLayout {
+impl EntryLayout {
     #[inline]
-    fn of(key_len: usize, value: &StoredValue<'_, SharedObject>, expires: bool) -> BlockLayout {
+    fn of(key_len: usize, value: &StoredValue<'_, SharedObject>, expires: bool) -> EntryLayout {
         let (value_flags, string_len) = match value {
             StoredValue::String { bytes, tag } => (tag << TAG_SHIFT, bytes.len()),
             StoredValue::Int(_) => (WORD, 0),
@@ -323,7 +323,7 @@ impl BlockLayout {
         assert!(string_len <= INLINE_MAX, "a longer string is an object");
         let expires = if expires { EXPIRES } else { 0 };
         let wide = if key_len >= WIDE_KEY { WIDE } else { 0 };
-        BlockLayout { flags: value_flags | expires | wide, key_len, string_len }
+        EntryLayout { flags: value_flags | expires | wide, key_len, string_len }
     }
 
     #[inline(always)]
@@ -367,10 +367,10 @@ impl BlockLayout {
     }
 
     #[inline]
-    fn header(self, access: u32) -> Header {
+    fn header(self, access: u32) -> EntryHeader {
         let key_len = if self.has(WIDE) { 0 } else { self.key_len as u32 };
         let lengths = key_len << KEY_SHIFT | self.string_len as u32;
-        let mut header = Header { flags: self.flags, access: [0; 3], lengths };
+        let mut header = EntryHeader { flags: self.flags, access: [0; 3], lengths };
         header.set_access(access);
         header
     }

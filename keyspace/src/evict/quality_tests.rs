@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::Slot;
 
-use super::{EvictionConfig, Evictor, Policy};
+use super::{EvictionConfig, EvictionPolicy, Evictor};
 use crate::access::{LfuConfig, lfu_with, lru};
 use crate::{Keyspace, NewValue, PartitionLayout};
 
@@ -14,7 +14,7 @@ const BURSTS: usize = 20;
 
 #[derive(Debug)]
 struct Scenario {
-    policy: Policy,
+    policy: EvictionPolicy,
     /// The share of each database in the keys.
     db_percents: &'static [usize],
     /// So many consecutive keys have one hash tag, and are used together.
@@ -33,9 +33,9 @@ impl Scenario {
         fn one_of<T: Copy>(rng: &mut fastrand::Rng, values: &[T]) -> T {
             values[rng.usize(..values.len())]
         }
-        let ranking = Policy::ALL.into_iter().filter(|policy| policy.uses_access_bits());
+        let ranking = EvictionPolicy::ALL.into_iter().filter(|policy| policy.uses_access_bits());
         Scenario {
-            policy: one_of(rng, &Vec::from_iter(ranking.chain([Policy::VolatileTtl; 3]))),
+            policy: one_of(rng, &Vec::from_iter(ranking.chain([EvictionPolicy::VolatileTtl; 3]))),
             db_percents: one_of(rng, &[&[100][..], &[100], &[97, 3], &[5, 95], &[2, 70, 20, 8]]),
             keys_per_tag: one_of(rng, &[1, 1, 10, 50]),
             burst: one_of(rng, &[1, 3, 10, 40]),
@@ -59,8 +59,8 @@ impl Scenario {
         let spread = |most: i64, rng: &mut fastrand::Rng| if self.is_tied { 0 } else { rng.i64(0..most) };
         match self.policy {
             policy if policy.is_lfu() => 5 + spread(4, rng),
-            Policy::VolatileTtl if self.is_tied => 2 * START_MS,
-            Policy::VolatileTtl => now_ms + [2_000, 86_400_000][rng.usize(..2)],
+            EvictionPolicy::VolatileTtl if self.is_tied => 2 * START_MS,
+            EvictionPolicy::VolatileTtl => now_ms + [2_000, 86_400_000][rng.usize(..2)],
             _ if is_first || self.is_tied => START_MS / 1_000 - spread(100, rng),
             _ => now_ms / 1_000,
         }
@@ -92,7 +92,7 @@ impl Cache for Balas<'_> {
             (format!("{{{}}}:{key}", key / self.scenario.keys_per_tag), self.scenario.policy);
         let mut slot = self.keyspace.dbs()[self.scenario.db_of(key)].lock_write(Slot::of(name.as_bytes()));
         let (expiry_ms, access) = match policy {
-            Policy::VolatileTtl => (worth, 0),
+            EvictionPolicy::VolatileTtl => (worth, 0),
             _ if policy.is_lfu() => (2 * START_MS, lfu_with(worth as u8, START_MS)),
             _ => (2 * START_MS, lru(worth * 1_000)),
         };

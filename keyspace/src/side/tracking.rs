@@ -2,7 +2,7 @@
 
 use super::ClientId;
 use crate::hash::hash;
-use crate::table::{Item, Table};
+use crate::table::{Table, TableItem};
 use crate::thin::ThinBytes;
 
 /// The clients for each key, sorted by ID.
@@ -18,7 +18,7 @@ struct TrackedKey {
     clients: ClientIdSet,
 }
 
-impl Item for Box<TrackedKey> {
+impl TableItem for Box<TrackedKey> {
     fn key(&self) -> &[u8] {
         &self.key
     }
@@ -104,11 +104,11 @@ impl TrackingClients {
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.by_key.iter().map(Item::key)
+        self.by_key.iter().map(TableItem::key)
     }
 
     pub fn random_key(&self, rng: &mut fastrand::Rng) -> Option<&[u8]> {
-        self.by_key.random(rng).map(Item::key)
+        self.by_key.random(rng).map(TableItem::key)
     }
 
     /// Scans one bucket of keys, and removes the clients for which `is_wanted` returns false. `is_wanted` is called

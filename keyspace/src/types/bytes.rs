@@ -1,4 +1,4 @@
-//! `PackBytes`: the bytes of a small collection.
+//! `PackedBytes`: the bytes of a small collection.
 //!
 //! A small collection is stored inline in its entry (see `entry.rs`). Commands operate on a temporary copy, using the
 //! same Rust types as for larger collections.
@@ -14,11 +14,11 @@ pub const INLINE_MAX: usize = 1023;
 
 /// The encoded bytes of a small collection. An empty collection borrows a constant, so it does not allocate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct PackBytes(Cow<'static, [u8]>);
+pub(crate) struct PackedBytes(Cow<'static, [u8]>);
 
-impl PackBytes {
+impl PackedBytes {
     pub(crate) const fn borrowed(bytes: &'static [u8]) -> Self {
-        PackBytes(Cow::Borrowed(bytes))
+        PackedBytes(Cow::Borrowed(bytes))
     }
 
     /// Returns the buffer for writing, with spare capacity for `extra_bytes`. Borrowed bytes are copied first.
@@ -69,13 +69,13 @@ impl PackBytes {
     }
 }
 
-impl From<Vec<u8>> for PackBytes {
+impl From<Vec<u8>> for PackedBytes {
     fn from(bytes: Vec<u8>) -> Self {
-        PackBytes(Cow::Owned(bytes))
+        PackedBytes(Cow::Owned(bytes))
     }
 }
 
-impl Deref for PackBytes {
+impl Deref for PackedBytes {
     type Target = [u8];
 
     #[inline]
@@ -84,7 +84,7 @@ impl Deref for PackBytes {
     }
 }
 
-impl PackBytes {
+impl PackedBytes {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         if let Cow::Owned(bytes) = &mut self.0 {
             defragmenter.vec(bytes);

@@ -26,7 +26,7 @@ const EMPTY_STRING: u64 = 9;
 const ROUNDED_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Default, Debug)]
-pub(super) struct Chunk {
+pub(super) struct ElementChunk {
     bytes: Box<[u8]>,
     data: Range<u32>,
     headers: Range<u32>,
@@ -53,7 +53,7 @@ impl EncodedSize {
 
 /// The position before an element, or after the last one. Adding or removing an earlier element invalidates it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Pos(EncodedSize);
+pub(super) struct ChunkPosition(EncodedSize);
 
 /// Returns the capacity to allocate for a chunk that must hold `bytes` bytes.
 fn capacity_of(bytes: usize) -> usize {
@@ -67,9 +67,9 @@ fn indices(range: &Range<u32>) -> Range<usize> {
 
 // ---- Reading ---------------------------------------------------------------------------------------------
 
-impl Chunk {
-    pub(super) fn with_capacity(bytes: usize) -> Chunk {
-        let mut chunk = Chunk::default();
+impl ElementChunk {
+    pub(super) fn with_capacity(bytes: usize) -> ElementChunk {
+        let mut chunk = ElementChunk::default();
         chunk.arrange(capacity_of(bytes), EncodedSize::default());
         chunk
     }
@@ -84,13 +84,13 @@ impl Chunk {
         self.bytes.len()
     }
 
-    pub(super) fn start(&self) -> Pos {
-        Pos::default()
+    pub(super) fn start(&self) -> ChunkPosition {
+        ChunkPosition::default()
     }
 
     #[inline]
-    pub(super) fn end(&self) -> Pos {
-        Pos(EncodedSize {
+    pub(super) fn end(&self) -> ChunkPosition {
+        ChunkPosition(EncodedSize {
             data: self.data.end - self.data.start,
             headers: self.headers.end - self.headers.start,
         })
@@ -98,10 +98,10 @@ impl Chunk {
 
     /// Returns the position `count` elements after `pos`, or the end.
     #[inline]
-    pub(super) fn after(&self, Pos(pos): Pos, count: usize) -> Pos {
+    pub(super) fn after(&self, ChunkPosition(pos): ChunkPosition, count: usize) -> ChunkPosition {
         let mut headers = &self.bytes[indices(&(self.headers.start..self.headers.end - pos.headers))];
         let data: usize = (0..count).map_while(|_| take_first(&mut headers)).map(data_len).sum();
-        Pos(EncodedSize {
+        ChunkPosition(EncodedSize {
             data: pos.data + data as u32,
             headers: self.end().0.headers - headers.len() as u32,
         })
@@ -109,10 +109,10 @@ impl Chunk {
 
     /// Returns the position `count` elements before `pos`, or the start.
     #[inline]
-    pub(super) fn before(&self, Pos(pos): Pos, count: usize) -> Pos {
+    pub(super) fn before(&self, ChunkPosition(pos): ChunkPosition, count: usize) -> ChunkPosition {
         let mut headers = &self.bytes[indices(&(self.headers.end - pos.headers..self.headers.end))];
         let data: usize = (0..count).map_while(|_| take_last(&mut headers)).map(data_len).sum();
-        Pos(EncodedSize { data: pos.data - data as u32, headers: headers.len() as u32 })
+        ChunkPosition(EncodedSize { data: pos.data - data as u32, headers: headers.len() as u32 })
     }
 
     #[inline]
@@ -121,7 +121,10 @@ impl Chunk {
     }
 
     #[inline]
-    pub(super) fn range(&self, Range { start: Pos(start), end: Pos(end) }: Range<Pos>) -> Iter<'_> {
+    pub(super) fn range(
+        &self,
+        Range { start: ChunkPosition(start), end: ChunkPosition(end) }: Range<ChunkPosition>,
+    ) -> Iter<'_> {
         let data = self.data.start + start.data..self.data.start + end.data;
         let headers = self.headers.end - end.headers..self.headers.end - start.headers;
         Iter { data: &self.bytes[indices(&data)], headers: &self.bytes[indices(&headers)] }
@@ -172,7 +175,7 @@ fn take_last(headers: &mut &[u8]) -> Option<u64> {
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
-impl Chunk {
+impl ElementChunk {
     #[inline(always)]
     pub(super) fn push_back(&mut self, element: Element<'_>) {
         write_data(self.push_header(header_of(element)), element);
@@ -194,19 +197,22 @@ impl Chunk {
         self.write_header(data_start, header_end, header)
     }
 
-    pub(super) fn insert(&mut self, pos: Pos, element: Element<'_>) {
+    pub(super) fn insert(&mut self, pos: ChunkPosition, element: Element<'_>) {
         if pos == self.end() {
             return self.push_back(element);
         }
         let header = header_of(element);
-        let (Pos(before), size) = (pos, EncodedSize::of(header));
+        let (ChunkPosition(before), size) = (pos, EncodedSize::of(header));
         if pos == self.start() {
             self.extend_front(size);
         } else {
             self.reserve_back(size);
             self.move_rest(
                 pos,
-                Pos(EncodedSize { data: before.data + size.data, headers: before.headers + size.headers }),
+                ChunkPosition(EncodedSize {
+                    data: before.data + size.data,
+                    headers: before.headers + size.headers,
+                }),
             );
         }
         let data =
@@ -226,7 +232,7 @@ impl Chunk {
     }
 
     #[inline]
-    pub(super) fn remove(&mut self, Range { start, end }: Range<Pos>) {
+    pub(super) fn remove(&mut self, Range { start, end }: Range<ChunkPosition>) {
         if start == self.start() {
             self.data.start += end.0.data;
             self.headers.end -= end.0.headers;
@@ -236,7 +242,7 @@ impl Chunk {
     }
 
     /// Returns the data bytes from `pos` to the end, so that the caller can modify a string in place.
-    pub(super) fn data_from(&mut self, Pos(pos): Pos) -> &mut [u8] {
+    pub(super) fn data_from(&mut self, ChunkPosition(pos): ChunkPosition) -> &mut [u8] {
         &mut self.bytes[indices(&(self.data.start + pos.data..self.data.end))]
     }
 
@@ -282,7 +288,7 @@ impl Chunk {
 
     /// Moves all elements after `from`, so that they begin at `to`.
     #[inline]
-    fn move_rest(&mut self, Pos(from): Pos, Pos(to): Pos) {
+    fn move_rest(&mut self, ChunkPosition(from): ChunkPosition, ChunkPosition(to): ChunkPosition) {
         let data = self.data.start + from.data..self.data.end;
         let headers = self.headers.start..self.headers.end - from.headers;
         self.data.end = self.data.end - from.data + to.data;
@@ -307,7 +313,7 @@ impl Chunk {
     /// free space goes after the last element.
     #[cold]
     fn arrange(&mut self, capacity: usize, front: EncodedSize) {
-        let Pos(used) = self.end();
+        let ChunkPosition(used) = self.end();
         let old_data = indices(&self.data);
         let old_headers = indices(&self.headers);
         let headers_end = capacity as u32 - front.headers;
@@ -401,7 +407,7 @@ fn integer(data: &[u8]) -> i64 {
     lower.iter().rev().fold(i64::from(highest as i8), |value, &byte| value << 8 | i64::from(byte))
 }
 
-impl Chunk {
+impl ElementChunk {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         defragmenter.bytes(&mut self.bytes);
     }
@@ -427,7 +433,7 @@ mod tests {
         for seed in 0..200 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let text: Vec<u8> = (0..17_000).map(|_| rng.u8(..)).collect();
-            let (mut chunk, mut model) = (Chunk::with_capacity(rng.usize(..200)), Vec::new());
+            let (mut chunk, mut model) = (ElementChunk::with_capacity(rng.usize(..200)), Vec::new());
             for _ in 0..300 {
                 let index = [0, model.len(), rng.usize(..=model.len())][rng.usize(..3)];
                 let pos = chunk.after(chunk.start(), index);

@@ -4,9 +4,9 @@
 //! the hashes of individual items, so that it can process a value in parts and subtract expired fields.
 
 use super::ExpiringFields;
-use super::hash::Field;
+use super::hash::HashField;
 use super::json::JsonValue;
-use super::list::End;
+use super::list::ListEnd;
 use super::listpack::Element;
 use super::object::Object;
 use super::stream::{self, StreamId};
@@ -26,8 +26,8 @@ pub enum ContentItem<'a> {
         name: Element<'a>,
         score: f64,
     },
-    Field(Field<'a>),
-    StreamEntry(stream::Entry<'a>),
+    Field(HashField<'a>),
+    StreamEntry(stream::StreamEntry<'a>),
     Json(&'a JsonValue),
 }
 
@@ -37,11 +37,11 @@ impl Object {
         match self {
             Object::String(string) => visit(ContentItem::String(&string.to_bytes())),
             Object::List(list) => {
-                list.visit(0..list.len(), End::Head, |element| visit(ContentItem::ListElement(element)));
+                list.visit(0..list.len(), ListEnd::Head, |element| visit(ContentItem::ListElement(element)));
             }
             Object::Set(set) => match set.timed_fields() {
                 Some(timed) => {
-                    for Field { name, expires_at_ms, .. } in timed.fields() {
+                    for HashField { name, expires_at_ms, .. } in timed.fields() {
                         visit(ContentItem::Member { name, expires_at_ms });
                     }
                 }

@@ -1,4 +1,4 @@
-//! `Deadlines`: an index of a hash table's items, ordered by expiry time.
+//! `ExpiryIndex`: an index of a hash table's items, ordered by expiry time.
 //!
 //! It indexes the fields of a large Redis hash, and the keys in a slot that have expiring fields. Item names are not
 //! stored: a deadline holds the low bits of the name's hash code, which identify the bucket that contains the item.
@@ -7,7 +7,7 @@ use super::ordered::OrderedMap;
 use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
 
-/// An item's expiry time, and the hash bits that locate its bucket. Several items can have equal `Deadline`s, though
+/// An item's expiry time, and the hash bits that locate its bucket. Several items can have equal `ExpiryIndexEntry`s, though
 /// this is rare.
 ///
 /// Deadlines in the same millisecond sort by `hash`, so its high bits determine the order in which items are removed,
@@ -15,14 +15,14 @@ use crate::hash::hash;
 /// spread over the buckets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(C, packed(4))]
-pub(crate) struct Deadline {
+pub(crate) struct ExpiryIndexEntry {
     at_ms: i64,
     hash: u32,
 }
 
-impl Deadline {
-    pub(crate) fn new(at_ms: i64, name: &[u8]) -> Deadline {
-        Deadline { at_ms, hash: hash(name) as u32 }
+impl ExpiryIndexEntry {
+    pub(crate) fn new(at_ms: i64, name: &[u8]) -> ExpiryIndexEntry {
+        ExpiryIndexEntry { at_ms, hash: hash(name) as u32 }
     }
 
     pub(crate) fn at_ms(self) -> i64 {
@@ -36,14 +36,14 @@ impl Deadline {
 
     /// Returns whether this deadline matches an item's expiry and name.
     pub(crate) fn is_of(self, at_ms: i64, name: &[u8]) -> bool {
-        at_ms == self.at_ms() && self == Deadline::new(at_ms, name)
+        at_ms == self.at_ms() && self == ExpiryIndexEntry::new(at_ms, name)
     }
 }
 
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Deadlines(OrderedMap<Deadline>);
+pub(crate) struct ExpiryIndex(OrderedMap<ExpiryIndexEntry>);
 
-impl Deadlines {
+impl ExpiryIndex {
     #[inline]
     pub(crate) fn len(&self) -> usize {
         self.0.len()
@@ -54,24 +54,24 @@ impl Deadlines {
         self.0.is_empty()
     }
 
-    pub(crate) fn first(&self) -> Option<Deadline> {
+    pub(crate) fn first(&self) -> Option<ExpiryIndexEntry> {
         self.0.first_key()
     }
 
     /// Returns the number of deadlines earlier than `ms`.
     pub(crate) fn count_before(&self, ms: i64) -> usize {
-        self.0.rank(Deadline { at_ms: ms, hash: 0 })
+        self.0.rank(ExpiryIndexEntry { at_ms: ms, hash: 0 })
     }
 
     /// Returns the distinct deadlines in order, starting at rank `skipped`.
-    pub(crate) fn distinct_from(&self, skipped: usize) -> impl Iterator<Item = Deadline> {
+    pub(crate) fn distinct_from(&self, skipped: usize) -> impl Iterator<Item = ExpiryIndexEntry> {
         let mut previous = None;
         let all = self.0.iter_from_rank(skipped).map(|(deadline, ())| deadline);
         all.filter(move |&deadline| previous.replace(deadline) != Some(deadline))
     }
 
     /// Returns the deadline at `rank`, and the number of equal deadlines that precede it.
-    pub(crate) fn at_rank(&self, rank: usize) -> Option<(Deadline, usize)> {
+    pub(crate) fn at_rank(&self, rank: usize) -> Option<(ExpiryIndexEntry, usize)> {
         let (deadline, ()) = self.0.iter_from_rank(rank).next()?;
         Some((deadline, rank - self.0.rank(deadline)))
     }
@@ -82,11 +82,11 @@ impl Deadlines {
             return;
         }
         if let Some(old_ms) = old_ms {
-            let removed = self.0.remove(Deadline::new(old_ms, name));
+            let removed = self.0.remove(ExpiryIndexEntry::new(old_ms, name));
             debug_assert!(removed.is_some(), "an expiry has changed without its deadline");
         }
         if let Some(new_ms) = new_ms {
-            self.0.add(Deadline::new(new_ms, name), ());
+            self.0.add(ExpiryIndexEntry::new(new_ms, name), ());
         }
     }
 

@@ -57,7 +57,7 @@ macro_rules! value_types {
             }
 
             /// Creates a collection from the result of [`Object::pack`].
-            pub(crate) fn from_pack(packing: Packing, bytes: PackBytes) -> Object {
+            pub(crate) fn from_pack(packing: Packing, bytes: PackedBytes) -> Object {
                 match packing {
                     $($($(Packing::$packing)|+ => Object::$variant(FromPack::from_pack(packing, bytes)),)?)+
                 }

@@ -14,7 +14,7 @@
 //!
 //! **Invariant:** the canonical text of an `i64` is stored as an integer, so equal keys have equal bytes.
 
-use super::bytes::{INLINE_MAX, PackBytes};
+use super::bytes::{INLINE_MAX, PackedBytes};
 use super::chunk::{data_len, decode, element_len, header_of, write_data};
 use super::listpack::{self, Element, Listpack, MAX_SAFE_BYTES};
 use super::{allocated, varint};
@@ -32,7 +32,7 @@ const HASHTABLE_MAX_BYTES: usize = 2048;
 /// A sequence of records with `PARTS` elements each. A record's first element is its key.
 #[derive(Clone, Debug)]
 pub struct FlatRecords<const PARTS: usize> {
-    bytes: PackBytes,
+    bytes: PackedBytes,
 }
 
 /// The position of a record. Any change to the collection invalidates the position.
@@ -44,7 +44,7 @@ pub(super) struct RecordPosition {
 
 impl<const PARTS: usize> Default for FlatRecords<PARTS> {
     fn default() -> Self {
-        FlatRecords { bytes: PackBytes::borrowed(&[0]) }
+        FlatRecords { bytes: PackedBytes::borrowed(&[0]) }
     }
 }
 
@@ -52,11 +52,11 @@ impl<const PARTS: usize> Default for FlatRecords<PARTS> {
 
 impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Wraps encoded records without validating them. Requires: `bytes` came from [`FlatRecords::pack_bytes`].
-    pub(super) fn from_valid(bytes: PackBytes) -> Self {
+    pub(super) fn from_valid(bytes: PackedBytes) -> Self {
         FlatRecords { bytes }
     }
 
-    pub(super) fn pack_bytes(&self) -> &PackBytes {
+    pub(super) fn pack_bytes(&self) -> &PackedBytes {
         &self.bytes
     }
 

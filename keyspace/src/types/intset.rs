@@ -8,14 +8,14 @@
 //! needs it, and never shrinks.
 
 use crate::defragmenter::Defragmenter;
-use crate::types::Corrupt;
-use crate::types::bytes::PackBytes;
+use crate::types::CorruptEncoding;
+use crate::types::bytes::PackedBytes;
 
 const HEADER_LEN: usize = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Intset {
-    bytes: PackBytes,
+    bytes: PackedBytes,
 }
 
 impl Default for Intset {
@@ -37,41 +37,41 @@ fn width_for(value: i64) -> usize {
 
 impl Intset {
     pub fn new() -> Self {
-        Intset { bytes: PackBytes::borrowed(&[2, 0, 0, 0, 0, 0, 0, 0]) }
+        Intset { bytes: PackedBytes::borrowed(&[2, 0, 0, 0, 0, 0, 0, 0]) }
     }
 
     /// Wraps `bytes` without validating them. Requires: they are a valid intset.
-    pub(crate) fn from_valid(bytes: PackBytes) -> Self {
+    pub(crate) fn from_valid(bytes: PackedBytes) -> Self {
         Intset { bytes }
     }
 
-    pub(crate) fn pack_bytes(&self) -> &PackBytes {
+    pub(crate) fn pack_bytes(&self) -> &PackedBytes {
         &self.bytes
     }
 
     /// Creates an intset from untrusted bytes, validating them first. Rejects an empty intset, because empty sets are
     /// never saved.
-    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, Corrupt> {
+    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, CorruptEncoding> {
         Self::validate(&bytes)?;
         Ok(Intset { bytes: bytes.into() })
     }
 
     /// Checks untrusted bytes and returns the number of integers. Allocates no memory.
-    pub fn validate(bytes: &[u8]) -> Result<usize, Corrupt> {
+    pub fn validate(bytes: &[u8]) -> Result<usize, CorruptEncoding> {
         if bytes.len() < HEADER_LEN {
-            return Err(Corrupt { offset: bytes.len() });
+            return Err(CorruptEncoding { offset: bytes.len() });
         }
         let width = match header_word(bytes, 0) {
             width @ (2 | 4 | 8) => width as usize,
-            _ => return Err(Corrupt { offset: 0 }),
+            _ => return Err(CorruptEncoding { offset: 0 }),
         };
         let count = header_word(bytes, 4) as usize;
         if count == 0 || count.checked_mul(width) != Some(bytes.len() - HEADER_LEN) {
-            return Err(Corrupt { offset: 4 });
+            return Err(CorruptEncoding { offset: 4 });
         }
         let integers = bytes[HEADER_LEN..].chunks_exact(width).map(read);
         match integers.clone().zip(integers.skip(1)).position(|(left, right)| left >= right) {
-            Some(index) => Err(Corrupt { offset: HEADER_LEN + (index + 1) * width }),
+            Some(index) => Err(CorruptEncoding { offset: HEADER_LEN + (index + 1) * width }),
             None => Ok(count),
         }
     }

@@ -2,7 +2,7 @@
 
 /// Encoding thresholds, passed to every operation that can grow a collection. The defaults match Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Limits {
+pub struct EncodingLimits {
     /// Positive: the maximum number of elements per list node. Negative: the maximum size of a node, from -1
     /// for 4 KB to -5 for 64 KB.
     pub list_max_listpack_size: i32,
@@ -28,9 +28,9 @@ pub struct Limits {
     pub hll_sparse_max_bytes: usize,
 }
 
-impl Default for Limits {
+impl Default for EncodingLimits {
     fn default() -> Self {
-        Limits {
+        EncodingLimits {
             list_max_listpack_size: -2,
             list_compress_depth: 0,
             list_plain_node_bytes: 1 << 30,

@@ -20,9 +20,9 @@
 //! **Invariant:** the bytes of a [`Listpack`] are valid. They were either written by this module or fully validated.
 
 use crate::defragmenter::Defragmenter;
-use crate::types::bytes::PackBytes;
+use crate::types::bytes::PackedBytes;
 use crate::types::number::parse_i64;
-use crate::types::{Corrupt, copy_text};
+use crate::types::{CorruptEncoding, copy_text};
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -103,11 +103,11 @@ impl<'a> Element<'a> {
 
 /// The offset of an entry. It is valid until the listpack changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Pos(u32);
+pub struct EntryOffset(u32);
 
-impl Pos {
+impl EntryOffset {
     fn at(offset: usize) -> Self {
-        Pos(offset as u32)
+        EntryOffset(offset as u32)
     }
 
     fn offset(self) -> usize {
@@ -117,7 +117,7 @@ impl Pos {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listpack {
-    bytes: PackBytes,
+    bytes: PackedBytes,
 }
 
 impl Default for Listpack {
@@ -131,11 +131,11 @@ impl Default for Listpack {
 impl Listpack {
     /// Creates an empty listpack without allocating.
     pub fn new() -> Self {
-        Listpack { bytes: PackBytes::borrowed(&EMPTY) }
+        Listpack { bytes: PackedBytes::borrowed(&EMPTY) }
     }
 
     /// Wraps `bytes` without validating them. Requires: they are a valid listpack.
-    pub(crate) fn from_valid(bytes: PackBytes) -> Self {
+    pub(crate) fn from_valid(bytes: PackedBytes) -> Self {
         Listpack { bytes }
     }
 
@@ -147,7 +147,7 @@ impl Listpack {
     }
 
     /// Creates a listpack from untrusted bytes, validating them first. Accepts both `BacklenEncoding` formats.
-    pub fn from_bytes(mut bytes: Vec<u8>) -> Result<Self, Corrupt> {
+    pub fn from_bytes(mut bytes: Vec<u8>) -> Result<Self, CorruptEncoding> {
         if let Err(error) = Self::validate(&bytes) {
             bytes = with_long_backlens(&bytes).ok_or(error)?;
             Self::validate(&bytes)?;
@@ -156,24 +156,24 @@ impl Listpack {
     }
 
     /// Checks untrusted bytes and returns the number of elements. Allocates no memory.
-    pub fn validate(bytes: &[u8]) -> Result<usize, Corrupt> {
+    pub fn validate(bytes: &[u8]) -> Result<usize, CorruptEncoding> {
         let end = match bytes.len().checked_sub(1) {
             Some(end) if end >= HEADER_LEN && bytes[end] == END => end,
-            _ => return Err(Corrupt { offset: bytes.len() }),
+            _ => return Err(CorruptEncoding { offset: bytes.len() }),
         };
         if total_bytes(bytes) != bytes.len() {
-            return Err(Corrupt { offset: 0 });
+            return Err(CorruptEncoding { offset: 0 });
         }
         let mut at = HEADER_LEN;
         let mut count = 0;
         while at < end {
-            at = validate_entry(&bytes[..end], at).ok_or(Corrupt { offset: at })?;
+            at = validate_entry(&bytes[..end], at).ok_or(CorruptEncoding { offset: at })?;
             count += 1;
         }
         match header_count(bytes) {
             COUNT_UNKNOWN => Ok(count),
             stated if stated as usize == count => Ok(count),
-            _ => Err(Corrupt { offset: 4 }),
+            _ => Err(CorruptEncoding { offset: 4 }),
         }
     }
 
@@ -182,7 +182,7 @@ impl Listpack {
         &self.bytes
     }
 
-    pub(crate) fn pack_bytes(&self) -> &PackBytes {
+    pub(crate) fn pack_bytes(&self) -> &PackedBytes {
         &self.bytes
     }
 
@@ -224,42 +224,42 @@ impl Listpack {
         self.bytes.len() - 1
     }
 
-    fn pos(&self, offset: usize) -> Option<Pos> {
-        (offset < self.end()).then(|| Pos::at(offset))
+    fn pos(&self, offset: usize) -> Option<EntryOffset> {
+        (offset < self.end()).then(|| EntryOffset::at(offset))
     }
 
-    pub fn first(&self) -> Option<Pos> {
+    pub fn first(&self) -> Option<EntryOffset> {
         self.pos(HEADER_LEN)
     }
 
-    pub fn last(&self) -> Option<Pos> {
+    pub fn last(&self) -> Option<EntryOffset> {
         self.before(self.end())
     }
 
-    pub fn next(&self, pos: Pos) -> Option<Pos> {
+    pub fn next(&self, pos: EntryOffset) -> Option<EntryOffset> {
         self.pos(self.after(pos))
     }
 
-    pub fn prev(&self, pos: Pos) -> Option<Pos> {
+    pub fn prev(&self, pos: EntryOffset) -> Option<EntryOffset> {
         self.before(pos.offset())
     }
 
     /// Returns the offset after the entry.
-    fn after(&self, pos: Pos) -> usize {
+    fn after(&self, pos: EntryOffset) -> usize {
         pos.offset() + entry_len(&self.bytes, pos.offset())
     }
 
     /// Returns the entry that ends at `offset`.
-    fn before(&self, offset: usize) -> Option<Pos> {
-        (offset > HEADER_LEN).then(|| Pos::at(offset - last_entry_len(&self.bytes[..offset])))
+    fn before(&self, offset: usize) -> Option<EntryOffset> {
+        (offset > HEADER_LEN).then(|| EntryOffset::at(offset - last_entry_len(&self.bytes[..offset])))
     }
 
-    pub fn at(&self, pos: Pos) -> Element<'_> {
+    pub fn at(&self, pos: EntryOffset) -> Element<'_> {
         decode(&self.bytes, pos.offset()).0
     }
 
     /// Returns the position of the element at `index`; -1 is the last one. Searches from the nearer end.
-    pub fn seek(&self, index: i64) -> Option<Pos> {
+    pub fn seek(&self, index: i64) -> Option<EntryOffset> {
         let count = header_count(&self.bytes);
         let mut index = index;
         if count != COUNT_UNKNOWN {
@@ -286,7 +286,7 @@ impl Listpack {
     }
 
     /// Returns the position of the first element equal to `text`. Compares only every `stride`-th element.
-    pub fn find(&self, text: &[u8], stride: usize) -> Option<Pos> {
+    pub fn find(&self, text: &[u8], stride: usize) -> Option<EntryOffset> {
         let wanted_int = parse_i64(text);
         let mut at = HEADER_LEN;
         let end = self.end();
@@ -297,7 +297,7 @@ impl Listpack {
                 Element::Bytes(_) => element.is(text),
             };
             if found {
-                return Some(Pos::at(at));
+                return Some(EntryOffset::at(at));
             }
             at += encoded_len + backlen_len(encoded_len);
             for _ in 1..stride {
@@ -349,11 +349,11 @@ pub struct Iter<'a> {
 
 impl<'a> Iter<'a> {
     #[inline(always)]
-    pub fn next_with_pos(&mut self) -> Option<(Pos, Element<'a>)> {
+    pub fn next_with_pos(&mut self) -> Option<(EntryOffset, Element<'a>)> {
         if self.front >= self.back {
             return None;
         }
-        let pos = Pos::at(self.front);
+        let pos = EntryOffset::at(self.front);
         let (element, encoded_len) = decode(self.bytes, self.front);
         self.front += encoded_len + backlen_len(encoded_len);
         Some((pos, element))
@@ -400,30 +400,30 @@ impl Listpack {
     }
 
     /// Inserts an element before `pos`, which then refers to the new element.
-    pub fn insert_before(&mut self, pos: Pos, element: Element<'_>) {
+    pub fn insert_before(&mut self, pos: EntryOffset, element: Element<'_>) {
         self.splice(pos.offset(), 0, element);
     }
 
     /// Inserts an element after `pos`, and returns its position.
-    pub fn insert_after(&mut self, pos: Pos, element: Element<'_>) -> Pos {
+    pub fn insert_after(&mut self, pos: EntryOffset, element: Element<'_>) -> EntryOffset {
         let at = self.after(pos);
         self.splice(at, 0, element);
-        Pos::at(at)
+        EntryOffset::at(at)
     }
 
     /// Replaces the element at `pos`.
-    pub fn replace(&mut self, pos: Pos, element: Element<'_>) {
+    pub fn replace(&mut self, pos: EntryOffset, element: Element<'_>) {
         let removed_len = entry_len(&self.bytes, pos.offset());
         self.splice(pos.offset(), removed_len, element);
     }
 
     /// Removes the element at `pos`, and returns the position of the next one.
-    pub fn delete(&mut self, pos: Pos) -> Option<Pos> {
+    pub fn delete(&mut self, pos: EntryOffset) -> Option<EntryOffset> {
         self.delete_many(pos, 1)
     }
 
     /// Removes up to `count` elements starting at `pos`, and returns the position of the element that followed them.
-    pub fn delete_many(&mut self, pos: Pos, count: usize) -> Option<Pos> {
+    pub fn delete_many(&mut self, pos: EntryOffset, count: usize) -> Option<EntryOffset> {
         let start = pos.offset();
         let end = self.end();
         let mut stop = start;

@@ -26,15 +26,15 @@ const SHORT: usize = 16;
 
 /// The compressed bytes are invalid, or do not decompress to the expected length.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Corrupt;
+pub struct DecompressError;
 
-impl fmt::Display for Corrupt {
+impl fmt::Display for DecompressError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("invalid LZF compressed string")
     }
 }
 
-impl std::error::Error for Corrupt {}
+impl std::error::Error for DecompressError {}
 
 /// Compresses `input` and appends the result to `out`. If the result is longer than `most_bytes`, returns false and
 /// leaves `out` unchanged.
@@ -203,19 +203,19 @@ fn write_copy(len: usize, back: usize, out: &mut Vec<u8>) {
 
 /// Decompresses `input`, whose decompressed length must be `len`. Returns an error without allocating memory if `len`
 /// is larger than the input can produce.
-pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
+pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, DecompressError> {
     if len > input.len().saturating_mul(MAX_RATIO) {
-        return Err(Corrupt);
+        return Err(DecompressError);
     }
     let mut out = Vec::new();
-    out.try_reserve_exact(len).map_err(|_| Corrupt)?;
+    out.try_reserve_exact(len).map_err(|_| DecompressError)?;
     let mut at = 0;
     while let Some(&control) = input.get(at) {
         at += 1;
         if usize::from(control) < MAX_LITERALS {
             let count = usize::from(control) + 1;
             if count > input.len() - at || count > len - out.len() {
-                return Err(Corrupt);
+                return Err(DecompressError);
             }
             append_first(count, &input[at..], &mut out);
             at += count;
@@ -223,39 +223,44 @@ pub fn decompress(input: &[u8], len: usize) -> Result<Vec<u8>, Corrupt> {
         }
         let mut count = usize::from(control >> 5);
         if count == 7 {
-            count += usize::from(*input.get(at).ok_or(Corrupt)?);
+            count += usize::from(*input.get(at).ok_or(DecompressError)?);
             at += 1;
         }
         count += 2;
-        let back = (usize::from(control & 0x1F) << 8 | usize::from(*input.get(at).ok_or(Corrupt)?)) + 1;
+        let back =
+            (usize::from(control & 0x1F) << 8 | usize::from(*input.get(at).ok_or(DecompressError)?)) + 1;
         at += 1;
         if count > len - out.len() || back > out.len() {
-            return Err(Corrupt);
+            return Err(DecompressError);
         }
         copy_back(&mut out, back, count);
     }
-    if out.len() == len { Ok(out) } else { Err(Corrupt) }
+    if out.len() == len { Ok(out) } else { Err(DecompressError) }
 }
 
 /// Like [`decompress`], but streams the output to `take`. On error, the caller must discard the output so far.
-pub fn decompress_in_pieces(mut input: &[u8], len: u64, mut take: impl FnMut(&[u8])) -> Result<(), Corrupt> {
+pub fn decompress_in_pieces(
+    mut input: &[u8],
+    len: u64,
+    mut take: impl FnMut(&[u8]),
+) -> Result<(), DecompressError> {
     const PIECE_BYTES: usize = 64 << 10;
     let mut out = Vec::new();
     let mut passed = 0;
     while let Some(&control) = input.split_off_first() {
         if usize::from(control) < MAX_LITERALS {
-            out.extend_from_slice(input.split_off(..=usize::from(control)).ok_or(Corrupt)?);
+            out.extend_from_slice(input.split_off(..=usize::from(control)).ok_or(DecompressError)?);
         } else {
-            let mut next = || input.split_off_first().map(|&byte| usize::from(byte)).ok_or(Corrupt);
+            let mut next = || input.split_off_first().map(|&byte| usize::from(byte)).ok_or(DecompressError);
             let count = if control >> 5 == 7 { 7 + next()? } else { usize::from(control >> 5) } + 2;
             let back = (usize::from(control & 0x1F) << 8 | next()?) + 1;
             if back > out.len() {
-                return Err(Corrupt);
+                return Err(DecompressError);
             }
             copy_back(&mut out, back, count);
         }
         if passed + out.len() as u64 > len {
-            return Err(Corrupt);
+            return Err(DecompressError);
         }
         if out.len() >= PIECE_BYTES + MAX_BACK {
             take(out.drain(..PIECE_BYTES).as_slice());
@@ -263,7 +268,7 @@ pub fn decompress_in_pieces(mut input: &[u8], len: u64, mut take: impl FnMut(&[u
         }
     }
     take(&out);
-    if passed + out.len() as u64 == len { Ok(()) } else { Err(Corrupt) }
+    if passed + out.len() as u64 == len { Ok(()) } else { Err(DecompressError) }
 }
 
 fn copy_back(out: &mut Vec<u8>, back: usize, mut count: usize) {
@@ -315,10 +320,10 @@ mod tests {
 
     #[test]
     fn wrong_lengths_are_errors() {
-        assert_eq!(decompress(&[0, b'a'], usize::MAX), Err(Corrupt));
-        assert_eq!(decompress(&[0, b'a'], 2), Err(Corrupt));
-        assert_eq!(decompress(&[0x20, 0], 3), Err(Corrupt));
-        assert_eq!(decompress(&[0xE0], 3), Err(Corrupt));
+        assert_eq!(decompress(&[0, b'a'], usize::MAX), Err(DecompressError));
+        assert_eq!(decompress(&[0, b'a'], 2), Err(DecompressError));
+        assert_eq!(decompress(&[0x20, 0], 3), Err(DecompressError));
+        assert_eq!(decompress(&[0xE0], 3), Err(DecompressError));
         assert_eq!(decompress(&[0, b'a', 0x20, 0], 4).as_deref(), Ok(&b"aaaa"[..]));
     }
 

@@ -37,25 +37,25 @@ pub mod zset;
 pub use crate::blocks::{
     LARGE_BYTES, LARGE_OFFSET, MAPPED_BYTES, allocated, counted, growing, is_mapped, usable,
 };
-pub use limits::Limits;
+pub use limits::EncodingLimits;
 pub use timed::ExpiringFields;
 
 use std::fmt;
 
 /// The error for bytes with an invalid encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Corrupt {
+pub struct CorruptEncoding {
     /// The offset at which the error was found.
     pub offset: usize,
 }
 
-impl fmt::Display for Corrupt {
+impl fmt::Display for CorruptEncoding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "corrupt encoding at offset {}", self.offset)
     }
 }
 
-impl std::error::Error for Corrupt {}
+impl std::error::Error for CorruptEncoding {}
 
 /// Reserves capacity for `extra_bytes` more bytes, rounding up to fill the allocator's size class.
 pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {

@@ -3,7 +3,7 @@
 
 pub use super::value_type::{TypedValue, ValueType};
 
-use super::bytes::PackBytes;
+use super::bytes::PackedBytes;
 use super::declare::value_types;
 use super::value_type::FromPack;
 use crate::defragmenter::Defragmenter;
@@ -91,18 +91,18 @@ impl Default for Object {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::Limits;
+    use crate::types::EncodingLimits;
     use crate::types::hash::HashValue;
-    use crate::types::list::{End, ListValue};
+    use crate::types::list::{ListEnd, ListValue};
     use crate::types::listpack::Element;
     use crate::types::set::SetValue;
-    use crate::types::stream::{NewId, StreamId, StreamValue};
+    use crate::types::stream::{StreamId, StreamValue, XaddIdSpec};
     use crate::types::zset::ZSetValue;
     use std::collections::BTreeSet;
 
     #[test]
     fn objects_know_their_type() {
-        let limits = Limits::default();
+        let limits = EncodingLimits::default();
         let mut set = SetValue::new();
         set.insert(b"1", &limits);
         let mut object = set.into_object();
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_change_copies_only_a_part_of_a_large_value() {
-        let limits = Limits::default();
+        let limits = EncodingLimits::default();
         let names: Vec<_> = (0..20_000).map(|index| format!("element {index}").into_bytes()).collect();
         let (mut hash, mut set, mut zset) = (HashValue::new(), SetValue::new(), ZSetValue::new());
         let (mut list, mut stream) = (ListValue::new(), StreamValue::new());
@@ -167,8 +167,8 @@ mod tests {
             hash.set(name, b"value", &limits);
             set.insert(name, &limits);
             zset.insert(name, index as f64, &limits);
-            list.push(End::Tail, name, &limits);
-            let id = NewId::Exact(StreamId { ms: index as u64 + 1, seq: 0 });
+            list.push(ListEnd::Tail, name, &limits);
+            let id = XaddIdSpec::Exact(StreamId { ms: index as u64 + 1, seq: 0 });
             stream.append(id, &[(b"field", name)], 0, &limits).unwrap();
         }
         let shared = shared_after(hash, fields, |hash| {

@@ -30,11 +30,11 @@ pub(super) struct OrderedMap<K, V = ()> {
 #[derive(Clone, Debug)]
 enum Node<K, V> {
     Leaf(Vec<(K, V)>),
-    Branch(Vec<Child<K, V>>),
+    Branch(Vec<BranchChild<K, V>>),
 }
 
 #[derive(Clone, Debug)]
-struct Child<K, V> {
+struct BranchChild<K, V> {
     /// The greatest key in this subtree.
     last: K,
     /// The number of items in this subtree.
@@ -68,7 +68,7 @@ impl<K, V> Node<K, V> {
             Node::Leaf(items) => counted(items.capacity() * size_of::<(K, V)>()),
             Node::Branch(children) => {
                 let unshared = children.iter().filter(|child| child.node.is_unique());
-                counted(children.capacity() * size_of::<Child<K, V>>())
+                counted(children.capacity() * size_of::<BranchChild<K, V>>())
                     + unshared.map(|child| size_of::<Self>() + child.node.unshared_bytes()).sum::<usize>()
             }
         }
@@ -164,7 +164,7 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
         match &self.root {
             Node::Leaf(items) => items.capacity() * size_of::<(K, V)>(),
             Node::Branch(_) => {
-                let per_node = size_of::<Child<K, V>>() + size_of::<usize>() + size_of::<Node<K, V>>();
+                let per_node = size_of::<BranchChild<K, V>>() + size_of::<usize>() + size_of::<Node<K, V>>();
                 self.len * size_of::<(K, V)>() * 5 / 4 + self.node_count() * per_node
             }
         }
@@ -187,12 +187,12 @@ fn place_for<K: Ord, V>(items: &[(K, V)], key: K) -> usize {
 }
 
 /// Returns the index of the first child with a key of at least `key`.
-fn child_for<K: Ord, V>(children: &[Child<K, V>], key: K) -> usize {
+fn child_for<K: Ord, V>(children: &[BranchChild<K, V>], key: K) -> usize {
     children.partition_point(|child| child.last < key)
 }
 
 /// Returns the index of the child that contains `rank`, and makes `rank` relative to that child.
-fn child_with_rank<K, V>(children: &[Child<K, V>], rank: &mut usize) -> Option<usize> {
+fn child_with_rank<K, V>(children: &[BranchChild<K, V>], rank: &mut usize) -> Option<usize> {
     for (index, child) in children.iter().enumerate() {
         if *rank < child.len {
             return Some(index);
@@ -229,7 +229,7 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
     pub(super) fn from_sorted(items: &[(K, V)]) -> Self {
         let mut level: Vec<_> = items.chunks(WIDTH).map(|items| Node::Leaf(items.to_vec())).collect();
         while level.len() > 1 {
-            let children: Vec<_> = level.into_iter().map(Child::of).collect();
+            let children: Vec<_> = level.into_iter().map(BranchChild::of).collect();
             level = children.chunks(WIDTH).map(|children| Node::Branch(children.to_vec())).collect();
         }
         OrderedMap { root: level.pop().unwrap_or_default(), len: items.len() }
@@ -256,7 +256,7 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
                     items.shrink_to_fit();
                 }
                 let left = mem::take(&mut self.root);
-                self.root = Node::Branch(vec![Child::of(left), Child::of(right)]);
+                self.root = Node::Branch(vec![BranchChild::of(left), BranchChild::of(right)]);
             }
         }
         self.len += 1;
@@ -279,10 +279,10 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
     }
 }
 
-impl<K: Ord + Copy, V: Copy> Child<K, V> {
+impl<K: Ord + Copy, V: Copy> BranchChild<K, V> {
     /// Requires: the node is not empty.
     fn of(node: Node<K, V>) -> Self {
-        Child {
+        BranchChild {
             last: node.last_key().expect("only the root is empty"),
             len: node.len(),
             node: Arc::new(node),
@@ -333,7 +333,7 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
                 let right = match Arc::make_mut(&mut child.node).insert(item, if_present) {
                     InsertOutcome::Replaced(old) => return InsertOutcome::Replaced(old),
                     InsertOutcome::Added => None,
-                    InsertOutcome::Split(right) => Some(Child::of(right)),
+                    InsertOutcome::Split(right) => Some(BranchChild::of(right)),
                 };
                 child.len = child.len + 1 - right.as_ref().map_or(0, |right| right.len);
                 child.update_last();
@@ -402,7 +402,7 @@ fn remove_and_shrink<T>(node: &mut Vec<T>, place: usize) -> T {
 }
 
 /// Merges the child at `index` with an adjacent sibling, if the merged node would be at most three-quarters full.
-fn merge_with_neighbor<K: Ord + Copy, V: Copy>(children: &mut Vec<Child<K, V>>, index: usize) {
+fn merge_with_neighbor<K: Ord + Copy, V: Copy>(children: &mut Vec<BranchChild<K, V>>, index: usize) {
     let fits = |&left: &usize| {
         children
             .get(left + 1)
@@ -454,7 +454,7 @@ impl<K, V> Node<K, V> {
                     defragmenter.vec(children);
                 }
                 let index = child_with_rank(children, &mut rank)?;
-                let Child { len, node, .. } = &mut children[index];
+                let BranchChild { len, node, .. } = &mut children[index];
                 match if rank == 0 { defragmenter.shared(node) } else { Arc::get_mut(node) } {
                     Some(node) => node.defragment(defragmenter, rank),
                     None => Some(*len - rank),

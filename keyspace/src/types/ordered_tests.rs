@@ -1,5 +1,5 @@
 use super::*;
-use crate::defragmenter::ResumePoint;
+use crate::defragmenter::DefragResumePoint;
 use std::collections::BTreeMap;
 
 fn addresses(map: &OrderedMap<u32, u32>) -> Vec<*const u32> {
@@ -64,7 +64,7 @@ fn a_change_copies_only_its_leaf() {
 fn defragmentation_moves_in_steps_what_no_clone_shares() {
     let mut map = OrderedMap::<u32, u32>::from_sorted(&Vec::from_iter((0..10_000).map(|key| (key, key))));
     let pass = |map: &mut OrderedMap<u32, u32>| {
-        let (before, mut from, mut steps) = (addresses(map), Some(ResumePoint::default()), 0);
+        let (before, mut from, mut steps) = (addresses(map), Some(DefragResumePoint::default()), 0);
         while let Some(bookmark) = from {
             from =
                 Defragmenter::new(|_| true, 20).value(bookmark, |defragmenter| map.defragment(defragmenter));

@@ -1,31 +1,31 @@
 //! Reads a listpack as pairs, such as members and scores, and checks listpacks from RDB files for duplicates.
 
-use super::Corrupt;
+use super::CorruptEncoding;
 use crate::hash::hash;
-use crate::types::listpack::{Element, Iter, Listpack, Pos};
+use crate::types::listpack::{Element, EntryOffset, Iter, Listpack};
 use std::collections::BTreeSet;
 
 /// A double-ended iterator that yields a listpack's elements two at a time.
 #[derive(Clone)]
-pub(super) struct Pairs<'a>(Iter<'a>);
+pub(super) struct ListpackPairIter<'a>(Iter<'a>);
 
-impl<'a> Pairs<'a> {
+impl<'a> ListpackPairIter<'a> {
     pub(super) fn of(pack: &'a Listpack) -> Self {
-        Pairs(pack.iter())
+        ListpackPairIter(pack.iter())
     }
 
     pub(super) fn over(iter: Iter<'a>) -> Self {
-        Pairs(iter)
+        ListpackPairIter(iter)
     }
 
     /// Returns the next pair and its position.
-    pub(super) fn next_with_pos(&mut self) -> Option<(Pos, Element<'a>, Element<'a>)> {
+    pub(super) fn next_with_pos(&mut self) -> Option<(EntryOffset, Element<'a>, Element<'a>)> {
         let (pos, first) = self.0.next_with_pos()?;
         Some((pos, first, self.0.next()?))
     }
 }
 
-impl<'a> Iterator for Pairs<'a> {
+impl<'a> Iterator for ListpackPairIter<'a> {
     type Item = (Element<'a>, Element<'a>);
 
     #[inline(always)]
@@ -34,7 +34,7 @@ impl<'a> Iterator for Pairs<'a> {
     }
 }
 
-impl DoubleEndedIterator for Pairs<'_> {
+impl DoubleEndedIterator for ListpackPairIter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let second = self.0.next_back()?;
         Some((self.0.next_back()?, second))
@@ -42,9 +42,9 @@ impl DoubleEndedIterator for Pairs<'_> {
 }
 
 /// Checks an untrusted listpack: every `stride`-th element, beginning with the first, must be unique.
-pub(super) fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt> {
+pub(super) fn check_unique(pack: &Listpack, stride: usize) -> Result<(), CorruptEncoding> {
     if pack.is_empty() || !pack.len().is_multiple_of(stride) {
-        return Err(Corrupt { offset: 4 });
+        return Err(CorruptEncoding { offset: 4 });
     }
     if has_distinct_hashes(pack, stride) {
         return Ok(());
@@ -52,7 +52,7 @@ pub(super) fn check_unique(pack: &Listpack, stride: usize) -> Result<(), Corrupt
     let mut seen = BTreeSet::new();
     for key in pack.iter().step_by(stride) {
         if !seen.insert(key.to_text()) {
-            return Err(Corrupt { offset: 0 });
+            return Err(CorruptEncoding { offset: 0 });
         }
     }
     Ok(())

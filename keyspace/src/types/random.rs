@@ -17,7 +17,7 @@ pub(super) fn distinct_indices(len: usize, count: usize, rng: &mut fastrand::Rng
         }
         return chosen.into_iter().collect();
     }
-    let mut selection = Selection::new(len, count);
+    let mut selection = SelectionSampler::new(len, count);
     (0..len).filter(|_| selection.takes_next(rng)).collect()
 }
 
@@ -31,14 +31,14 @@ pub(super) fn at_indices<T>(
 }
 
 /// Selection sampling: picks `count` of `len` elements at random in a single pass.
-pub(super) struct Selection {
+pub(super) struct SelectionSampler {
     left: usize,
     wanted: usize,
 }
 
-impl Selection {
+impl SelectionSampler {
     pub(super) fn new(len: usize, count: usize) -> Self {
-        Selection { left: len, wanted: count.min(len) }
+        SelectionSampler { left: len, wanted: count.min(len) }
     }
 
     /// Whether the next element is selected.

@@ -1,7 +1,7 @@
 //! `ExpiringFields`: hashes and sets, whose elements can expire. Both store such elements as hash fields, so in the expiry code
 //! "field" also means a set member.
 
-use super::Limits;
+use super::EncodingLimits;
 use super::hash::HashValue;
 use super::object::TypedValue;
 
@@ -14,7 +14,8 @@ pub trait ExpiringFields: TypedValue {
     fn expiry_of(&self, name: &[u8]) -> Option<Option<i64>>;
 
     /// Sets or removes the expiry of a field, if it exists. Returns the previous [`ExpiringFields::expiry_of`].
-    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, limits: &Limits) -> Option<Option<i64>>;
+    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, limits: &EncodingLimits)
+    -> Option<Option<i64>>;
 
     /// Removes the named fields. On return, `names` lists only the fields that were actually removed.
     fn remove_fields(&mut self, names: &mut Vec<Box<[u8]>>);
@@ -34,7 +35,7 @@ impl ExpiringFields for HashValue {
     }
 
     #[inline]
-    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, _: &Limits) -> Option<Option<i64>> {
+    fn set_expiry(&mut self, name: &[u8], at_ms: Option<i64>, _: &EncodingLimits) -> Option<Option<i64>> {
         self.replace_expiry(name, at_ms)
     }
 

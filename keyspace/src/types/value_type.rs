@@ -1,6 +1,6 @@
 //! `ValueType`: the interface that every value type implements.
 
-use super::bytes::PackBytes;
+use super::bytes::PackedBytes;
 use super::object::{Object, Packing, Type};
 use crate::defragmenter::Defragmenter;
 use protocol::Module;
@@ -57,7 +57,7 @@ pub trait ValueType: Clone + Debug + Default {
 /// A type whose small values are stored inline in their keyspace entries.
 pub(super) trait FromPack {
     /// Creates a value from the result of [`ValueType::pack`].
-    fn from_pack(packing: Packing, bytes: PackBytes) -> Self;
+    fn from_pack(packing: Packing, bytes: PackedBytes) -> Self;
 }
 
 /// Converts between a value and its [`Object`], for generic code such as `typed::<SetValue>(key)`. Implemented by the

@@ -15,20 +15,20 @@ const MAX_LINE_BYTES: usize = 1024;
 
 /// The names of the AOF's files, which depend on `appenddirname` and `appendfilename`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AofNames {
+pub struct AofFileNames {
     pub dir: String,
     pub file: String,
     /// Whether new base files are written in RDB format rather than as commands.
     pub rdb_base: bool,
 }
 
-impl Default for AofNames {
+impl Default for AofFileNames {
     fn default() -> Self {
-        AofNames { dir: "appendonlydir".to_owned(), file: "appendonly.aof".to_owned(), rdb_base: true }
+        AofFileNames { dir: "appendonlydir".to_owned(), file: "appendonly.aof".to_owned(), rdb_base: true }
     }
 }
 
-impl AofNames {
+impl AofFileNames {
     /// Returns the path of an AOF file, relative to the data directory.
     pub fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.dir)
@@ -70,24 +70,24 @@ impl AofNames {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FileKind {
+pub enum AofFileKind {
     Base,
     History,
     Incr,
 }
 
-impl FileKind {
+impl AofFileKind {
     const fn letter(self) -> char {
         match self {
-            FileKind::Base => 'b',
-            FileKind::History => 'h',
-            FileKind::Incr => 'i',
+            AofFileKind::Base => 'b',
+            AofFileKind::History => 'h',
+            AofFileKind::Incr => 'i',
         }
     }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FileInfo {
+pub struct ManifestEntry {
     /// The file name, without its directory.
     pub name: String,
     pub seq: u64,
@@ -97,11 +97,11 @@ pub struct FileInfo {
 
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Manifest {
-    pub base: Option<FileInfo>,
+    pub base: Option<ManifestEntry>,
     /// Files that are no longer needed and will be removed.
-    pub history: Vec<FileInfo>,
+    pub history: Vec<ManifestEntry>,
     /// The increments, from the oldest to the newest.
-    pub incrs: Vec<FileInfo>,
+    pub incrs: Vec<ManifestEntry>,
     base_seq: u64,
     incr_seq: u64,
 }
@@ -180,16 +180,16 @@ impl Manifest {
 
     pub fn format(&self) -> String {
         let with_kind = |kind| move |info| format_line(info, kind);
-        let base = self.base.iter().map(with_kind(FileKind::Base));
-        let history = self.history.iter().map(with_kind(FileKind::History));
-        base.chain(history).chain(self.incrs.iter().map(with_kind(FileKind::Incr))).collect()
+        let base = self.base.iter().map(with_kind(AofFileKind::Base));
+        let history = self.history.iter().map(with_kind(AofFileKind::History));
+        base.chain(history).chain(self.incrs.iter().map(with_kind(AofFileKind::Incr))).collect()
     }
 
     /// Adds a new base and returns its name. The old base becomes a history file.
-    pub fn add_base(&mut self, names: &AofNames) -> String {
+    pub fn add_base(&mut self, names: &AofFileNames) -> String {
         self.base_seq += 1;
         let name = names.base(self.base_seq);
-        let info = FileInfo { name: name.clone(), seq: self.base_seq, start_offset: None };
+        let info = ManifestEntry { name: name.clone(), seq: self.base_seq, start_offset: None };
         if let Some(old) = self.base.replace(info) {
             self.history.insert(0, old);
         }
@@ -197,10 +197,10 @@ impl Manifest {
     }
 
     /// Adds a new increment and returns its name.
-    pub fn add_incr(&mut self, names: &AofNames, start_offset: Option<u64>) -> String {
+    pub fn add_incr(&mut self, names: &AofFileNames, start_offset: Option<u64>) -> String {
         self.incr_seq += 1;
         let name = names.incr(self.incr_seq);
-        self.incrs.push(FileInfo { name: name.clone(), seq: self.incr_seq, start_offset });
+        self.incrs.push(ManifestEntry { name: name.clone(), seq: self.incr_seq, start_offset });
         name
     }
 
@@ -213,13 +213,13 @@ impl Manifest {
     }
 
     /// Returns a manifest whose base is a single-file AOF from Redis 6 or older.
-    pub fn of_old_file(names: &AofNames) -> Self {
-        let base = FileInfo { name: names.file.clone(), seq: 1, start_offset: None };
+    pub fn of_old_file(names: &AofFileNames) -> Self {
+        let base = ManifestEntry { name: names.file.clone(), seq: 1, start_offset: None };
         Manifest { base: Some(base), base_seq: 1, ..Manifest::default() }
     }
 }
 
-fn parse_line(line: &str) -> Result<(FileInfo, &str), &'static str> {
+fn parse_line(line: &str) -> Result<(ManifestEntry, &str), &'static str> {
     let words = split_words(line).ok_or(INVALID)?;
     if words.len() < 6 || words.len() % 2 != 0 {
         return Err(INVALID);
@@ -250,10 +250,10 @@ fn parse_line(line: &str) -> Result<(FileInfo, &str), &'static str> {
         'i' => "i",
         _ => "?",
     };
-    Ok((FileInfo { name, seq, start_offset }, kind))
+    Ok((ManifestEntry { name, seq, start_offset }, kind))
 }
 
-fn format_line(info: &FileInfo, kind: FileKind) -> String {
+fn format_line(info: &ManifestEntry, kind: AofFileKind) -> String {
     let start = info.start_offset.map(|offset| format!(" startoffset {offset}")).unwrap_or_default();
     format!("file {} seq {} type {}{start}\n", quoted(&info.name), info.seq, kind.letter())
 }
@@ -353,7 +353,7 @@ mod tests {
         let manifest = Manifest::parse(TEXT.as_bytes()).unwrap();
         assert_eq!(manifest.format(), TEXT);
         assert_eq!(manifest.incrs[1].start_offset, Some(77));
-        let odd = AofNames { file: "my \"own\".aof".to_owned(), ..AofNames::default() };
+        let odd = AofFileNames { file: "my \"own\".aof".to_owned(), ..AofFileNames::default() };
         let mut manifest = Manifest::default();
         manifest.add_base(&odd);
         manifest.add_incr(&odd, None);
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn new_files_continue_the_sequence_numbers() {
-        let names = AofNames::default();
+        let names = AofFileNames::default();
         let mut manifest = Manifest::parse(TEXT.as_bytes()).unwrap();
         assert_eq!(manifest.add_base(&names), "appendonly.aof.3.base.rdb");
         assert_eq!(manifest.add_incr(&names, None), "appendonly.aof.5.incr.aof");

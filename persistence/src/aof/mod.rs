@@ -20,7 +20,7 @@ mod reader;
 mod writer;
 
 pub use checksum::{AofChecksum, ChecksumWriter};
-pub use manifest::{AofNames, FileInfo, FileKind, Manifest, ManifestError};
+pub use manifest::{AofFileKind, AofFileNames, Manifest, ManifestEntry, ManifestError};
 pub use plan::{LoadPlan, PlanError, PlannedFile, plan};
-pub use reader::{AofError, AofReader, Command, Record};
-pub use writer::{AofWriter, BackgroundSync, BaseSwitch, PoisonedError, SyncOutcome};
+pub use reader::{AofCommand, AofError, AofReader, AofRecord};
+pub use writer::{AofWriter, BackgroundSync, PoisonedError, RewriteCommit, SyncOutcome};

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::io::{self, Read};
 
-use super::manifest::{AofNames, Manifest, ManifestError};
+use super::manifest::{AofFileNames, Manifest, ManifestError};
 use super::writer::save_manifest;
 use crate::storage::Storage;
 
@@ -65,7 +65,7 @@ impl std::error::Error for PlanError {}
 
 /// Reads the manifest and checks that its files exist. The only change it may make on disk is to upgrade a single-file
 /// AOF (see [`LoadPlan::was_upgraded`]).
-pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanError> {
+pub fn plan(storage: &impl Storage, names: &AofFileNames) -> Result<LoadPlan, PlanError> {
     let mut unlisted = Vec::new();
     let mut manifest = match read_manifest(storage, names)? {
         Some(manifest) => manifest,
@@ -99,7 +99,7 @@ pub fn plan(storage: &impl Storage, names: &AofNames) -> Result<LoadPlan, PlanEr
     Ok(LoadPlan { manifest, files, leftovers, unlisted, was_upgraded })
 }
 
-fn read_manifest(storage: &impl Storage, names: &AofNames) -> Result<Option<Manifest>, PlanError> {
+fn read_manifest(storage: &impl Storage, names: &AofFileNames) -> Result<Option<Manifest>, PlanError> {
     let path = names.path(&names.manifest());
     if storage.size(&path)?.is_none() {
         return Ok(None);
@@ -114,7 +114,7 @@ fn read_manifest(storage: &impl Storage, names: &AofNames) -> Result<Option<Mani
 ///
 /// The manifest is written first. If the server crashes before the file is moved, the next start finds a manifest whose
 /// base does not exist, and moves the file then.
-fn upgrade(storage: &impl Storage, names: &AofNames, manifest: &mut Manifest) -> Result<bool, PlanError> {
+fn upgrade(storage: &impl Storage, names: &AofFileNames, manifest: &mut Manifest) -> Result<bool, PlanError> {
     if storage.size(&names.file)?.is_none() {
         return Ok(false);
     }

@@ -45,8 +45,8 @@ impl std::error::Error for AofError {}
 
 /// A command or an annotation.
 #[derive(Debug)]
-pub enum Record<'a> {
-    Command(Command<'a>),
+pub enum AofRecord<'a> {
+    Command(AofCommand<'a>),
     /// A `#TS:` annotation, in seconds since the Unix epoch. The commands that follow were written at or after this
     /// time.
     Timestamp(i64),
@@ -56,13 +56,13 @@ pub enum Record<'a> {
 
 /// The name and the arguments of a command.
 #[derive(Clone, Copy, Debug)]
-pub struct Command<'a> {
+pub struct AofCommand<'a> {
     bytes: &'a [u8],
     /// The end of each argument in `bytes`.
     ends: &'a [usize],
 }
 
-impl<'a> Command<'a> {
+impl<'a> AofCommand<'a> {
     #[expect(clippy::len_without_is_empty, reason = "a command is never empty")]
     pub fn len(&self) -> usize {
         self.ends.len()
@@ -151,7 +151,7 @@ impl<R: Read> AofReader<R> {
     /// Returns the next record, or `None` at the end of the file. MULTI and EXEC are returned like other commands. The
     /// caller must run the commands between them only after EXEC.
     #[expect(clippy::should_implement_trait, reason = "records borrow from the reader")]
-    pub fn next(&mut self) -> Result<Option<Record<'_>>, AofError> {
+    pub fn next(&mut self) -> Result<Option<AofRecord<'_>>, AofError> {
         let start = self.offset;
         match self.read_record() {
             Ok(true) => {}
@@ -170,7 +170,7 @@ impl<R: Read> AofReader<R> {
             self.mark_valid();
             return Ok(Some(annotation(&self.line)));
         }
-        let command = Command { bytes: &self.bytes, ends: &self.ends };
+        let command = AofCommand { bytes: &self.bytes, ends: &self.ends };
         let name = command.name();
         if name.eq_ignore_ascii_case(b"multi") {
             self.in_multi = true;
@@ -178,7 +178,7 @@ impl<R: Read> AofReader<R> {
             self.in_multi = false;
         }
         self.mark_valid();
-        Ok(Some(Record::Command(Command { bytes: &self.bytes, ends: &self.ends })))
+        Ok(Some(AofRecord::Command(AofCommand { bytes: &self.bytes, ends: &self.ends })))
     }
 
     /// Whether the rest of the file is all zeros. A power failure can leave such a tail if the file system persisted
@@ -252,10 +252,10 @@ fn number(line: &[u8], mark: u8) -> Option<usize> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-fn annotation(line: &[u8]) -> Record<'_> {
+fn annotation(line: &[u8]) -> AofRecord<'_> {
     let timestamp = line.strip_prefix(b"#TS:").and_then(|rest| rest.strip_suffix(b"\r\n"));
     let seconds = timestamp.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
-    seconds.map_or(Record::Annotation(line), Record::Timestamp)
+    seconds.map_or(AofRecord::Annotation(line), AofRecord::Timestamp)
 }
 
 #[cfg(test)]
@@ -272,11 +272,11 @@ mod tests {
         let mut names = Vec::new();
         loop {
             match reader.next() {
-                Ok(Some(Record::Command(command))) => {
+                Ok(Some(AofRecord::Command(command))) => {
                     names.push(String::from_utf8_lossy(command.name()).into_owned());
                 }
-                Ok(Some(Record::Timestamp(at_s))) => names.push(at_s.to_string()),
-                Ok(Some(Record::Annotation(_))) => names.push("#".to_owned()),
+                Ok(Some(AofRecord::Timestamp(at_s))) => names.push(at_s.to_string()),
+                Ok(Some(AofRecord::Annotation(_))) => names.push("#".to_owned()),
                 Ok(None) => return (names, None),
                 Err(error) => return (names, Some(error)),
             }
@@ -290,7 +290,7 @@ mod tests {
         assert!(error.is_none(), "{error:?}");
         assert_eq!(names, ["1700000000", "SET", "#", "MULTI", "SET", "exec"]);
         let mut reader = AofReader::new(SET.as_bytes(), 0);
-        let Ok(Some(Record::Command(command))) = reader.next() else { panic!("no command") };
+        let Ok(Some(AofRecord::Command(command))) = reader.next() else { panic!("no command") };
         assert_eq!(command.iter().collect::<Vec<_>>(), [&b"SET"[..], b"k", b"v"]);
     }
 

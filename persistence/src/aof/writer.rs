@@ -14,7 +14,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use super::checksum::{AofChecksum, ChecksumWriter};
-use super::manifest::{AofNames, Manifest};
+use super::manifest::{AofFileNames, Manifest};
 use crate::storage::{Storage, StorageFile};
 
 /// The error returned once a sync has failed or a partial write could not be rolled back. From then on, the contents on
@@ -32,7 +32,7 @@ impl std::error::Error for PoisonedError {}
 
 pub struct AofWriter<S: Storage> {
     storage: S,
-    names: AofNames,
+    names: AofFileNames,
     manifest: Manifest,
     file: S::File,
     /// The size of the current increment.
@@ -68,9 +68,9 @@ impl<F: StorageFile> BackgroundSync<F> {
 
 /// The final step of a rewrite, which replaces the older files with the new base. It leaves the current increment's
 /// contents alone, so it can run on another thread while writes continue.
-pub struct BaseSwitch<S> {
+pub struct RewriteCommit<S> {
     storage: S,
-    names: AofNames,
+    names: AofFileNames,
     manifest: Manifest,
     /// Whether the increment still has its temporary name, because the AOF has had no base so far.
     is_waiting: bool,
@@ -78,10 +78,10 @@ pub struct BaseSwitch<S> {
     is_saved: bool,
 }
 
-impl<S: Storage> BaseSwitch<S> {
+impl<S: Storage> RewriteCommit<S> {
     /// Installs the new base and removes the files that it replaces. Returns their names.
     pub fn run(&mut self, start_offset: Option<u64>) -> io::Result<Vec<String>> {
-        let BaseSwitch { storage, names, manifest, .. } = self;
+        let RewriteCommit { storage, names, manifest, .. } = self;
         storage.rename(&names.path(&names.temporary_base()), &names.path(&manifest.add_base(names)))?;
         if self.is_waiting {
             let name = manifest.add_incr(names, start_offset);
@@ -110,7 +110,7 @@ impl<S: Storage> AofWriter<S> {
     /// recorded as its starting replication offset.
     pub fn open(
         storage: S,
-        names: AofNames,
+        names: AofFileNames,
         mut manifest: Manifest,
         start_offset: Option<u64>,
         write_base: impl FnOnce(&mut S::File) -> io::Result<()>,
@@ -156,7 +156,7 @@ impl<S: Storage> AofWriter<S> {
 
     /// Creates an AOF while the server runs. Writes go to a temporary increment until the first rewrite has created a
     /// base.
-    pub fn open_waiting(storage: S, names: AofNames, manifest: Manifest) -> io::Result<Self> {
+    pub fn open_waiting(storage: S, names: AofFileNames, manifest: Manifest) -> io::Result<Self> {
         storage.create_dir(&names.dir)?;
         storage.sync_dir("")?;
         let file = storage.create(&names.path(&names.temporary_incr()))?;
@@ -336,12 +336,12 @@ impl<S: Storage> AofWriter<S> {
     /// Prepares the file operations of [`AofWriter::finish_rewrite`] to run on another thread while writes continue.
     ///
     /// Requires: `rotate`, `finish_rewrite` and `close` are not called until [`AofWriter::end_switch`].
-    pub fn begin_switch(&self) -> io::Result<BaseSwitch<S>>
+    pub fn begin_switch(&self) -> io::Result<RewriteCommit<S>>
     where
         S: Clone,
     {
         self.refuse_if_poisoned()?;
-        Ok(BaseSwitch {
+        Ok(RewriteCommit {
             storage: self.storage.clone(),
             names: self.names.clone(),
             manifest: self.manifest.clone(),
@@ -350,8 +350,8 @@ impl<S: Storage> AofWriter<S> {
         })
     }
 
-    /// Applies the outcome of a [`BaseSwitch`]. Must be called even if the switch failed.
-    pub fn end_switch(&mut self, switch: BaseSwitch<S>) {
+    /// Applies the outcome of a [`RewriteCommit`]. Must be called even if the switch failed.
+    pub fn end_switch(&mut self, switch: RewriteCommit<S>) {
         if switch.is_saved {
             self.manifest = switch.manifest;
             self.checksum = self.checksum.with_base(self.new_base);
@@ -377,7 +377,7 @@ impl<S: Storage> AofWriter<S> {
 }
 
 /// Reads the files of a manifest, and returns their checksum.
-fn checksum_of(storage: &impl Storage, names: &AofNames, manifest: &Manifest) -> io::Result<AofChecksum> {
+fn checksum_of(storage: &impl Storage, names: &AofFileNames, manifest: &Manifest) -> io::Result<AofChecksum> {
     let mut sink = ChecksumWriter { inner: io::sink(), checksum: AofChecksum::default() };
     for (index, info) in manifest.base.iter().chain(&manifest.incrs).enumerate() {
         if index > 0 {
@@ -390,7 +390,11 @@ fn checksum_of(storage: &impl Storage, names: &AofNames, manifest: &Manifest) ->
 }
 
 /// Replaces the manifest on disk.
-pub(super) fn save_manifest(storage: &impl Storage, names: &AofNames, manifest: &Manifest) -> io::Result<()> {
+pub(super) fn save_manifest(
+    storage: &impl Storage,
+    names: &AofFileNames,
+    manifest: &Manifest,
+) -> io::Result<()> {
     let temporary = names.path(&names.temporary_manifest());
     let mut file = storage.create(&temporary)?;
     file.write_all(manifest.format().as_bytes())?;

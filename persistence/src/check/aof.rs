@@ -91,7 +91,7 @@ impl From<io::Error> for CheckError {
 }
 
 /// The result for a file that passed the check or was truncated successfully.
-enum FileOutcome {
+enum FileCheckOutcome {
     Valid,
     Empty,
     Truncated,
@@ -167,12 +167,12 @@ impl AofChecker<'_> {
         Ok(())
     }
 
-    fn conclude(&mut self, outcome: FileOutcome, name: &str, what: &str) -> Result<(), CheckError> {
+    fn conclude(&mut self, outcome: FileCheckOutcome, name: &str, what: &str) -> Result<(), CheckError> {
         match outcome {
-            FileOutcome::Valid => writeln!(self.out, "{what} {name} is valid")?,
-            FileOutcome::Empty => writeln!(self.out, "{what} {name} is empty")?,
-            FileOutcome::Truncated => writeln!(self.out, "Successfully truncated AOF {name}")?,
-            FileOutcome::TruncatedToTimestamp => {
+            FileCheckOutcome::Valid => writeln!(self.out, "{what} {name} is valid")?,
+            FileCheckOutcome::Empty => writeln!(self.out, "{what} {name} is empty")?,
+            FileCheckOutcome::Truncated => writeln!(self.out, "Successfully truncated AOF {name}")?,
+            FileCheckOutcome::TruncatedToTimestamp => {
                 let at_s = self.timestamp().unwrap_or(0);
                 writeln!(self.out, "Successfully truncated AOF {name} to timestamp {at_s}")?;
             }
@@ -193,7 +193,7 @@ impl AofChecker<'_> {
         path: &Path,
         is_last: bool,
         preamble: bool,
-    ) -> Result<FileOutcome, CheckError> {
+    ) -> Result<FileCheckOutcome, CheckError> {
         let mut file =
             match OpenOptions::new().read(true).write(self.mode != AofCheckAction::Check).open(path) {
                 Ok(file) => file,
@@ -206,24 +206,24 @@ impl AofChecker<'_> {
             };
         let size = file.metadata()?.len();
         if size == 0 {
-            return Ok(FileOutcome::Empty);
+            return Ok(FileCheckOutcome::Empty);
         }
         let start = if preamble { self.preamble(path, &file)? } else { 0 };
         file.seek(SeekFrom::Start(start))?;
         // Read no further than the size measured above, because a running server may be appending to the file.
         let input = BufReader::new((&file).take(size.saturating_sub(start)));
-        let mut scanner = Scanner { input, offset: start, last_at: start, line: self.line };
+        let mut scanner = CommandScanner { input, offset: start, last_at: start, line: self.line };
         let result = scanner.run(self.timestamp());
         self.line = scanner.line;
         match result? {
-            ScanResult::Timestamp { offset, text } => {
+            ScanStopReason::Timestamp { offset, text } => {
                 self.truncate_at_timestamp(&file, path, offset, &text, is_last)
             }
-            ScanResult::BadTimestamp => {
+            ScanStopReason::BadTimestamp => {
                 writeln!(self.out, "Invalid timestamp annotation")?;
                 Err(CheckError::Failed)
             }
-            ScanResult::End { valid_up_to, .. }
+            ScanStopReason::End { valid_up_to, .. }
                 if self.mode == AofCheckAction::Check
                     && valid_up_to < size
                     && scanner.offset == size
@@ -232,7 +232,7 @@ impl AofChecker<'_> {
                 writeln!(self.out, "AOF {name} is being written, so its last command is not checked")?;
                 self.finish_file(&file, name, valid_up_to, valid_up_to, is_last)
             }
-            ScanResult::End { valid_up_to, error } => {
+            ScanStopReason::End { valid_up_to, error } => {
                 match error {
                     Some(ScanError::Format) => writeln!(self.out, "AOF {name} format error")?,
                     Some(ScanError::Multi { at, which }) => {
@@ -269,7 +269,7 @@ impl AofChecker<'_> {
         offset: u64,
         at_s: &str,
         is_last: bool,
-    ) -> Result<FileOutcome, CheckError> {
+    ) -> Result<FileCheckOutcome, CheckError> {
         let path = path.display();
         if offset == 0 {
             writeln!(self.out, "AOF {path} has nothing before timestamp {at_s}, aborting...")?;
@@ -288,7 +288,7 @@ impl AofChecker<'_> {
             writeln!(self.out, "Failed to truncate AOF {path} to timestamp {at_s}")?;
             return Err(CheckError::Failed);
         }
-        Ok(FileOutcome::TruncatedToTimestamp)
+        Ok(FileCheckOutcome::TruncatedToTimestamp)
     }
 
     /// Prints the result for one file, and truncates the file if the mode is [`AofCheckAction::Fix`].
@@ -299,11 +299,11 @@ impl AofChecker<'_> {
         size: u64,
         valid_up_to: u64,
         is_last: bool,
-    ) -> Result<FileOutcome, CheckError> {
+    ) -> Result<FileCheckOutcome, CheckError> {
         let invalid = size.saturating_sub(valid_up_to);
         if let (0, Some(at_s)) = (invalid, self.timestamp()) {
             writeln!(self.out, "Truncate nothing in AOF {name} to timestamp {at_s}")?;
-            return Ok(FileOutcome::Valid);
+            return Ok(FileCheckOutcome::Valid);
         }
         writeln!(
             self.out,
@@ -312,7 +312,7 @@ impl AofChecker<'_> {
             self.line
         )?;
         if invalid == 0 {
-            return Ok(FileOutcome::Valid);
+            return Ok(FileCheckOutcome::Valid);
         }
         if self.mode != AofCheckAction::Fix {
             writeln!(self.out, "AOF {name} is not valid. --fix truncates it at the first error.")?;
@@ -329,7 +329,7 @@ impl AofChecker<'_> {
             writeln!(self.out, "Failed to truncate AOF {name}")?;
             return Err(CheckError::Failed);
         }
-        Ok(FileOutcome::Truncated)
+        Ok(FileCheckOutcome::Truncated)
     }
 
     /// Asks the user for confirmation. Returns an error if the user declines.
@@ -384,7 +384,7 @@ fn is_rdb(file: &mut dyn BufRead) -> io::Result<bool> {
 // ---- One file's commands ---------------------------------------------------------------------------------
 
 /// Checks the commands of one file.
-struct Scanner<R> {
+struct CommandScanner<R> {
     input: R,
     offset: u64,
     /// The file offset of the most recently read line or argument, for error messages.
@@ -392,7 +392,7 @@ struct Scanner<R> {
     line: u64,
 }
 
-enum ScanResult {
+enum ScanStopReason {
     End {
         valid_up_to: u64,
         error: Option<ScanError>,
@@ -415,8 +415,8 @@ enum ScanError {
 /// file that ends anywhere else in a command produces a [`ScanError`].
 type ReadFailure = Option<ScanError>;
 
-impl<R: BufRead> Scanner<R> {
-    fn run(&mut self, timestamp: Option<i64>) -> io::Result<ScanResult> {
+impl<R: BufRead> CommandScanner<R> {
+    fn run(&mut self, timestamp: Option<i64>) -> io::Result<ScanStopReason> {
         let mut valid_up_to = self.offset;
         let mut in_multi = false;
         loop {
@@ -437,7 +437,7 @@ impl<R: BufRead> Scanner<R> {
                 },
                 Some(_) => Some(ScanError::Format),
             };
-            return Ok(ScanResult::End { valid_up_to, error });
+            return Ok(ScanStopReason::End { valid_up_to, error });
         }
     }
 
@@ -445,7 +445,7 @@ impl<R: BufRead> Scanner<R> {
         ScanError::At { at: self.last_at, text: "Reached EOF before reading EXEC for MULTI".to_owned() }
     }
 
-    fn annotation(&mut self, timestamp: Option<i64>) -> io::Result<Option<ScanResult>> {
+    fn annotation(&mut self, timestamp: Option<i64>) -> io::Result<Option<ScanStopReason>> {
         let offset = self.offset;
         let line = self.read_line(MAX_ANNOTATION)?;
         let (Some(limit_s), Some(text)) = (timestamp, line.strip_prefix(b"#TS:")) else { return Ok(None) };
@@ -456,9 +456,9 @@ impl<R: BufRead> Scanner<R> {
             Err(_) => None,
         };
         Ok(match at_s.filter(|_| digits.len() < text.len()) {
-            None => Some(ScanResult::BadTimestamp),
+            None => Some(ScanStopReason::BadTimestamp),
             Some(at_s) if at_s <= limit_s => None,
-            Some(_) => Some(ScanResult::Timestamp { offset, text: limit_s.to_string() }),
+            Some(_) => Some(ScanStopReason::Timestamp { offset, text: limit_s.to_string() }),
         })
     }
 

@@ -5,8 +5,11 @@ use std::io::{self, Write};
 
 use protocol::Module;
 
-use crate::index_catalog::{Catalog, RecordKind};
-use crate::rdb::{BacklenEncoding, Dialect, Feature, LoadedEntry, ServerFamily, Unsupported, Value, library};
+use crate::index_catalog::{IndexCatalog, RecordKind};
+use crate::rdb::{
+    BacklenEncoding, DecodedValue, Dialect, DialectFeature, LoadedEntry, ServerFamily, UnsupportedData,
+    library,
+};
 
 /// Maximum number of keys listed per unsupported type.
 const LISTED_KEYS: usize = 10;
@@ -23,7 +26,7 @@ pub(super) struct Incompatibilities {
     /// The first key of each module type that Balas supports.
     module_keys: Vec<(Module, Vec<u8>)>,
     /// For each feature that only some server versions support, the first key that uses it.
-    features: Vec<(&'static Feature, Vec<u8>)>,
+    features: Vec<(&'static DialectFeature, Vec<u8>)>,
     /// The name of the first function library that uses Valkey's `server` global, which Redis lacks.
     valkey_library: Option<Vec<u8>>,
     /// The key of the first stream with an ambiguous listpack element. Each element ends with its own length (the
@@ -31,12 +34,12 @@ pub(super) struct Incompatibilities {
     /// of them.
     ambiguous_stream: Option<Vec<u8>>,
     /// The search index definitions in the dump, which only Balas loads.
-    indexes: Catalog,
+    indexes: IndexCatalog,
 }
 
 impl Incompatibilities {
     pub(super) fn note_entry(&mut self, entry: &LoadedEntry) {
-        let Value::Object(object) = &entry.value else { return };
+        let DecodedValue::Object(object) = &entry.value else { return };
         if let Some(module) = object.type_of().module()
             && !self.module_keys.iter().any(|(known, _)| *known == module)
         {
@@ -45,17 +48,18 @@ impl Incompatibilities {
         if matches!(object, keyspace::Object::Stream(stream) if stream.has_ambiguous_element()) {
             self.ambiguous_stream.get_or_insert_with(|| entry.key.clone());
         }
-        let Some(feature) = Feature::of_object(object) else { return };
+        let Some(feature) = DialectFeature::of_object(object) else { return };
         if !self.features.iter().any(|(known, _)| (known.of, known.what) == (feature.of, feature.what)) {
             self.features.push((feature, entry.key.clone()));
         }
     }
 
-    pub(super) fn note_unsupported(&mut self, key: Vec<u8>, what: &Unsupported) {
+    pub(super) fn note_unsupported(&mut self, key: Vec<u8>, what: &UnsupportedData) {
         let (count, keys) =
             self.unsupported.entry(what.type_name().unwrap_or_default().to_owned()).or_default();
         *count += 1;
-        self.has_unsupported_module |= matches!(what, Unsupported::Module(_) | Unsupported::VectorSet);
+        self.has_unsupported_module |=
+            matches!(what, UnsupportedData::Module(_) | UnsupportedData::VectorSet);
         if keys.len() < LISTED_KEYS {
             keys.push(key);
         }
@@ -68,7 +72,7 @@ impl Incompatibilities {
     }
 
     pub(super) fn note_indexes(&mut self, catalog: &[u8]) {
-        self.indexes = Catalog::decode(catalog).unwrap_or_default();
+        self.indexes = IndexCatalog::decode(catalog).unwrap_or_default();
     }
 
     pub(super) fn note_module(&mut self, name: String) {
@@ -146,7 +150,7 @@ impl Incompatibilities {
         if let Some(key) = fatal_stream {
             way += &format!("; it cannot read the stream '{}' as it is", key.escape_ascii());
         }
-        for (Feature { of, what, .. }, key) in
+        for (DialectFeature { of, what, .. }, key) in
             self.features.iter().filter(|(feature, _)| !feature.is_in(server))
         {
             way += &format!("; {}s such as '{}' lose their {what}", of.name(), key.escape_ascii());

@@ -10,7 +10,7 @@ use crate::crc64::crc64;
 use crate::gzip;
 use crate::index_catalog;
 use crate::rdb::format::kind;
-use crate::rdb::{ChecksumStatus, Event, RdbError, ReadOptions, ReadPhase, Reader};
+use crate::rdb::{ChecksumStatus, RdbError, RdbReadEvent, ReadOptions, ReadPhase, Reader};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RdbCheckScope {
@@ -64,13 +64,13 @@ pub fn check_rdb(path: &Path, mode: RdbCheckScope, now_ms: i64, out: &mut dyn Wr
             out,
             "[info] The file is gzipped. Use 'balas restore', or decompress it before a server loads it."
         )?;
-        RdbChecker::new(gzip::Decoder::new(input), now_ms, out)
+        RdbChecker::new(gzip::GzipDecoder::new(input), now_ms, out)
     } else {
         RdbChecker::new(input, now_ms, out)
     };
     match check.run()? {
-        Verdict::Valid if mode == RdbCheckScope::Validity => return Ok(EXIT_OK),
-        Verdict::Valid => {
+        RdbVerdict::Valid if mode == RdbCheckScope::Validity => return Ok(EXIT_OK),
+        RdbVerdict::Valid => {
             let (dialect, producer) = (check.reader.dialect(), check.reader.producer());
             check.obstacles.has_enterprise_opcode = check.reader.has_enterprise_opcode;
             // Read to the end to verify the gzip checksum, which follows the RDB data.
@@ -81,8 +81,8 @@ pub fn check_rdb(path: &Path, mode: RdbCheckScope, now_ms: i64, out: &mut dyn Wr
             check.obstacles.print(dialect, producer, check.out)?;
             return Ok(if check.obstacles.balas_can_load() { EXIT_OK } else { EXIT_FAILURE });
         }
-        Verdict::UnknownVersion(version) => explain_version(version, map.as_deref(), check.out)?,
-        Verdict::Invalid => {}
+        RdbVerdict::UnknownVersion(version) => explain_version(version, map.as_deref(), check.out)?,
+        RdbVerdict::Invalid => {}
     }
     Ok(EXIT_FAILURE)
 }
@@ -104,16 +104,16 @@ fn explain_version(version: u32, bytes: Option<&[u8]>, out: &mut dyn Write) -> i
 pub(super) fn check_open_rdb(file: &File, now_ms: i64, out: &mut dyn Write) -> io::Result<Option<u64>> {
     let mut check = RdbChecker::new(file, now_ms, out);
     match check.run()? {
-        Verdict::Valid => return Ok(Some(check.reader.offset())),
-        Verdict::UnknownVersion(version) => {
+        RdbVerdict::Valid => return Ok(Some(check.reader.offset())),
+        RdbVerdict::UnknownVersion(version) => {
             explain_version(version, mapped::map(file).as_deref(), check.out)?
         }
-        Verdict::Invalid => {}
+        RdbVerdict::Invalid => {}
     }
     Ok(None)
 }
 
-enum Verdict {
+enum RdbVerdict {
     Valid,
     Invalid,
     UnknownVersion(u32),
@@ -146,16 +146,16 @@ impl<'a> RdbChecker<'a> {
         }
     }
 
-    fn run(&mut self) -> io::Result<Verdict> {
+    fn run(&mut self) -> io::Result<RdbVerdict> {
         loop {
             match self.reader.next() {
-                Ok(Event::Eof(checksum)) => return self.finish(checksum),
-                Ok(Event::EmptyKey { key, kind }) => {
+                Ok(RdbReadEvent::Eof(checksum)) => return self.finish(checksum),
+                Ok(RdbReadEvent::EmptyKey { key, kind }) => {
                     self.counts.keys += 1;
                     let offset = self.reader.offset();
                     let what = UNEXPECTED_END;
                     self.report(offset, what, Some(&key), Some(kind))?;
-                    return Ok(Verdict::Invalid);
+                    return Ok(RdbVerdict::Invalid);
                 }
                 Ok(event) => self.event(event)?,
                 Err(error) => return self.fail(error),
@@ -163,31 +163,34 @@ impl<'a> RdbChecker<'a> {
         }
     }
 
-    fn event(&mut self, event: Event) -> io::Result<()> {
+    fn event(&mut self, event: RdbReadEvent) -> io::Result<()> {
         match event {
-            Event::Entry(entry) => {
+            RdbReadEvent::Entry(entry) => {
                 self.count(entry.expire_at_ms);
                 self.obstacles.note_entry(&entry);
             }
-            Event::UnsupportedKey { key, what, expire_at_ms } => {
+            RdbReadEvent::UnsupportedKey { key, what, expire_at_ms } => {
                 self.count(expire_at_ms);
                 self.obstacles.note_unsupported(key, &what);
             }
-            Event::SelectDb(db) => self.info(&format!("Selecting DB ID {db}"))?,
-            Event::Aux { name, value } if name == index_catalog::AUX_FIELD => {
+            RdbReadEvent::SelectDb(db) => self.info(&format!("Selecting DB ID {db}"))?,
+            RdbReadEvent::Aux { name, value } if name == index_catalog::AUX_FIELD => {
                 self.obstacles.note_indexes(&value);
             }
-            Event::Aux { name, .. } if name == index_catalog::GRAPH_FIELD => {}
-            Event::Aux { name, value } => {
+            RdbReadEvent::Aux { name, .. } if name == index_catalog::GRAPH_FIELD => {}
+            RdbReadEvent::Aux { name, value } => {
                 let text = |bytes: &[u8]| String::from_utf8_lossy(c_string(bytes)).into_owned();
                 self.info(&format!("AUX FIELD {} = '{}'", text(&name), text(&value)))?;
             }
-            Event::ModuleAux { name } => {
+            RdbReadEvent::ModuleAux { name } => {
                 self.info(&format!("MODULE AUX for: {name}"))?;
                 self.obstacles.note_module(name);
             }
-            Event::Function(code) => self.obstacles.note_library(&code),
-            Event::Resize { .. } | Event::SlotImport { .. } | Event::EmptyKey { .. } | Event::Eof(_) => {}
+            RdbReadEvent::Function(code) => self.obstacles.note_library(&code),
+            RdbReadEvent::Resize { .. }
+            | RdbReadEvent::SlotImport { .. }
+            | RdbReadEvent::EmptyKey { .. }
+            | RdbReadEvent::Eof(_) => {}
         }
         Ok(())
     }
@@ -201,7 +204,7 @@ impl<'a> RdbChecker<'a> {
     }
 
     /// Prints the result for a valid file.
-    fn finish(&mut self, checksum: ChecksumStatus) -> io::Result<Verdict> {
+    fn finish(&mut self, checksum: ChecksumStatus) -> io::Result<RdbVerdict> {
         match checksum {
             ChecksumStatus::Ok => self.info("Checksum OK")?,
             ChecksumStatus::Disabled => {
@@ -211,14 +214,14 @@ impl<'a> RdbChecker<'a> {
         }
         self.info("\\o/ RDB looks OK! \\o/")?;
         self.print_counts()?;
-        Ok(Verdict::Valid)
+        Ok(RdbVerdict::Valid)
     }
 
     /// Prints the result for an invalid file.
-    fn fail(&mut self, error: RdbError) -> io::Result<Verdict> {
+    fn fail(&mut self, error: RdbError) -> io::Result<RdbVerdict> {
         let verdict = match error {
-            RdbError::Version(version @ 1..) => Verdict::UnknownVersion(version),
-            _ => Verdict::Invalid,
+            RdbError::Version(version @ 1..) => RdbVerdict::UnknownVersion(version),
+            _ => RdbVerdict::Invalid,
         };
         let here = self.reader.offset();
         let (offset, what) = match error {

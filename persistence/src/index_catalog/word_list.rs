@@ -8,7 +8,7 @@
 //! synonym pairs:    ("t" + term, group) and ("g" + group, term)
 //! ```
 
-use super::{Catalog, Edit, FIRST_RESERVED_ALIAS, Record, RecordKind};
+use super::{CatalogEdit, CatalogRecord, FIRST_RESERVED_ALIAS, IndexCatalog, RecordKind};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,26 +23,26 @@ const GROUP: &[u8] = b"g";
 
 type WordPair = [Vec<u8>; 2];
 
-pub struct WordList {
+pub struct WordPairSet {
     kind: RecordKind,
     name: Vec<u8>,
-    parts: BTreeMap<u8, Arc<Record>>,
+    parts: BTreeMap<u8, Arc<CatalogRecord>>,
 }
 
 fn part_of(word: &[u8]) -> u8 {
     Slot::of(word).get() as u8 % PARTS
 }
 
-impl Catalog {
+impl IndexCatalog {
     /// Returns a dictionary, or the synonyms of an index.
-    pub fn list(&self, kind: RecordKind, name: &[u8]) -> WordList {
+    pub fn list(&self, kind: RecordKind, name: &[u8]) -> WordPairSet {
         let [first, end] = [0, PARTS].map(|part| (kind, [name, &[part]].concat()));
         let parts = self
             .records
             .range(first..end)
             .filter(|((_, own), record)| own.len() == name.len() + 1 && !record.words.is_empty());
         let parts = parts.map(|((_, own), record)| (own[name.len()], record.clone())).collect();
-        WordList { kind, name: name.to_vec(), parts }
+        WordPairSet { kind, name: name.to_vec(), parts }
     }
 
     pub fn dictionary_names(&self) -> BTreeSet<&[u8]> {
@@ -50,7 +50,7 @@ impl Catalog {
     }
 }
 
-impl WordList {
+impl WordPairSet {
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
     }
@@ -106,7 +106,7 @@ impl WordList {
     }
 
     /// Returns the edits that add terms to a group of synonyms, or `None` if the list is full.
-    pub fn adding_synonyms(&self, group: &[u8], terms: &[Vec<u8>]) -> Option<Vec<Edit>> {
+    pub fn adding_synonyms(&self, group: &[u8], terms: &[Vec<u8>]) -> Option<Vec<CatalogEdit>> {
         if group.len().saturating_mul(terms.len()) > PART_BYTES_MAX {
             return None;
         }
@@ -118,14 +118,18 @@ impl WordList {
 
     /// Returns the edits that add or remove dictionary terms, and how many terms change. Returns `None` if the
     /// dictionary is full.
-    pub fn changing_terms(&self, terms: &[Vec<u8>], adds: bool) -> Option<(Vec<Edit>, usize)> {
+    pub fn changing_terms(&self, terms: &[Vec<u8>], adds: bool) -> Option<(Vec<CatalogEdit>, usize)> {
         self.changing(terms.iter().map(|term| [term.clone(), Vec::new()]), adds)
     }
 
     /// Returns the edits that add or remove `pairs`, and the number of pairs changed. Each affected part gets a new
     /// version even if its contents stay the same, because the current version may not have reached a majority of nodes
     /// and could still be overwritten by a concurrent edit.
-    fn changing(&self, pairs: impl Iterator<Item = WordPair>, adds: bool) -> Option<(Vec<Edit>, usize)> {
+    fn changing(
+        &self,
+        pairs: impl Iterator<Item = WordPair>,
+        adds: bool,
+    ) -> Option<(Vec<CatalogEdit>, usize)> {
         let mut parts = BTreeMap::new();
         let mut count = 0;
         for pair in pairs.filter(|pair| adds || self.parts.contains_key(&part_of(&pair[0]))) {

@@ -5,48 +5,50 @@ use std::io::Read;
 use keyspace::entry::INLINE_MAX;
 use keyspace::listpack::Listpack;
 use keyspace::object::TypedValue;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::{Entry, NewValue, Object, Type, with_type, with_value};
 
 use super::dialect::Dialect;
-use super::error::{RdbError, Unsupported};
+use super::error::{RdbError, UnsupportedData};
 use super::format::{kind, module};
 use super::input::ChecksumReader;
-use super::types::Codec;
-use super::types::hash::Templates;
+use super::types::ValueCodec;
+use super::types::hash::HashTemplateTable;
 use super::ziplist;
 
 /// A decoded value.
 #[derive(Clone, Debug)]
-pub enum Value {
+pub enum DecodedValue {
     Int(i64),
     Str(Vec<u8>),
     Object(Object),
 }
 
-impl Value {
+impl DecodedValue {
     /// Creates an entry. `expire_at_ms` is in milliseconds since the Unix epoch.
     pub fn into_entry(self, key: &[u8], expire_at_ms: Option<i64>) -> Entry {
         match self {
-            Value::Int(value) => Entry::new(key, NewValue::Int(value), expire_at_ms),
-            Value::Str(text) if text.len() <= INLINE_MAX => {
+            DecodedValue::Int(value) => Entry::new(key, NewValue::Int(value), expire_at_ms),
+            DecodedValue::Str(text) if text.len() <= INLINE_MAX => {
                 Entry::new(key, NewValue::Str(&text), expire_at_ms)
             }
-            Value::Str(text) => Value::Object(Object::string(text)).into_entry(key, expire_at_ms),
-            Value::Object(object) => Entry::new(key, NewValue::Object(object), expire_at_ms),
+            DecodedValue::Str(text) => {
+                DecodedValue::Object(Object::string(text)).into_entry(key, expire_at_ms)
+            }
+            DecodedValue::Object(object) => Entry::new(key, NewValue::Object(object), expire_at_ms),
         }
     }
 
     /// Removes state that has expired since the value was saved, such as a stream's deduplication (IDMP) records.
     #[inline]
     pub fn drop_expired_state(&mut self, now_ms: i64) {
-        if let Value::Object(object) = self {
+        if let DecodedValue::Object(object) = self {
             with_value!(object, value => value.drop_expired_state(now_ms));
         }
     }
 
     pub(super) fn of(value: impl TypedValue) -> Self {
-        Value::Object(value.into_object())
+        DecodedValue::Object(value.into_object())
     }
 }
 
@@ -70,14 +72,14 @@ impl RdbType {
     }
 
     /// Describes an RDB type that Balas cannot decode. Returns `None` if no known server writes it.
-    pub(super) fn unsupported(self) -> Option<Unsupported> {
+    pub(super) fn unsupported(self) -> Option<UnsupportedData> {
         match (self.kind, self.module_id.map(module::name)) {
-            (_, Some(name)) if name == module::VECTOR_SET => Some(Unsupported::VectorSet),
-            (_, Some(name)) => Some(Unsupported::Module(name)),
-            (kind::MODULE_PRE_GA, _) => Some(Unsupported::ModulePreRelease),
-            (kind::ARRAY, _) => Some(Unsupported::Array),
-            (kind::GCRA, _) => Some(Unsupported::Type("gcra")),
-            (kind::PATH_HASH, _) => Some(Unsupported::Type("pathhash")),
+            (_, Some(name)) if name == module::VECTOR_SET => Some(UnsupportedData::VectorSet),
+            (_, Some(name)) => Some(UnsupportedData::Module(name)),
+            (kind::MODULE_PRE_GA, _) => Some(UnsupportedData::ModulePreRelease),
+            (kind::ARRAY, _) => Some(UnsupportedData::Array),
+            (kind::GCRA, _) => Some(UnsupportedData::Type("gcra")),
+            (kind::PATH_HASH, _) => Some(UnsupportedData::Type("pathhash")),
             _ => None,
         }
     }
@@ -98,15 +100,15 @@ pub(super) fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
 /// Decodes the values of one file.
 pub(crate) struct Decoder<'a, R> {
     pub input: &'a mut ChecksumReader<R>,
-    pub limits: &'a Limits,
+    pub limits: &'a EncodingLimits,
     pub dialect: Dialect,
-    pub templates: &'a Templates,
+    pub templates: &'a HashTemplateTable,
 }
 
 impl<R: Read> Decoder<'_, R> {
     /// Decodes a value of the type `kind`. Returns `None` for an empty collection, which old versions of Redis could
     /// save because of a bug.
-    pub(crate) fn value(&mut self, kind: u8) -> Result<Option<Value>, RdbError> {
+    pub(crate) fn value(&mut self, kind: u8) -> Result<Option<DecodedValue>, RdbError> {
         let module_id = if kind == kind::MODULE_2 { Some(self.input.len()?) } else { None };
         let form = RdbType { kind, module_id };
         if let Some(of) = form.value_type(self.dialect) {

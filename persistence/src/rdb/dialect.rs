@@ -37,7 +37,7 @@ pub enum ServerFamily {
 }
 
 /// The beginning of an RDB file: a magic word and a version.
-pub(super) type Header = [u8; 9];
+pub(super) type RdbHeader = [u8; 9];
 
 /// The properties of one dialect.
 struct DialectInfo {
@@ -45,7 +45,7 @@ struct DialectInfo {
     server: &'static str,
     /// The fork that the dialect belongs to, or `None` if it predates the split.
     fork: Option<ServerFamily>,
-    header: &'static Header,
+    header: &'static RdbHeader,
     /// The RDB version, as written in the file header and the footer of a DUMP payload.
     version: u16,
     /// The name and value of the AUX field that identifies a file's writer.
@@ -56,7 +56,7 @@ struct DialectInfo {
 const TABLE: [DialectInfo; 9] = {
     use ServerFamily::{Redis, Valkey};
     const fn row(
-        server: &'static str, fork: Option<ServerFamily>, header: &'static Header, version: u16,
+        server: &'static str, fork: Option<ServerFamily>, header: &'static RdbHeader, version: u16,
         producer: (&'static str, &'static str),
     ) -> DialectInfo {
         DialectInfo { server, fork, header, version, producer }
@@ -99,7 +99,7 @@ impl Dialect {
         self.formats().fork
     }
 
-    pub const fn header(self) -> &'static Header {
+    pub const fn header(self) -> &'static RdbHeader {
         self.formats().header
     }
 

@@ -1,9 +1,9 @@
 //! The payload of DUMP, RESTORE and MIGRATE: the type, the value, the RDB version and a checksum.
 
 use keyspace::ValueRef;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 
-use super::decode::{Decoder, Value, is_value_kind};
+use super::decode::{DecodedValue, Decoder, is_value_kind};
 use super::dialect::{Dialect, ServerFamily};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
@@ -11,7 +11,7 @@ use super::feature::FeatureSummary;
 use super::format::{FOOTER_BYTES, kind};
 use super::input::ChecksumReader;
 use super::supplement::{self, SUPPLEMENT};
-use super::types::hash::Templates;
+use super::types::hash::HashTemplateTable;
 use super::types::string::BITMAP_BYTES_MAX;
 use super::walk::ValueWalker;
 use crate::crc64::crc64;
@@ -80,7 +80,7 @@ pub enum RestoreError {
 }
 
 /// Verifies and decodes a payload.
-pub fn restore(payload: &[u8], limits: &Limits) -> Result<Value, RestoreError> {
+pub fn restore(payload: &[u8], limits: &EncodingLimits) -> Result<DecodedValue, RestoreError> {
     let (body, dialect) = check_footer(payload).ok_or(RestoreError::Footer)?;
     decode(body, dialect, limits).map_err(RestoreError::Value)
 }
@@ -101,7 +101,7 @@ pub fn expanded_bytes(payload: &[u8]) -> u64 {
 }
 
 /// Like [`restore`], but ignores the checksum, for tests with modified payloads.
-pub fn restore_unverified(payload: &[u8], limits: &Limits) -> Result<Value, RestoreError> {
+pub fn restore_unverified(payload: &[u8], limits: &EncodingLimits) -> Result<DecodedValue, RestoreError> {
     let (body, dialect, _) = split_footer(payload).ok_or(RestoreError::Footer)?;
     decode(body, dialect, limits).map_err(RestoreError::Value)
 }
@@ -130,14 +130,14 @@ fn split_footer(payload: &[u8]) -> Option<(&[u8], Dialect, &[u8])> {
 
 /// Decodes a type byte and a value. Like Redis, ignores any trailing bytes, unless they are a *supplement*: extra state
 /// that Balas appends to a value.
-fn decode(body: &[u8], dialect: Dialect, limits: &Limits) -> Result<Value, RdbError> {
+fn decode(body: &[u8], dialect: Dialect, limits: &EncodingLimits) -> Result<DecodedValue, RdbError> {
     let mut input = ChecksumReader::with_buffer(body, body.len());
     let kind = input.u8()?;
     if !is_value_kind(kind, dialect) {
         return Err(input.corrupt("Invalid object type"));
     }
-    let value =
-        Decoder { input: &mut input, limits, dialect, templates: &Templates::default() }.value(kind)?;
+    let value = Decoder { input: &mut input, limits, dialect, templates: &HashTemplateTable::default() }
+        .value(kind)?;
     let mut value = value.ok_or_else(|| input.corrupt("Empty collection"))?;
     if body[input.offset() as usize..].starts_with(SUPPLEMENT) {
         input.bytes(SUPPLEMENT.len() as u64)?;

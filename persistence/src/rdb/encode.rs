@@ -2,12 +2,12 @@
 
 use keyspace::access::{LfuConfig, lfu_counter, lru_idle_ms};
 use keyspace::listpack::{BacklenEncoding, Element, Listpack};
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Entry, ValueRef, with_value};
 
 use super::dialect::Dialect;
 use super::format::{encoding, kind, length, opcode};
-use super::types::Codec;
+use super::types::ValueCodec;
 use crate::streaming_buffer::StreamingBuffer;
 use keyspace::types::lzf;
 
@@ -26,7 +26,7 @@ const MAX_I32_TEXT: usize = 11;
 /// Which eviction metadata (LRU idle time or LFU counter) to save with each entry, depending on `maxmemory-policy`.
 /// `now_ms` is the time of the snapshot; a key accessed during the save can have a later access time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum AccessEncoding {
+pub enum EvictionMetadataKind {
     None,
     /// The seconds since the last access, for LRU policies.
     Idle {
@@ -45,12 +45,12 @@ pub struct EncodeOptions {
     pub dialect: Dialect,
     /// Whether to compress strings with LZF (`rdbcompression`).
     pub compress: bool,
-    pub access: AccessEncoding,
+    pub access: EvictionMetadataKind,
 }
 
 impl Default for EncodeOptions {
     fn default() -> Self {
-        EncodeOptions { dialect: Dialect::Redis72, compress: true, access: AccessEncoding::None }
+        EncodeOptions { dialect: Dialect::Redis72, compress: true, access: EvictionMetadataKind::None }
     }
 }
 
@@ -121,12 +121,12 @@ impl Encoder {
 
     fn access(&self, out: &mut Vec<u8>, access: u32) {
         match self.options.access {
-            AccessEncoding::None => {}
-            AccessEncoding::Idle { now_ms } => {
+            EvictionMetadataKind::None => {}
+            EvictionMetadataKind::Idle { now_ms } => {
                 out.push(opcode::IDLE);
                 put_len(out, lru_idle_ms(access, now_ms) / 1000);
             }
-            AccessEncoding::Freq { now_ms, config } => {
+            EvictionMetadataKind::Freq { now_ms, config } => {
                 out.extend_from_slice(&[opcode::FREQ, lfu_counter(access, now_ms, config)]);
             }
         }

@@ -35,13 +35,13 @@ pub enum RdbError {
         offset: u64,
         /// The key whose value is unsupported. `None` for DUMP payloads and for records that are not keys.
         key: Option<Vec<u8>>,
-        what: Unsupported,
+        what: UnsupportedData,
     },
 }
 
 /// Valid data that this server does not support.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Unsupported {
+pub enum UnsupportedData {
     /// A Redis 8.8 array.
     Array,
     /// A Redis 8 vector set.
@@ -60,41 +60,43 @@ pub enum Unsupported {
     FunctionPreRelease,
 }
 
-impl fmt::Display for Unsupported {
+impl fmt::Display for UnsupportedData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unsupported::Array => f.write_str("Balas does not support the type 'array'"),
-            Unsupported::VectorSet => f.write_str("Balas does not support the type 'vectorset'"),
-            Unsupported::Type(name) => write!(f, "Balas does not support the type '{name}'"),
-            Unsupported::LongBitmap => f.write_str("Balas does not support the type 'bitmap' beyond 512 MB"),
-            Unsupported::Record(what) => write!(f, "Balas does not support {what}"),
-            Unsupported::Module(name) => match UnsupportedType::named(name) {
+            UnsupportedData::Array => f.write_str("Balas does not support the type 'array'"),
+            UnsupportedData::VectorSet => f.write_str("Balas does not support the type 'vectorset'"),
+            UnsupportedData::Type(name) => write!(f, "Balas does not support the type '{name}'"),
+            UnsupportedData::LongBitmap => {
+                f.write_str("Balas does not support the type 'bitmap' beyond 512 MB")
+            }
+            UnsupportedData::Record(what) => write!(f, "Balas does not support {what}"),
+            UnsupportedData::Module(name) => match UnsupportedType::named(name) {
                 Some(absent) => write!(f, "Balas does not support the type '{name}' ({})", absent.title),
                 None => write!(
                     f,
                     "The RDB file contains module data I can't load: no matching module type '{name}'"
                 ),
             },
-            Unsupported::ModulePreRelease => f.write_str("Pre-release module format not supported"),
-            Unsupported::FunctionPreRelease => f.write_str("Pre-release function format not supported."),
+            UnsupportedData::ModulePreRelease => f.write_str("Pre-release module format not supported"),
+            UnsupportedData::FunctionPreRelease => f.write_str("Pre-release function format not supported."),
         }
     }
 }
 
-impl Unsupported {
+impl UnsupportedData {
     /// Returns the unsupported Redis 8 or Valkey type that an unknown command belongs to, if any.
-    pub fn of_command(name: &[u8]) -> Option<Unsupported> {
+    pub fn of_command(name: &[u8]) -> Option<UnsupportedData> {
         Some(match UnsupportedType::of_command(name)?.name {
-            "array" => Unsupported::Array,
-            "vectorset" => Unsupported::VectorSet,
-            name => Unsupported::Module(name.to_owned()),
+            "array" => UnsupportedData::Array,
+            "vectorset" => UnsupportedData::VectorSet,
+            name => UnsupportedData::Module(name.to_owned()),
         })
     }
 
     /// Returns whether the data has a known Redis 8 or Valkey type.
     pub fn is_known_type(&self) -> bool {
         match self {
-            Unsupported::Module(name) => UnsupportedType::named(name).is_some(),
+            UnsupportedData::Module(name) => UnsupportedType::named(name).is_some(),
             _ => self.type_name().is_some(),
         }
     }
@@ -102,11 +104,11 @@ impl Unsupported {
     /// Returns the name of the type, if the data is the value of a key.
     pub fn type_name(&self) -> Option<&str> {
         match self {
-            Unsupported::Array => Some("array"),
-            Unsupported::VectorSet => Some("vectorset"),
-            Unsupported::Type(name) => Some(name),
-            Unsupported::LongBitmap => Some("bitmap beyond 512 MB"),
-            Unsupported::Module(name) => Some(name),
+            UnsupportedData::Array => Some("array"),
+            UnsupportedData::VectorSet => Some("vectorset"),
+            UnsupportedData::Type(name) => Some(name),
+            UnsupportedData::LongBitmap => Some("bitmap beyond 512 MB"),
+            UnsupportedData::Module(name) => Some(name),
             _ => None,
         }
     }

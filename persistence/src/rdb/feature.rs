@@ -5,11 +5,11 @@ use keyspace::{Keyspace, Object, Type, ValueRef, with_type, with_value};
 use std::fmt::Display;
 
 use super::dialect::{Dialect, ServerFamily};
-use super::types::Codec;
+use super::types::ValueCodec;
 
 /// A value feature, such as field expiry, that only some dialects support.
 #[derive(Debug)]
-pub struct Feature {
+pub struct DialectFeature {
     pub(crate) of: Type,
     /// A description for messages, such as "fields that expire".
     pub(crate) what: &'static str,
@@ -22,17 +22,17 @@ pub struct Feature {
     pub(crate) first_key: fn(&Keyspace) -> Option<Box<[u8]>>,
 }
 
-impl Feature {
-    pub fn of(value: &ValueRef<'_>) -> Option<&'static Feature> {
-        value.object().and_then(Feature::of_object)
+impl DialectFeature {
+    pub fn of(value: &ValueRef<'_>) -> Option<&'static DialectFeature> {
+        value.object().and_then(DialectFeature::of_object)
     }
 
-    pub fn of_object(object: &Object) -> Option<&'static Feature> {
+    pub fn of_object(object: &Object) -> Option<&'static DialectFeature> {
         with_value!(object, value => value.feature())
     }
 
     /// Returns the features of all types.
-    fn all() -> impl Iterator<Item = &'static Feature> {
+    fn all() -> impl Iterator<Item = &'static DialectFeature> {
         Type::ALL.iter().flat_map(|of| with_type!(of, T => T::FEATURES))
     }
 
@@ -60,7 +60,7 @@ impl Feature {
 #[derive(Clone, Debug)]
 pub struct IncompatibleKey {
     pub key: Box<[u8]>,
-    pub feature: &'static Feature,
+    pub feature: &'static DialectFeature,
 }
 
 /// The features of a value or dataset, summarized by their effect on each dialect. The default means no features.
@@ -74,12 +74,12 @@ pub struct FeatureSummary {
 
 impl FeatureSummary {
     pub fn of(value: &ValueRef<'_>) -> FeatureSummary {
-        Feature::of(value).into_iter().collect()
+        DialectFeature::of(value).into_iter().collect()
     }
 
     /// Returns the features used by any key. Requires: the caller holds no slot lock.
     pub fn of_dataset(keyspace: &Keyspace) -> FeatureSummary {
-        Feature::all().filter(|feature| (feature.first_key)(keyspace).is_some()).collect()
+        DialectFeature::all().filter(|feature| (feature.first_key)(keyspace).is_some()).collect()
     }
 
     /// Whether `dialect` can represent the data, if necessary by omitting nonessential features.
@@ -92,8 +92,8 @@ impl FeatureSummary {
     }
 }
 
-impl<'f> FromIterator<&'f Feature> for FeatureSummary {
-    fn from_iter<I: IntoIterator<Item = &'f Feature>>(features: I) -> FeatureSummary {
+impl<'f> FromIterator<&'f DialectFeature> for FeatureSummary {
+    fn from_iter<I: IntoIterator<Item = &'f DialectFeature>>(features: I) -> FeatureSummary {
         let mut all = FeatureSummary::default();
         for feature in features {
             for dialect in Dialect::ALL {
@@ -110,7 +110,7 @@ impl Dialect {
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<IncompatibleKey> {
-        let mut unfit = Feature::all().filter(|feature| !feature.fits(self));
+        let mut unfit = DialectFeature::all().filter(|feature| !feature.fits(self));
         unfit.find_map(|feature| Some(IncompatibleKey { key: (feature.first_key)(keyspace)?, feature }))
     }
 
@@ -141,13 +141,14 @@ mod tests {
     use super::Dialect::*;
     use super::*;
     use keyspace::NewValue;
-    use keyspace::types::Limits;
+    use keyspace::types::EncodingLimits;
     use keyspace::types::hash::HashValue;
     use protocol::Slot;
 
     /// Returns the features of plain data, of fields that expire, of an extended stream, and of both.
     fn samples() -> [FeatureSummary; 4] {
-        let of = |types: &[Type]| Feature::all().filter(|feature| types.contains(&feature.of)).collect();
+        let of =
+            |types: &[Type]| DialectFeature::all().filter(|feature| types.contains(&feature.of)).collect();
         [of(&[]), of(&[Type::Hash]), of(&[Type::Stream]), of(&[Type::Hash, Type::Stream])]
     }
 
@@ -183,7 +184,7 @@ mod tests {
         assert_eq!((unfit(), FeatureSummary::of_dataset(&keyspace)), ([false; 9], samples()[2]));
 
         let mut hash = HashValue::new();
-        hash.set_expiring(b"field", b"value", 5, &Limits::default());
+        hash.set_expiring(b"field", b"value", 5, &EncodingLimits::default());
         lock(b"k").insert_entry(keyspace::Entry::new(b"k", NewValue::Object(Object::Hash(hash)), None));
         assert_eq!(unfit(), [true, true, false, false, false, true, false, false, false]);
         assert_eq!(FeatureSummary::of_dataset(&keyspace), samples()[3]);

@@ -1,13 +1,13 @@
-//! Loads a complete RDB file into a [`Sink`], such as a keyspace.
+//! Loads a complete RDB file into a [`LoadSink`], such as a keyspace.
 
 use std::fmt;
 
 use super::dialect::Dialect;
 use super::error::RdbError;
-use super::reader::{ChecksumStatus, Event, LoadedEntry, Reader};
+use super::reader::{ChecksumStatus, LoadedEntry, RdbReadEvent, Reader};
 
 /// Receives the contents of an RDB file.
-pub trait Sink {
+pub trait LoadSink {
     type Error;
 
     fn entry(&mut self, entry: LoadedEntry) -> Result<(), Self::Error>;
@@ -83,31 +83,31 @@ pub struct LoadReport {
 
 /// Loads the file up to and including its EOF opcode and checksum. If the RDB data is an AOF preamble, call
 /// [`Reader::into_parts`] afterward to recover the AOF bytes that were read ahead.
-pub fn load<S: Sink>(reader: &mut Reader<'_>, sink: &mut S) -> Result<LoadReport, LoadError<S::Error>> {
+pub fn load<S: LoadSink>(reader: &mut Reader<'_>, sink: &mut S) -> Result<LoadReport, LoadError<S::Error>> {
     let (mut keys, mut empty_keys_skipped) = (0, 0);
     let checksum = loop {
         let event = reader.next()?;
         let result = match event {
-            Event::Entry(entry) => {
+            RdbReadEvent::Entry(entry) => {
                 keys += 1;
                 sink.entry(entry)
             }
-            Event::EmptyKey { key, .. } => {
+            RdbReadEvent::EmptyKey { key, .. } => {
                 empty_keys_skipped += 1;
                 sink.empty_key(&key);
                 Ok(())
             }
-            Event::Aux { name, value } => sink.aux(&name, &value),
-            Event::SelectDb(db) => sink.select_db(db),
-            Event::Resize { keys, expires } => sink.resize(keys, expires),
-            Event::Function(code) => sink.function(code),
-            Event::SlotImport { name, ranges } => sink.slot_import(&name, &ranges),
-            Event::ModuleAux { name } => {
+            RdbReadEvent::Aux { name, value } => sink.aux(&name, &value),
+            RdbReadEvent::SelectDb(db) => sink.select_db(db),
+            RdbReadEvent::Resize { keys, expires } => sink.resize(keys, expires),
+            RdbReadEvent::Function(code) => sink.function(code),
+            RdbReadEvent::SlotImport { name, ranges } => sink.slot_import(&name, &ranges),
+            RdbReadEvent::ModuleAux { name } => {
                 sink.module_data(&name);
                 Ok(())
             }
-            Event::UnsupportedKey { .. } => Ok(()),
-            Event::Eof(checksum) => break checksum,
+            RdbReadEvent::UnsupportedKey { .. } => Ok(()),
+            RdbReadEvent::Eof(checksum) => break checksum,
         };
         result.and_then(|()| sink.progress(reader.offset())).map_err(LoadError::Sink)?;
     };

@@ -37,19 +37,21 @@ mod writer;
 mod ziplist;
 
 pub use backlens::{backlens_in_payload, depends_on_reader};
-pub use decode::Value;
+pub use decode::DecodedValue;
 pub use dialect::{Dialect, ServerFamily};
 pub use dump::{
     RestoreError, dump, dump_as, expanded_bytes, restore, restore_unverified, version_of, with_known_version,
 };
-pub use encode::{AccessEncoding, EncodeOptions, Encoder};
-pub use error::{RdbError, Unsupported};
-pub use feature::{Feature, FeatureSummary, IncompatibleKey};
+pub use encode::{EncodeOptions, Encoder, EvictionMetadataKind};
+pub use error::{RdbError, UnsupportedData};
+pub use feature::{DialectFeature, FeatureSummary, IncompatibleKey};
 pub use keyspace::listpack::BacklenEncoding;
-pub use load::{LoadError, LoadReport, Sink, load};
+pub use load::{LoadError, LoadReport, LoadSink, load};
 pub use parts::{DumpPayload, ValuePart};
 pub use raw::{MemoryFootprint, RawEncoding, TargetServer};
-pub use reader::{AccessInfo, ChecksumStatus, Event, LoadedEntry, ReadOptions, ReadPhase, Reader, has_magic};
-pub use scan::{LargeValueInfo, RawKey, ScanMode, ScannedRecord, Scanner, ValueBody};
+pub use reader::{
+    AccessInfo, ChecksumStatus, LoadedEntry, RdbReadEvent, ReadOptions, ReadPhase, Reader, has_magic,
+};
+pub use scan::{LargeValueInfo, LargeValueMode, RawKeyRecord, RdbScanner, ScannedRecord, ValueBody};
 pub(crate) use writer::JSON_FIELD;
 pub use writer::{ReplicationInfo, SaveMetadata, Writer};

@@ -4,7 +4,7 @@
 //!  ID │ UINT length │ DOUBLE 8 bytes │ STRING string │ … │ EOF
 //! ```
 //!
-//! Codecs for these types use `MODULE_2` and declare no [features](super::Feature), because the encoding is the same in
+//! Codecs for these types use `MODULE_2` and declare no [features](super::DialectFeature), because the encoding is the same in
 //! every supported Redis and Valkey version. Whether a server can load the value depends instead on which
 //! [modules](keyspace::ValueType::MODULE) it has.
 

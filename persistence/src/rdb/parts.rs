@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::decode::{Decoder, RdbType, Value, is_value_kind};
+use super::decode::{DecodedValue, Decoder, RdbType, is_value_kind};
 use super::dialect::{Dialect, ServerFamily};
 use super::dump::check_footer;
 use super::encode::put_len;
@@ -11,10 +11,10 @@ use super::format::{FOOTER_BYTES, kind, opcode};
 use super::input::ChecksumReader;
 use super::raw::RawEncoding;
 use super::supplement::SUPPLEMENT;
-use super::types::hash::Templates;
+use super::types::hash::HashTemplateTable;
 use super::walk::{ValueLayout, ValueWalker};
 use keyspace::Type;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 
 /// Maximum size of the type byte plus a module ID.
 const HEAD_BYTES: u64 = 10;
@@ -25,11 +25,11 @@ pub enum ValuePart<'p> {
     /// The next bytes of a string.
     Text(&'p [u8]),
     /// A whole value.
-    Whole(Value),
+    Whole(DecodedValue),
     /// The next elements of a collection, as a value of the same type.
-    Elements(Value),
+    Elements(DecodedValue),
     /// A stream's metadata and groups. Its entries were delivered in earlier parts.
-    StreamState(Value),
+    StreamState(DecodedValue),
 }
 
 /// A DUMP payload with a verified footer.
@@ -150,8 +150,8 @@ impl RawEncoding {
         (text.len() == len).then_some(text)
     }
 
-    fn decode_from(self, input: &mut ChecksumReader<impl Read>) -> Result<Option<Value>, RdbError> {
-        let (limits, templates) = (&Limits::default(), &Templates::default());
+    fn decode_from(self, input: &mut ChecksumReader<impl Read>) -> Result<Option<DecodedValue>, RdbError> {
+        let (limits, templates) = (&EncodingLimits::default(), &HashTemplateTable::default());
         Decoder { input, limits, dialect: self.dialect, templates }.value(self.form.kind)
     }
 

@@ -1,23 +1,23 @@
-//! Validates the encoded values that a [`Scanner`](super::Scanner) returns, and converts them for another server: into
+//! Validates the encoded values that a [`RdbScanner`](super::RdbScanner) returns, and converts them for another server: into
 //! a RESTORE payload, or into commands that rebuild a large collection. A `supplement` is extra value state that only
 //! Balas reads, and is usually empty. A *dialect* is the RDB format of a particular Redis or Valkey release.
 
 use std::io::{self, Read, Write};
 
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::{Entry, Type};
 
 use super::backlens::backlens_in;
-use super::decode::{Decoder, RdbType, Value};
+use super::decode::{DecodedValue, Decoder, RdbType};
 use super::dialect::Dialect;
 use super::dump::dump_as;
 use super::encode::put_len;
 use super::error::RdbError;
-use super::feature::{Feature, FeatureSummary};
+use super::feature::{DialectFeature, FeatureSummary};
 use super::format::{FOOTER_BYTES, kind};
 use super::input::ChecksumReader;
 use super::supplement::{self, SUPPLEMENT};
-use super::types::hash::{FIELD_EXPIRY, Templates};
+use super::types::hash::{FIELD_EXPIRY, HashTemplateTable};
 use super::types::set::MEMBER_EXPIRY;
 use super::walk::{ValueLayout, ValueWalker};
 use crate::crc64::crc64;
@@ -54,9 +54,9 @@ pub struct MemoryFootprint {
 }
 
 impl MemoryFootprint {
-    pub(super) fn of(key: &[u8], value: Value) -> MemoryFootprint {
+    pub(super) fn of(key: &[u8], value: DecodedValue) -> MemoryFootprint {
         let mut footprint = MemoryFootprint::default();
-        if let Value::Object(object) = &value
+        if let DecodedValue::Object(object) = &value
             && matches!(object.encoding_name(), "hashtable" | "skiplist")
         {
             footprint.unpacked_elements = object.len() as u64;
@@ -105,7 +105,7 @@ impl RawEncoding {
         self.expiry().is_some()
     }
 
-    fn expiry(self) -> Option<&'static Feature> {
+    fn expiry(self) -> Option<&'static DialectFeature> {
         match self.form.kind {
             kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX if self.is_supported() => Some(&FIELD_EXPIRY),
             kind::SET_LISTPACK_EX | kind::SET_METADATA => Some(&MEMBER_EXPIRY),
@@ -128,11 +128,11 @@ impl RawEncoding {
     }
 
     /// Decodes and validates a value. Returns `None` for an empty collection.
-    pub fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<Value>, RdbError> {
-        let limits = &Limits::default();
+    pub fn decode(self, value: &[u8], supplement: &[u8]) -> Result<Option<DecodedValue>, RdbError> {
+        let limits = &EncodingLimits::default();
         let mut input = ChecksumReader::with_buffer(value, value.len());
         let dialect = self.dialect;
-        let templates = &Templates::default();
+        let templates = &HashTemplateTable::default();
         let mut value = Decoder { input: &mut input, limits, dialect, templates }.value(self.form.kind)?;
         if let Some(value) = value.as_mut().filter(|_| !supplement.is_empty()) {
             supplement::apply(&mut ChecksumReader::with_buffer(supplement, supplement.len()), value, limits)?;
@@ -165,7 +165,7 @@ impl RawEncoding {
         head: &[u8],
         count: u64,
         items: &[u8],
-    ) -> Result<Option<Value>, RdbError> {
+    ) -> Result<Option<DecodedValue>, RdbError> {
         let mut part = head.to_vec();
         put_len(&mut part, count);
         part.extend_from_slice(items);
@@ -183,7 +183,7 @@ impl RawEncoding {
         self,
         tail: &[u8],
         supplement: &[u8],
-    ) -> Result<(u64, Option<Value>), RdbError> {
+    ) -> Result<(u64, Option<DecodedValue>), RdbError> {
         let mut input = ChecksumReader::with_buffer(tail, 0);
         let len = input.len()?;
         Ok((len, self.decode(&[&[0, 0], &tail[input.offset() as usize..]].concat(), supplement)?))
@@ -194,7 +194,7 @@ impl RawEncoding {
     pub(crate) fn for_each_part<E: From<RdbError>>(
         self,
         value: &mut dyn Read,
-        take: &mut dyn FnMut(Value) -> Result<(), E>,
+        take: &mut dyn FnMut(DecodedValue) -> Result<(), E>,
     ) -> Result<(), E> {
         self.parts_of(&mut ChecksumReader::new(value), take)
     }
@@ -202,7 +202,7 @@ impl RawEncoding {
     pub(super) fn parts_of<E: From<RdbError>>(
         self,
         input: &mut ChecksumReader<&mut dyn Read>,
-        take: &mut dyn FnMut(Value) -> Result<(), E>,
+        take: &mut dyn FnMut(DecodedValue) -> Result<(), E>,
     ) -> Result<(), E> {
         let Some((fields, item)) = ValueLayout::of(self.form.kind, self.dialect).and_then(ValueLayout::items)
         else {

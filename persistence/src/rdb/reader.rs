@@ -5,28 +5,29 @@
 use std::io::Read;
 
 use keyspace::access;
-use keyspace::evict::Policy;
-use keyspace::types::Limits;
+use keyspace::evict::EvictionPolicy;
+use keyspace::types::EncodingLimits;
 
-use super::decode::{Decoder, Value, is_value_kind};
-use super::dialect::{Dialect, Header, ServerFamily};
-use super::error::{RdbError, Unsupported};
+use super::decode::{DecodedValue, Decoder, is_value_kind};
+use super::dialect::{Dialect, RdbHeader, ServerFamily};
+use super::error::{RdbError, UnsupportedData};
 use super::format::{COMPRESSED_MAGIC, REDIS_MAGIC, VALKEY_MAGIC, module, opcode};
 use super::input::ChecksumReader;
 use super::source::DecompressingReader;
 use super::supplement::{SUPPLEMENT, apply_field};
-use super::types::hash::Templates;
+use super::types::hash::HashTemplateTable;
 
 /// The first version whose files end with a checksum.
 const FIRST_WITH_CHECKSUM: u32 = 5;
 /// The number of slots in a cluster, and therefore the maximum number of ranges in a slot import record.
 const SLOTS: u64 = 16384;
 
-const BLESSED_KEY: Unsupported = Unsupported::Record(
+const BLESSED_KEY: UnsupportedData = UnsupportedData::Record(
     "keys that BLESS protects from eviction. Find them with BLESS SCAN, and run BLESS CLEAR",
 );
-const EMBEDDED_COMMAND: Unsupported =
-    Unsupported::Record("the commands that a forkless full sync leaves in a dump. Let Valkey save it again");
+const EMBEDDED_COMMAND: UnsupportedData = UnsupportedData::Record(
+    "the commands that a forkless full sync leaves in a dump. Let Valkey save it again",
+);
 
 /// Whether a file that begins with these bytes is an RDB file, of any version.
 pub fn has_magic(head: &[u8]) -> bool {
@@ -36,7 +37,7 @@ pub fn has_magic(head: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub struct ReadOptions {
     /// The size limits that determine the in-memory encodings of the loaded values.
-    pub limits: Limits,
+    pub limits: EncodingLimits,
     /// `rdbchecksum`: verify the checksum at the end of the file.
     pub verify_checksum: bool,
     /// Skip the values of unsupported types, as `redis-check-rdb` does, instead of returning an error.
@@ -48,7 +49,7 @@ pub struct ReadOptions {
 impl Default for ReadOptions {
     fn default() -> Self {
         ReadOptions {
-            limits: Limits::default(),
+            limits: EncodingLimits::default(),
             verify_checksum: true,
             skip_unsupported: false,
             any_version: false,
@@ -57,7 +58,7 @@ impl Default for ReadOptions {
 }
 
 #[derive(Debug)]
-pub enum Event {
+pub enum RdbReadEvent {
     Aux {
         name: Vec<u8>,
         value: Vec<u8>,
@@ -88,7 +89,7 @@ pub enum Event {
     /// A key of a type that Balas does not support. Emitted only if `skip_unsupported` is set.
     UnsupportedKey {
         key: Vec<u8>,
-        what: Unsupported,
+        what: UnsupportedData,
         expire_at_ms: Option<i64>,
     },
     /// The end of the file. This is the last event.
@@ -98,7 +99,7 @@ pub enum Event {
 #[derive(Debug)]
 pub struct LoadedEntry {
     pub key: Vec<u8>,
-    pub value: Value,
+    pub value: DecodedValue,
     /// Milliseconds since the Unix epoch.
     pub expire_at_ms: Option<i64>,
     pub usage: AccessInfo,
@@ -117,7 +118,7 @@ impl AccessInfo {
     /// Returns the LRU or LFU bits to store with the key. If the file has no data for this policy, the key is treated
     /// as new.
     #[inline]
-    pub fn access(self, policy: Policy, now_ms: i64) -> u32 {
+    pub fn access(self, policy: EvictionPolicy, now_ms: i64) -> u32 {
         if policy.is_lfu() {
             return self.freq.map_or(access::lfu_new(now_ms), |freq| access::lfu_with(freq, now_ms));
         }
@@ -170,7 +171,7 @@ impl ReadPhase {
 pub struct Reader<'r> {
     /// The source is boxed to avoid monomorphizing every decoder for each reader type.
     pub(super) input: ChecksumReader<DecompressingReader<Box<dyn Read + 'r>>>,
-    templates: Templates,
+    templates: HashTemplateTable,
     options: ReadOptions,
     version: u32,
     /// The oldest dialect that can read this RDB version.
@@ -201,7 +202,7 @@ pub(super) enum RecordStart {
         kind: u8,
         attributes: KeyAttributes,
     },
-    Other(Event),
+    Other(RdbReadEvent),
 }
 
 impl<'r> Reader<'r> {
@@ -210,7 +211,7 @@ impl<'r> Reader<'r> {
         let input = ChecksumReader::new(DecompressingReader::Plain(inner));
         Reader {
             input,
-            templates: Templates::default(),
+            templates: HashTemplateTable::default(),
             options,
             version: 0,
             dialect: Dialect::Redis70,
@@ -279,7 +280,7 @@ impl<'r> Reader<'r> {
         if self.version != 0 {
             return Ok(());
         }
-        let mut header: Header = self.input.array()?;
+        let mut header: RdbHeader = self.input.array()?;
         if header.starts_with(COMPRESSED_MAGIC) {
             let (unread, file) = self.input.restart();
             file.decompress([&header[..], &unread].concat())
@@ -300,9 +301,9 @@ impl<'r> Reader<'r> {
         Ok(())
     }
 
-    /// Returns the next event. Must not be called after an error or [`Event::Eof`].
+    /// Returns the next event. Must not be called after an error or [`RdbReadEvent::Eof`].
     #[expect(clippy::should_implement_trait, reason = "an iterator would go on after the end")]
-    pub fn next(&mut self) -> Result<Event, RdbError> {
+    pub fn next(&mut self) -> Result<RdbReadEvent, RdbError> {
         match self.head()? {
             RecordStart::Key { kind, attributes } => self.entry(kind, attributes),
             RecordStart::Other(event) => Ok(event),
@@ -336,7 +337,9 @@ impl<'r> Reader<'r> {
                     self.templates.read(&mut self.input)?
                 }
                 _ => match self.record(code)? {
-                    Event::Aux { name, value } if name == SUPPLEMENT => attributes.supplement = Some(value),
+                    RdbReadEvent::Aux { name, value } if name == SUPPLEMENT => {
+                        attributes.supplement = Some(value)
+                    }
                     event => return Ok(RecordStart::Other(event)),
                 },
             }
@@ -363,37 +366,37 @@ impl<'r> Reader<'r> {
     }
 
     /// Reads a record that is not a key.
-    fn record(&mut self, code: u8) -> Result<Event, RdbError> {
+    fn record(&mut self, code: u8) -> Result<RdbReadEvent, RdbError> {
         match code {
-            opcode::EOF => self.end().map(Event::Eof),
+            opcode::EOF => self.end().map(RdbReadEvent::Eof),
             opcode::SELECTDB => {
                 self.doing = ReadPhase::ReadLen;
-                self.input.len().map(Event::SelectDb)
+                self.input.len().map(RdbReadEvent::SelectDb)
             }
             opcode::RESIZEDB => {
                 self.doing = ReadPhase::ReadLen;
-                Ok(Event::Resize { keys: self.input.len()?, expires: self.input.len()? })
+                Ok(RdbReadEvent::Resize { keys: self.input.len()?, expires: self.input.len()? })
             }
             opcode::AUX => {
                 self.doing = ReadPhase::ReadAux;
                 let (name, value) = (self.input.string()?, self.input.string()?);
                 self.producer = Dialect::of_producer(&name, &value).or(self.producer);
-                Ok(Event::Aux { name, value })
+                Ok(RdbReadEvent::Aux { name, value })
             }
             opcode::FUNCTION2 => {
                 self.doing = ReadPhase::ReadFunctions;
-                self.input.string().map(Event::Function)
+                self.input.string().map(RdbReadEvent::Function)
             }
             opcode::SLOT_IMPORT if self.dialect.reads(Dialect::Valkey9) => self.slot_import(),
             opcode::NO_EVICT if self.dialect == Dialect::Redis812 => Err(self.unsupported(BLESSED_KEY)),
             opcode::COMMAND if self.dialect == Dialect::Valkey92 => Err(self.unsupported(EMBEDDED_COMMAND)),
             opcode::MODULE_AUX => self.module_aux(),
-            opcode::FUNCTION_PRE_GA => Err(self.unsupported(Unsupported::FunctionPreRelease)),
+            opcode::FUNCTION_PRE_GA => Err(self.unsupported(UnsupportedData::FunctionPreRelease)),
             kind => Err(RdbError::UnknownType { offset: self.input.offset(), kind }),
         }
     }
 
-    fn entry(&mut self, kind: u8, attributes: KeyAttributes) -> Result<Event, RdbError> {
+    fn entry(&mut self, kind: u8, attributes: KeyAttributes) -> Result<RdbReadEvent, RdbError> {
         let KeyAttributes { expire_at_ms, usage, supplement } = attributes;
         self.kind = Some(kind);
         self.doing = ReadPhase::ReadKey;
@@ -417,22 +420,22 @@ impl<'r> Reader<'r> {
         self.kind = None;
         let key = self.key.take().unwrap_or_default();
         Ok(match value {
-            Ok(Some(value)) => Event::Entry(LoadedEntry { key, value, expire_at_ms, usage }),
-            Ok(None) => Event::EmptyKey { key, kind },
-            Err(what) => Event::UnsupportedKey { key, what, expire_at_ms },
+            Ok(Some(value)) => RdbReadEvent::Entry(LoadedEntry { key, value, expire_at_ms, usage }),
+            Ok(None) => RdbReadEvent::EmptyKey { key, kind },
+            Err(what) => RdbReadEvent::UnsupportedKey { key, what, expire_at_ms },
         })
     }
 
-    fn slot_import(&mut self) -> Result<Event, RdbError> {
+    fn slot_import(&mut self) -> Result<RdbReadEvent, RdbError> {
         let (name, count) = (self.input.string()?, self.input.len()?);
         if count > SLOTS {
             return Err(self.input.corrupt("Too many ranges of imported slots"));
         }
         let ranges = (0..count).map(|_| Ok((self.input.len()?, self.input.len()?)));
-        Ok(Event::SlotImport { name, ranges: ranges.collect::<Result<_, RdbError>>()? })
+        Ok(RdbReadEvent::SlotImport { name, ranges: ranges.collect::<Result<_, RdbError>>()? })
     }
 
-    fn module_aux(&mut self) -> Result<Event, RdbError> {
+    fn module_aux(&mut self) -> Result<RdbReadEvent, RdbError> {
         self.doing = ReadPhase::ReadModuleAux;
         let name = module::name(self.input.len()?);
         let (when_opcode, _when) = (self.input.len()?, self.input.len()?);
@@ -440,7 +443,7 @@ impl<'r> Reader<'r> {
             return Err(self.input.corrupt("bad when_opcode"));
         }
         self.input.skip_module_value()?;
-        Ok(Event::ModuleAux { name })
+        Ok(RdbReadEvent::ModuleAux { name })
     }
 
     fn end(&mut self) -> Result<ChecksumStatus, RdbError> {
@@ -467,7 +470,7 @@ impl<'r> Reader<'r> {
         }
     }
 
-    fn unsupported(&self, what: Unsupported) -> RdbError {
+    fn unsupported(&self, what: UnsupportedData) -> RdbError {
         RdbError::Unsupported { offset: self.input.offset(), key: self.key.clone(), what }
     }
 }

@@ -6,13 +6,13 @@ use std::ops::Range;
 use keyspace::Type;
 use keyspace::compression::LENGTHS;
 
-use super::decode::{RdbType, Value};
+use super::decode::{DecodedValue, RdbType};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::format::kind;
 use super::input::ChecksumReader;
 use super::raw::{MemoryFootprint, PART_BYTES, RawEncoding};
-use super::reader::{AccessInfo, Event, KeyAttributes, ReadOptions, Reader, RecordStart};
+use super::reader::{AccessInfo, KeyAttributes, RdbReadEvent, ReadOptions, Reader, RecordStart};
 use super::types::hash::TEMPLATE_KINDS;
 use super::walk::{FieldEncoding, ValueLayout, ValueWalker};
 
@@ -23,22 +23,22 @@ const ITEM_BYTES_MAX: u64 = 4 << 20;
 /// Module values larger than this are not decoded. A JSON document can need several times the memory of its text.
 const MODULE_BYTES_MAX: u64 = 16 << 20;
 
-pub struct Scanner<'r> {
+pub struct RdbScanner<'r> {
     reader: Reader<'r>,
-    pass: ScanMode<'r>,
+    pass: LargeValueMode<'r>,
     value: Vec<u8>,
-    /// The validation result for the current value. Set only in [`ScanMode::Checking`], for a large value that could be
+    /// The validation result for the current value. Set only in [`LargeValueMode::Checking`], for a large value that could be
     /// decoded with bounded memory.
-    checked: Option<CheckResult>,
+    checked: Option<ValueCheckResult>,
 }
 
-type CheckResult = Result<Option<MemoryFootprint>, RdbError>;
+type ValueCheckResult = Result<Option<MemoryFootprint>, RdbError>;
 
 /// How a scanner handles large values.
 #[derive(Clone, Copy)]
-pub enum ScanMode<'r> {
+pub enum LargeValueMode<'r> {
     Skipping,
-    /// Decode large values during the scan, so that [`RawKey::check`] can report the result.
+    /// Decode large values during the scan, so that [`RawKeyRecord::check`] can report the result.
     Checking,
     /// Rescan a file without reading its large values. The caller must cut the bytes of those values out of the input.
     /// The scanner takes their metadata from this list, which an earlier scan recorded in file order.
@@ -54,12 +54,12 @@ pub struct LargeValueInfo {
 }
 
 pub enum ScannedRecord<'s> {
-    Key(RawKey<'s>),
+    Key(RawKeyRecord<'s>),
     /// A record other than a key.
-    Other(Event),
+    Other(RdbReadEvent),
 }
 
-pub struct RawKey<'s> {
+pub struct RawKeyRecord<'s> {
     pub key: Vec<u8>,
     pub expire_at_ms: Option<i64>,
     pub usage: AccessInfo,
@@ -71,10 +71,10 @@ pub struct RawKey<'s> {
     pub bytes: u64,
     /// Extra value state that only Balas reads (see [supplement](super::supplement)). Empty if there is none.
     pub supplement: Vec<u8>,
-    checked: Option<&'s CheckResult>,
+    checked: Option<&'s ValueCheckResult>,
 }
 
-impl RawKey<'_> {
+impl RawKeyRecord<'_> {
     /// Validates the value, unless its type is unsupported or it is too large to decode. Returns its memory footprint,
     /// or `None` for an empty collection, which servers skip when loading. `damaged` maps a decoding error to the
     /// caller's error type.
@@ -125,11 +125,11 @@ pub enum ValueBody<'s> {
     Whole,
 }
 
-impl<'r> Scanner<'r> {
-    pub fn new(file: &'r mut dyn Read, pass: ScanMode<'r>) -> Scanner<'r> {
-        let verify_checksum = !matches!(pass, ScanMode::Without([_, ..]));
+impl<'r> RdbScanner<'r> {
+    pub fn new(file: &'r mut dyn Read, pass: LargeValueMode<'r>) -> RdbScanner<'r> {
+        let verify_checksum = !matches!(pass, LargeValueMode::Without([_, ..]));
         let options = ReadOptions { skip_unsupported: true, verify_checksum, ..ReadOptions::default() };
-        Scanner { reader: Reader::new(file, options), pass, value: Vec::new(), checked: None }
+        RdbScanner { reader: Reader::new(file, options), pass, value: Vec::new(), checked: None }
     }
 
     /// Returns the number of bytes read so far.
@@ -137,7 +137,7 @@ impl<'r> Scanner<'r> {
         self.reader.offset()
     }
 
-    /// Returns the next record. Must not be called after an error or [`Event::Eof`].
+    /// Returns the next record. Must not be called after an error or [`RdbReadEvent::Eof`].
     pub fn scan(&mut self) -> Result<ScannedRecord<'_>, RdbError> {
         let (kind, KeyAttributes { expire_at_ms, usage, supplement }) = match self.reader.head()? {
             RecordStart::Key { kind, attributes } => (kind, attributes),
@@ -149,11 +149,11 @@ impl<'r> Scanner<'r> {
         self.value.clear();
         self.checked = None;
         let mut form = RawEncoding { form: RdbType { kind, module_id: None }, dialect };
-        let (large, bytes) = if let ScanMode::Without([next, rest @ ..]) = self.pass
+        let (large, bytes) = if let LargeValueMode::Without([next, rest @ ..]) = self.pass
             && next.range.start == start
         {
             self.reader.input.note_gap(next.range.end - start);
-            self.pass = ScanMode::Without(rest);
+            self.pass = LargeValueMode::Without(rest);
             form = next.form;
             (Some(next.body), next.bytes)
         } else if TEMPLATE_KINDS.contains(&kind) {
@@ -171,7 +171,7 @@ impl<'r> Scanner<'r> {
         let body = large.unwrap_or(ValueBody::Small(&self.value));
         let checked = self.checked.as_ref();
         let range = start..self.reader.input.offset();
-        Ok(ScannedRecord::Key(RawKey {
+        Ok(ScannedRecord::Key(RawKeyRecord {
             key,
             expire_at_ms,
             usage,
@@ -191,7 +191,7 @@ impl<'r> Scanner<'r> {
         supplement: &[u8],
     ) -> Result<(Option<ValueBody<'static>>, u64), RdbError> {
         let small_bytes_max = if self.reader.is_compressed() { u64::MAX } else { SMALL_BYTES_MAX };
-        let is_decoded = form.form.kind == kind::MODULE_2 && matches!(self.pass, ScanMode::Checking);
+        let is_decoded = form.form.kind == kind::MODULE_2 && matches!(self.pass, LargeValueMode::Checking);
         let copied_bytes_max = small_bytes_max.max(if is_decoded { MODULE_BYTES_MAX } else { 0 });
         let mut walk = ValueWalker::new(&mut self.reader.input, &mut self.value, copied_bytes_max);
         walk.value(form.form.kind, form.dialect)?;
@@ -257,8 +257,8 @@ impl<'r> Scanner<'r> {
 
     /// Decodes one part, and adds its footprint to `checked`. An error is stored instead of returned, because the
     /// caller may skip this key.
-    fn check(&mut self, decode: impl FnOnce(&[u8]) -> Result<Option<Value>, RdbError>) {
-        if matches!(self.pass, ScanMode::Checking)
+    fn check(&mut self, decode: impl FnOnce(&[u8]) -> Result<Option<DecodedValue>, RdbError>) {
+        if matches!(self.pass, LargeValueMode::Checking)
             && let Ok(sum) = self.checked.get_or_insert(Ok(None))
         {
             match decode(&self.value) {

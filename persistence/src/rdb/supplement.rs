@@ -7,15 +7,15 @@
 
 use std::io::Read;
 
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::{ValueRef, with_value};
 
-use super::decode::Value;
+use super::decode::DecodedValue;
 use super::encode::{Encoder, put_len};
 use super::error::RdbError;
 use super::format::opcode;
 use super::input::ChecksumReader;
-use super::types::Codec;
+use super::types::ValueCodec;
 use crate::streaming_buffer::StreamingBuffer;
 
 /// The name of the AUX field, also used as the marker in a DUMP payload.
@@ -50,16 +50,21 @@ impl Encoder {
 /// Reads a supplement from `input`, and applies it to `value`.
 pub(super) fn apply(
     input: &mut ChecksumReader<impl Read>,
-    value: &mut Value,
-    limits: &Limits,
+    value: &mut DecodedValue,
+    limits: &EncodingLimits,
 ) -> Result<(), RdbError> {
-    let Value::Object(object) = value else { return Ok(()) };
+    let DecodedValue::Object(object) = value else { return Ok(()) };
     with_value!(object, value => value.read_supplement(input, limits))
 }
 
 /// Applies the supplement in the AUX field that precedes a key. Ignores a field that names another key, which a
 /// key-filtering tool may have left behind. Returns false if the field is corrupt.
-pub(super) fn apply_field(field: &[u8], key: &[u8], value: &mut Value, limits: &Limits) -> bool {
+pub(super) fn apply_field(
+    field: &[u8],
+    key: &[u8],
+    value: &mut DecodedValue,
+    limits: &EncodingLimits,
+) -> bool {
     let mut input = ChecksumReader::with_buffer(field, field.len().clamp(1, 4096));
     input.string().is_ok_and(|own| own != key || apply(&mut input, value, limits).is_ok())
 }

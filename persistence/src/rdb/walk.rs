@@ -4,7 +4,7 @@ use std::io::Read;
 
 use super::dialect::Dialect;
 use super::encode::put_len;
-use super::error::{RdbError, Unsupported};
+use super::error::{RdbError, UnsupportedData};
 use super::format::{array, encoding, kind, length, module};
 use super::input::ChecksumReader;
 use super::strings::LenOrEncoding;
@@ -114,7 +114,7 @@ impl<'w, R: Read> ValueWalker<'w, R> {
             Some(ValueLayout::PathHash) => (0..self.len()?)
                 .try_for_each(|_| self.string().and_then(|()| self.items(&[FieldEncoding::String; 2]))),
             None => {
-                let what = Unsupported::ModulePreRelease;
+                let what = UnsupportedData::ModulePreRelease;
                 Err(RdbError::Unsupported { offset: self.input.offset(), key: None, what })
             }
         }

@@ -1,6 +1,6 @@
 //! The content of a value, independent of its encoding.
 
-use keyspace::types::stream::{Entry, Group, StreamId, StreamMetadata, StreamValue};
+use keyspace::types::stream::{ConsumerGroup, StreamEntry, StreamId, StreamMetadata, StreamValue};
 use keyspace::{Object, ValueRef};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -33,9 +33,10 @@ type Pending = (StreamId, i64, u64, Vec<u8>);
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
 fn stream(stream: &StreamValue) -> Stream {
-    let fields =
-        |entry: Entry<'_>| entry.fields().map(|(name, value)| (name.to_vec(), value.to_vec())).collect();
-    let group = |(name, group): (&[u8], &Group)| {
+    let fields = |entry: StreamEntry<'_>| {
+        entry.fields().map(|(name, value)| (name.to_vec(), value.to_vec())).collect()
+    };
+    let group = |(name, group): (&[u8], &ConsumerGroup)| {
         let pending = group.pending_in(StreamId::MIN..=StreamId::MAX);
         let owner = |pending| group.owner(pending).to_vec();
         let pending =

@@ -2,10 +2,10 @@
 
 use super::reducers::{Reducer, ReducerState};
 use super::rows::{RowQueue, read_row, write_value};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 use fastrand::Rng;
 use foldhash::fast::FixedState;
 use std::collections::HashMap;
@@ -23,7 +23,7 @@ pub(super) struct GroupTable<'a> {
     /// The reducer states of all groups: `reducers.len()` consecutive entries per group.
     states: Vec<ReducerState>,
     /// A scratch buffer for the encoded GROUPBY keys of the current row.
-    key: Writer,
+    key: WireWriter,
     rng: Rng,
 }
 
@@ -34,7 +34,7 @@ impl<'a> GroupTable<'a> {
             grouping,
             numbers,
             states: Vec::new(),
-            key: Writer::default(),
+            key: WireWriter::default(),
             rng: Rng::with_seed(seed),
         }
     }
@@ -55,7 +55,7 @@ impl<'a> GroupTable<'a> {
 
     /// Adds a row to its group. If any GROUPBY columns hold lists, the row joins one group for each combination of list
     /// items.
-    pub(super) fn add(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
+    pub(super) fn add(&mut self, row: &[Value], deadline: &TimeoutChecker<'_>) -> Result<(), Error> {
         let GroupByClause { keys, reducers } = self.grouping;
         let lists = keys.iter().map(|&column| row[column].items());
         let combinations =
@@ -79,7 +79,7 @@ impl<'a> GroupTable<'a> {
     }
 
     /// Merges one shard's partial result. Each row of `part` holds a group's keys and reducer states.
-    pub(super) fn merge(&mut self, mut part: RowQueue, deadline: &Deadline<'_>) -> Result<(), Error> {
+    pub(super) fn merge(&mut self, mut part: RowQueue, deadline: &TimeoutChecker<'_>) -> Result<(), Error> {
         let GroupByClause { keys, reducers } = self.grouping;
         while let Some(mut row) = part.pop(keys.len() + reducers.len(), deadline)? {
             let first = self.find(row[..keys.len()].iter());
@@ -95,7 +95,7 @@ impl<'a> GroupTable<'a> {
     pub(super) fn into_rows(
         self,
         convert: fn(&Reducer, ReducerState) -> Value,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<RowQueue, Error> {
         let mut keys = vec![Box::default(); self.numbers.len()];
         self.numbers.into_iter().for_each(|(key, number)| keys[number] = key);
@@ -103,7 +103,7 @@ impl<'a> GroupTable<'a> {
         let mut states = self.states.into_iter();
         rows.total = keys.len() as u64;
         for key in keys {
-            let mut row = read_row(&mut Reader(&key))?;
+            let mut row = read_row(&mut WireReader(&key))?;
             row.extend(
                 self.grouping
                     .reducers

@@ -1,19 +1,19 @@
 //! FT.HYBRID: runs a text search and a vector search, fuses their rankings, and aggregates the resulting keys.
 
-use super::Aggregation;
+use super::AggregationPlan;
 use super::rows::RowQueue;
 use super::syntax::{AggregateArgs, CursorOptions, bare};
 use super::table::{ReplyColumn, ResultTable};
-use crate::arguments::{Args, Cursor, keyword, unsupported};
-use crate::deadline::Deadline;
-use crate::definition::{Definition, FieldKind};
+use crate::arguments::{ArgCursor, Args, keyword, unsupported};
+use crate::deadline::TimeoutChecker;
+use crate::definition::{FieldKind, IndexDefinition};
 use crate::error::Error;
 use crate::expression::Value;
-use crate::hits::{Hit, Hits};
+use crate::hits::{Hit, SearchHits};
 use crate::limits;
 use crate::node_options::NodeOptions;
-use crate::request::Request;
-use crate::vector::Metric;
+use crate::request::SearchRequest;
+use crate::vector::DistanceMetric;
 use crate::words::is_word_byte;
 use protocol::ArgVec;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub struct HybridSearch {
     pub searches: [ArgVec; 2],
     pub cursor: Option<CursorOptions>,
     pub timeout_ms: Option<u64>,
-    metric: Metric,
+    metric: DistanceMetric,
     fusion: FusionMethod,
     /// The number of top hits to take from each search.
     window: usize,
@@ -45,24 +45,24 @@ pub struct HybridSearch {
     pipeline: ArgVec,
 }
 
-fn expect(cursor: &mut Cursor<'_>, word: &'static str) -> Result<(), Error> {
+fn expect(cursor: &mut ArgCursor<'_>, word: &'static str) -> Result<(), Error> {
     if cursor.flag(word) { Ok(()) } else { Err(Error::MissingArgument(word)) }
 }
 
 impl HybridSearch {
     /// Parses the arguments after `FT.HYBRID name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<HybridSearch, Error> {
+    pub fn parse(definition: &IndexDefinition, args: Args<'_>) -> Result<HybridSearch, Error> {
         let mut hybrid = HybridSearch {
             searches: Default::default(),
             cursor: None,
             timeout_ms: None,
-            metric: Metric::L2,
+            metric: DistanceMetric::L2,
             fusion: FusionMethod::ReciprocalRank { constant: 60.0 },
             window: 20,
             names: Default::default(),
             pipeline: ArgVec::default(),
         };
-        let cursor = &mut Cursor(args);
+        let cursor = &mut ArgCursor(args);
         hybrid.parse_text(cursor)?;
         hybrid.parse_vector(definition, cursor)?;
         if cursor.flag("COMBINE") {
@@ -75,12 +75,12 @@ impl HybridSearch {
         for search in &mut hybrid.searches {
             page.iter().chain(&syntax.search[1..]).for_each(|word| search.push(word));
             hybrid.timeout_ms =
-                Request::parse(definition, &Vec::from_iter(search.as_argv().iter()))?.timeout_ms();
+                SearchRequest::parse(definition, &Vec::from_iter(search.as_argv().iter()))?.timeout_ms();
         }
         (hybrid.cursor, hybrid.pipeline) = (syntax.cursor, pipeline.iter().copied().collect());
         // Parse the pipeline with an empty set of hits, so that an invalid pipeline is rejected before the searches
         // run.
-        Aggregation::parse(
+        AggregationPlan::parse(
             definition,
             &Vec::from_iter(hybrid.fuse(&Default::default(), &|| false)?.as_argv().iter()),
         )?;
@@ -96,7 +96,7 @@ impl HybridSearch {
     }
 
     /// Parses an optional YIELD_SCORE_AS clause. Returns whether it was present.
-    fn parse_name(&mut self, score: usize, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
+    fn parse_name(&mut self, score: usize, cursor: &mut ArgCursor<'_>) -> Result<bool, Error> {
         let is_next = cursor.flag("YIELD_SCORE_AS");
         if is_next {
             self.names[score] = cursor.value("YIELD_SCORE_AS")?.to_vec();
@@ -104,7 +104,7 @@ impl HybridSearch {
         Ok(is_next)
     }
 
-    fn parse_text(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+    fn parse_text(&mut self, cursor: &mut ArgCursor<'_>) -> Result<(), Error> {
         expect(cursor, "SEARCH")?;
         self.searches[TEXT].push(cursor.value("SEARCH")?);
         self.searches[TEXT].push(b"_UNSCORED_TAGS");
@@ -118,7 +118,11 @@ impl HybridSearch {
         }
     }
 
-    fn parse_vector(&mut self, definition: &Definition, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+    fn parse_vector(
+        &mut self,
+        definition: &IndexDefinition,
+        cursor: &mut ArgCursor<'_>,
+    ) -> Result<(), Error> {
         expect(cursor, "VSIM")?;
         let name = bare(cursor.value("VSIM")?);
         let vector = cursor.value("VSIM")?;
@@ -135,8 +139,8 @@ impl HybridSearch {
         self.parse_name(VECTOR, cursor)?;
         if cursor.flag("FILTER") {
             // FILTER takes either an argument count followed by that many arguments, or a single expression.
-            let is_counted = Cursor(cursor.0).count("FILTER").is_ok();
-            let mut list = Cursor(if is_counted {
+            let is_counted = ArgCursor(cursor.0).count("FILTER").is_ok();
+            let mut list = ArgCursor(if is_counted {
                 cursor.list("FILTER")?
             } else {
                 cursor.0.split_off(..1).unwrap_or_default()
@@ -160,7 +164,7 @@ impl HybridSearch {
     }
 
     fn parse_similarity(&mut self, similarity: &mut VsimOptions<'_>, args: Args<'_>) -> Result<(), Error> {
-        let mut list = Cursor(args);
+        let mut list = ArgCursor(args);
         let attributes = &mut similarity.attributes;
         while let Some(option) = list.next() {
             match keyword(option).as_str() {
@@ -185,14 +189,14 @@ impl HybridSearch {
         Ok(())
     }
 
-    fn parse_fusion(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+    fn parse_fusion(&mut self, cursor: &mut ArgCursor<'_>) -> Result<(), Error> {
         if cursor.flag("LINEAR") {
             self.fusion = FusionMethod::Linear { weights: [0.3, 0.7] };
         } else if !cursor.flag("RRF") {
             return Err(unsupported("COMBINE", cursor.value("COMBINE")?));
         }
-        let is_counted = Cursor(cursor.0).count("COMBINE").is_ok();
-        let mut list = Cursor(if is_counted { cursor.list("COMBINE")? } else { &[] });
+        let is_counted = ArgCursor(cursor.0).count("COMBINE").is_ok();
+        let mut list = ArgCursor(if is_counted { cursor.list("COMBINE")? } else { &[] });
         while let Some(option) = list.next() {
             match (keyword(option).as_str(), &mut self.fusion) {
                 ("CONSTANT", FusionMethod::ReciprocalRank { constant }) => {
@@ -216,15 +220,15 @@ impl HybridSearch {
     fn score(&self, search: usize, hit: &Hit) -> f64 {
         match hit.distance(0).filter(|_| search == VECTOR) {
             None => hit.score,
-            Some(distance) if self.metric == Metric::L2 => 1.0 / (1.0 + distance),
+            Some(distance) if self.metric == DistanceMetric::L2 => 1.0 / (1.0 + distance),
             Some(distance) => 1.0 - distance / 2.0,
         }
     }
 
     /// Merges the hits of both searches into one ranking. Returns FT.AGGREGATE arguments that run the rest of the
     /// command on the ranked keys.
-    pub fn fuse(&self, pages: &[Hits; 2], is_timed_out: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+    pub fn fuse(&self, pages: &[SearchHits; 2], is_timed_out: &dyn Fn() -> bool) -> Result<ArgVec, Error> {
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let mut by_key = BTreeMap::new();
         for (search, page) in pages.iter().enumerate() {
             for (hit, rank) in page.hits.iter().zip(1..) {
@@ -256,10 +260,10 @@ impl HybridSearch {
     pub fn table(
         &self,
         search: usize,
-        page: &Hits,
+        page: &SearchHits,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<ResultTable, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let mut rows = RowQueue::default();
         for hit in &page.hits {
             rows.push(&[Value::Text(hit.key.clone()), Value::Number(self.score(search, hit))], deadline)?;

@@ -1,19 +1,19 @@
 //! Builds the row for a matching document, using values from the index and from the key itself.
 
-use super::column_usage::FirstUse;
+use super::column_usage::ColumnFirstUse;
 use super::rows::work;
-use super::stage::{Step, run_steps};
-use crate::deadline::Deadline;
-use crate::definition::{Definition, FieldKind, FieldPath};
+use super::stage::{RowStep, run_steps};
+use crate::deadline::TimeoutChecker;
+use crate::definition::{FieldKind, FieldPath, IndexDefinition};
 use crate::document::{Document, SourceValue};
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
 use crate::highlight::QueryTerms;
 use crate::hits::SortValue;
-use crate::index::{Index, Match};
+use crate::index::{DocMatch, Index};
 use crate::postings::DocId;
 use crate::query::FieldSet;
-use crate::request::Request;
+use crate::request::SearchRequest;
 use crate::words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -24,7 +24,7 @@ pub(super) type KeyReader<'a> = &'a dyn Fn(&[u8], &mut dyn FnMut(SourceValue<'_>
 
 /// A column value that is available without reading the key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum IndexSource {
+pub(super) enum IndexColumnSource {
     Key,
     Score,
     /// The distance from the query's nth vector clause.
@@ -36,7 +36,7 @@ pub(super) enum IndexSource {
 }
 
 /// A column value that must be read from the key.
-pub(super) enum KeySource {
+pub(super) enum KeyColumnSource {
     Field {
         location: FieldPath,
         is_numeric: bool,
@@ -50,14 +50,14 @@ pub(super) enum KeySource {
 
 pub(super) struct KeyColumn {
     pub column: usize,
-    pub from: KeySource,
-    pub need: FirstUse,
+    pub from: KeyColumnSource,
+    pub need: ColumnFirstUse,
 }
 
 /// Describes where each input column comes from: the index or the key.
 #[derive(Default)]
 pub(super) struct ColumnSources {
-    pub from_index: Vec<(usize, IndexSource)>,
+    pub from_index: Vec<(usize, IndexColumnSource)>,
     /// The columns to read from the key, sorted by their first use in the pipeline.
     pub from_key: Vec<KeyColumn>,
     /// The indexed fields that the whole pipeline reads. An aggregation may query the shards twice, first to select
@@ -70,7 +70,7 @@ pub(super) struct ColumnSources {
 
 impl ColumnSources {
     /// Drops unused inputs, and records when each remaining input must be read.
-    pub(super) fn schedule(&mut self, needs: &[Option<FirstUse>]) {
+    pub(super) fn schedule(&mut self, needs: &[Option<ColumnFirstUse>]) {
         let need_of = |column: usize| needs.get(column).copied().flatten();
         self.from_index.retain(|&(column, _)| need_of(column).is_some());
         self.from_key.retain_mut(|input| need_of(input.column).map(|need| input.need = need).is_some());
@@ -78,8 +78,8 @@ impl ColumnSources {
         debug_assert!(self.from_key.is_sorted_by_key(|input| input.need.step));
         for &(_, input) in &self.from_index {
             match input {
-                IndexSource::Score => self.has_score = true,
-                IndexSource::Field(place) => _ = self.fields.insert(place),
+                IndexColumnSource::Score => self.has_score = true,
+                IndexColumnSource::Field(place) => _ = self.fields.insert(place),
                 _ => {}
             }
         }
@@ -102,7 +102,7 @@ pub(super) struct MatchedDoc {
 
 impl MatchedDoc {
     #[inline]
-    pub(super) fn new(found: &Match<'_>, score: f64) -> MatchedDoc {
+    pub(super) fn new(found: &DocMatch<'_>, score: f64) -> MatchedDoc {
         MatchedDoc { doc: found.doc, score, distances: found.distances(), is_outdated: false }
     }
 
@@ -114,13 +114,13 @@ impl MatchedDoc {
 pub(super) struct RowLoader<'a> {
     pub inputs: &'a ColumnSources,
     /// The APPLY and FILTER steps of the pipeline's first stage.
-    pub steps: &'a [Step],
-    pub definition: &'a Definition,
+    pub steps: &'a [RowStep],
+    pub definition: &'a IndexDefinition,
     pub index: &'a Index,
-    pub request: &'a Request,
+    pub request: &'a SearchRequest,
     pub query_terms: QueryTerms<'a>,
     pub read_key: KeyReader<'a>,
-    pub deadline: &'a Deadline<'a>,
+    pub deadline: &'a TimeoutChecker<'a>,
 }
 
 impl RowLoader<'_> {
@@ -205,11 +205,11 @@ impl RowLoader<'_> {
         let number = |number: Option<f64>| number.map_or(SortValue::Missing, SortValue::Number);
         for &(column, input) in &self.inputs.from_index {
             let value = match input {
-                IndexSource::Key => SortValue::Text(found.key(index)),
-                IndexSource::Score => SortValue::Number(found.score),
-                IndexSource::Distance(place) => number(found.distances.get(place).copied().flatten()),
-                IndexSource::Field(place) => index.sort_value(found.doc, place),
-                IndexSource::Fused(place) => {
+                IndexColumnSource::Key => SortValue::Text(found.key(index)),
+                IndexColumnSource::Score => SortValue::Number(found.score),
+                IndexColumnSource::Distance(place) => number(found.distances.get(place).copied().flatten()),
+                IndexColumnSource::Field(place) => index.sort_value(found.doc, place),
+                IndexColumnSource::Fused(place) => {
                     number(self.inputs.fused.get(found.key(index)).and_then(|row| row[place]))
                 }
             };
@@ -217,7 +217,7 @@ impl RowLoader<'_> {
                 self.deadline.spend(text.len() / BYTES_PER_WORK)?;
             }
             let rest =
-                if let IndexSource::Field(place) = input { index.rest(found.doc, place) } else { None };
+                if let IndexColumnSource::Field(place) = input { index.rest(found.doc, place) } else { None };
             match (value, &mut row[column]) {
                 // Reuse the previous row's allocation.
                 (SortValue::Text(text), Value::Text(old)) => text.clone_into(old),
@@ -237,25 +237,27 @@ impl RowLoader<'_> {
         inputs: &[KeyColumn],
     ) -> Result<(), Error> {
         let as_returned =
-            |matches: &[json::View<'_>]| self.request.json_value(matches).flatten().map(Value::Text);
+            |matches: &[json::JsonValueView<'_>]| self.request.json_value(matches).flatten().map(Value::Text);
         for KeyColumn { column, from, .. } in inputs {
             let value = match (from, source) {
-                (KeySource::Field { location, is_numeric }, _) => value_at(location, *is_numeric, source),
-                (KeySource::Matches(location), SourceValue::Json(root)) => {
+                (KeyColumnSource::Field { location, is_numeric }, _) => {
+                    value_at(location, *is_numeric, source)
+                }
+                (KeyColumnSource::Matches(location), SourceValue::Json(root)) => {
                     as_returned(&location.select(root))
                 }
-                (KeySource::Matches(_), SourceValue::Hash { .. }) => None,
-                (KeySource::All, SourceValue::Json(root)) => {
+                (KeyColumnSource::Matches(_), SourceValue::Hash { .. }) => None,
+                (KeyColumnSource::All, SourceValue::Json(root)) => {
                     as_returned(&[root.view()]).map(|text| Value::Map(vec![(b"$".to_vec(), text)]))
                 }
-                (KeySource::All, SourceValue::Hash { hash, now_ms }) => {
+                (KeyColumnSource::All, SourceValue::Hash { hash, now_ms }) => {
                     let all = hash
                         .live(now_ms)
                         .iter()
                         .map(|(name, value)| (name.to_vec(), Value::Text(value.to_vec())));
                     Some(Value::Map(all.collect()))
                 }
-                (KeySource::MatchedTerms, _) => Some(self.matched_terms(source)?),
+                (KeyColumnSource::MatchedTerms, _) => Some(self.matched_terms(source)?),
             };
             row[*column] = value.unwrap_or_default();
             self.deadline.spend(work(row[*column].items()))?;

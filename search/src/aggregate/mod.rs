@@ -30,28 +30,28 @@ pub use syntax::CursorOptions;
 pub use table::ResultTable;
 
 use crate::arguments::Args;
-use crate::deadline::Deadline;
-use crate::definition::Definition;
+use crate::deadline::TimeoutChecker;
+use crate::definition::IndexDefinition;
 use crate::error::Error;
-use crate::request::Request;
+use crate::request::SearchRequest;
 use inputs::ColumnSources;
 use protocol::ArgVec;
-use stage::{RunningStage, Stage};
-use syntax::{AggregateArgs, Round};
+use stage::{PipelineStage, RunningStage};
+use syntax::{AggregateArgs, ShardQueryRound};
 use table::ReplyColumn;
 
 /// A planned FT.AGGREGATE command.
-pub struct Aggregation {
-    request: Request,
+pub struct AggregationPlan {
+    request: SearchRequest,
     inputs: ColumnSources,
     /// The stages of the pipeline. Never empty.
-    stages: Vec<Stage>,
+    stages: Vec<PipelineStage>,
     columns: Vec<ReplyColumn>,
     /// Whether to keep counting matches after an unsorted LIMIT is reached, so that the reported total is exact.
     is_counted: bool,
     pub cursor: Option<CursorOptions>,
     /// Set if this is one round of a two-round aggregation.
-    round: Option<Round>,
+    round: Option<ShardQueryRound>,
     /// The two-round plan to use when there is no cursor, or `None` if a second round would not pay off.
     pub rounds: Option<RoundPlan>,
     /// Arguments that fetch only the matching keys, so that a cursor can load each page with INKEYS. This is the
@@ -59,14 +59,14 @@ pub struct Aggregation {
     pub args_for_keys: Option<ArgVec>,
 }
 
-impl Aggregation {
+impl AggregationPlan {
     /// Parses the arguments after `FT.AGGREGATE name`.
-    pub fn parse(definition: &Definition, args: Args<'_>) -> Result<Aggregation, Error> {
+    pub fn parse(definition: &IndexDefinition, args: Args<'_>) -> Result<AggregationPlan, Error> {
         planner::plan(definition, AggregateArgs::parse(args)?)
     }
 
     /// Returns the search whose matches are aggregated.
-    pub fn request(&self) -> &Request {
+    pub fn request(&self) -> &SearchRequest {
         &self.request
     }
 
@@ -75,19 +75,19 @@ impl Aggregation {
         self.inputs.fields.last().is_none_or(|&last| last < count)
     }
 
-    /// Encodes the result of [`Aggregation::scan`] for the requesting node.
+    /// Encodes the result of [`AggregationPlan::scan`] for the requesting node.
     pub fn encode(&self, part: &RowQueue) -> Vec<u8> {
         if self.request.node.reads_integers { part.encode() } else { part.rounded().encode() }
     }
 
-    /// Merges the shards' results from [`Aggregation::scan`], and runs the remaining stages.
+    /// Merges the shards' results from [`AggregationPlan::scan`], and runs the remaining stages.
     pub fn finish(
         &self,
         mut parts: Vec<RowQueue>,
         seed: u64,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<ResultTable, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let mut rows = if let (Some(selection), 1) = (self.stages[0].selection(), parts.len()) {
             // A single shard's result is already sorted, so skip the merge and only apply the LIMIT offset.
             parts.remove(0).skip(selection.start, deadline)?
@@ -107,7 +107,7 @@ impl Aggregation {
         first: usize,
         mut rows: RowQueue,
         seed: u64,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<ResultTable, Error> {
         for stage in &self.stages[first..] {
             let mut run = RunningStage::new(stage, seed, deadline);

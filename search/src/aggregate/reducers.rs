@@ -4,9 +4,9 @@
 use super::rows::{Row, work, write_value};
 use super::top::{SortAndLimit, TopRows};
 use crate::expression::Value;
-use crate::wire::Writer;
+use crate::wire::WireWriter;
 use fastrand::Rng;
-use keyspace::types::hyperloglog::{self, Registers};
+use keyspace::types::hyperloglog::{self, HllRegisters};
 use std::collections::BTreeSet;
 
 const SPARSE_MAX_BYTES: usize = 1000;
@@ -27,12 +27,12 @@ pub(super) enum Reducer {
     Pick {
         columns: Vec<usize>,
         selection: SortAndLimit,
-        shape: PickOutput,
+        shape: PickedRowsFormat,
     },
 }
 
 /// How the picked rows are converted to the reducer's result.
-pub(super) enum PickOutput {
+pub(super) enum PickedRowsFormat {
     FirstValue,
     Sample,
     /// COLLECT: each row becomes a map from these field names to the row's leading columns.
@@ -107,7 +107,7 @@ impl Reducer {
             (Pick { columns, selection, shape }, ReducerState::TopRows(top)) => {
                 let mut picked: Row = columns.iter().map(|&column| row[column].clone()).collect();
                 let work = work(&picked);
-                let is_sample = matches!(shape, PickOutput::Sample);
+                let is_sample = matches!(shape, PickedRowsFormat::Sample);
                 picked.extend(is_sample.then(|| Value::Number(rng.f64())));
                 if !is_sample || picked[0].exists() {
                     top.offer(selection, picked.into());
@@ -140,7 +140,7 @@ impl Reducer {
             ReducerState::Numbers(numbers) => numbers.extend(value.number()),
             ReducerState::Set(set) if !set.contains(value) => _ = set.insert(value.clone()),
             ReducerState::HyperLogLog(counter) => {
-                let mut element = Writer::default();
+                let mut element = WireWriter::default();
                 write_value(&mut element, value);
                 let _ = hyperloglog::add(counter, &element.0, SPARSE_MAX_BYTES);
             }
@@ -209,14 +209,14 @@ impl Reducer {
                 hyperloglog::encoding(&other)?;
                 let own = std::mem::replace(counter, other);
                 if own != hyperloglog::empty() {
-                    let mut registers = Registers::new();
+                    let mut registers = HllRegisters::new();
                     registers.merge(&own).and(registers.merge(counter)).ok()?;
                     registers.write_to(counter, SPARSE_MAX_BYTES).ok()?;
                 }
             }
             (ReducerState::TopRows(top), Value::List(rows)) => {
                 let Reducer::Pick { columns, selection, shape } = self else { return None };
-                let width = columns.len() + usize::from(matches!(shape, PickOutput::Sample));
+                let width = columns.len() + usize::from(matches!(shape, PickedRowsFormat::Sample));
                 for row in &rows {
                     top.offer(selection, row.items().get(..width)?.into());
                 }
@@ -250,7 +250,7 @@ impl Reducer {
         })
     }
 
-    fn picks(&self) -> (&SortAndLimit, &PickOutput) {
+    fn picks(&self) -> (&SortAndLimit, &PickedRowsFormat) {
         let Reducer::Pick { selection, shape, .. } = self else {
             unreachable!("no other reducer keeps rows")
         };
@@ -258,13 +258,13 @@ impl Reducer {
     }
 }
 
-impl PickOutput {
+impl PickedRowsFormat {
     fn of(&self, rows: impl Iterator<Item = Row>) -> Value {
         let first = |mut row: Row| row.swap_remove(0);
         match self {
-            PickOutput::FirstValue => rows.map(first).find(Value::exists).unwrap_or(Value::Null),
-            PickOutput::Sample => Value::List(rows.map(first).collect()),
-            PickOutput::Maps(names) => {
+            PickedRowsFormat::FirstValue => rows.map(first).find(Value::exists).unwrap_or(Value::Null),
+            PickedRowsFormat::Sample => Value::List(rows.map(first).collect()),
+            PickedRowsFormat::Maps(names) => {
                 let pairs =
                     |row| names.iter().cloned().zip(row).filter(|(_, value)| *value != Value::Missing);
                 Value::List(rows.map(|row| Value::Map(pairs(row).collect())).collect())

@@ -11,16 +11,16 @@
 
 use super::inputs::MatchedDoc;
 use super::rows::RowQueue;
-use super::stage::{Stage, TerminalStep};
-use super::syntax::Round;
+use super::stage::{PipelineStage, TerminalStep};
+use super::syntax::ShardQueryRound;
 use super::table::{ReplyColumn, ResultTable};
 use super::top::{SortAndLimit, SortKey};
-use super::{Aggregation, column_usage};
-use crate::deadline::Deadline;
+use super::{AggregationPlan, column_usage};
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::expression::Value;
 use crate::index::Index;
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 use protocol::ArgVec;
 
 /// How many leading stages of the pipeline each round runs.
@@ -32,7 +32,7 @@ pub struct RoundPlan {
 
 impl RoundPlan {
     /// Returns whether this plan is for a sorted cursor, whose second-round rows must be passed to
-    /// [`Aggregation::finish_page`].
+    /// [`AggregationPlan::finish_page`].
     pub fn has_sorted_pages(self) -> bool {
         self.selecting > self.loading
     }
@@ -49,10 +49,10 @@ impl RoundPlan {
     }
 }
 
-impl Aggregation {
+impl AggregationPlan {
     /// Returns the SORTBY or LIMIT of each stage before the first GROUPBY.
     fn selections(&self) -> Vec<&SortAndLimit> {
-        self.stages.iter().map_while(Stage::selection).collect()
+        self.stages.iter().map_while(PipelineStage::selection).collect()
     }
 
     /// Plans two rounds for an aggregation without a cursor. Returns a plan only if the second round would load fewer
@@ -88,27 +88,29 @@ impl Aggregation {
     ///
     /// Each row gets an extra column. In the first round, it holds the reference. In the second, it holds the
     /// reference's index in the `_LOAD` list, so that rows from different shards can be put back in the selected order.
-    pub(super) fn narrow(&mut self, stages: usize, round: Round) {
+    pub(super) fn narrow(&mut self, stages: usize, round: ShardQueryRound) {
         let width = self.stages[0].width;
         let stages = stages.min(self.selections().len());
         let all = |keys| TerminalStep::Select(SortAndLimit::first(usize::MAX, keys));
         let is_complete = stages == self.stages.len();
-        if matches!(round, Round::Select) && self.plan_pages().is_some_and(RoundPlan::has_sorted_pages) {
+        if matches!(round, ShardQueryRound::Select)
+            && self.plan_pages().is_some_and(RoundPlan::has_sorted_pages)
+        {
             self.drop_late_steps();
         }
         self.stages.truncate(stages);
         match round {
-            Round::Select if stages == 0 => {
-                self.stages.push(Stage { width: 1, steps: Vec::new(), end: all(Vec::new()) })
+            ShardQueryRound::Select if stages == 0 => {
+                self.stages.push(PipelineStage { width: 1, steps: Vec::new(), end: all(Vec::new()) })
             }
-            Round::Select => self.stages.iter_mut().for_each(|stage| stage.width += 1),
-            Round::Load(_) => {
+            ShardQueryRound::Select => self.stages.iter_mut().for_each(|stage| stage.width += 1),
+            ShardQueryRound::Load(_) => {
                 let steps = self.stages.drain(..).flat_map(|stage| stage.steps).collect();
                 let end = all(vec![SortKey { column: width, is_descending: false }]);
-                self.stages.push(Stage { width: width + 1, steps, end });
+                self.stages.push(PipelineStage { width: width + 1, steps, end });
             }
         }
-        let loads = matches!(round, Round::Load(_));
+        let loads = matches!(round, ShardQueryRound::Load(_));
         if !(loads && is_complete) {
             self.columns = vec![ReplyColumn::Hidden; self.stages[0].width];
         }
@@ -117,7 +119,7 @@ impl Aggregation {
     }
 
     pub(super) fn reference(&self, index: &Index, found: &MatchedDoc) -> Value {
-        let mut out = Writer::default();
+        let mut out = WireWriter::default();
         let key = found.key(index);
         out.0.reserve(size_of::<u64>() + key.len());
         out.number(index.fingerprint(found.doc, &self.inputs.fields));
@@ -134,11 +136,15 @@ impl Aggregation {
 
     /// Decodes a reference. Returns `None` if it is malformed or its key is no longer indexed.
     pub(super) fn resolve(&self, index: &Index, reference: &[u8]) -> Option<MatchedDoc> {
-        let mut input = Reader(reference);
+        let mut input = WireReader(reference);
         let fingerprint = input.number()?;
         let score = if self.inputs.has_score { input.double()? } else { 0.0 };
-        let distances =
-            self.request.query.similarities().map(|_| input.option(Reader::double)).collect::<Option<_>>()?;
+        let distances = self
+            .request
+            .query
+            .similarities()
+            .map(|_| input.option(WireReader::double))
+            .collect::<Option<_>>()?;
         let doc = index.number_of(input.0)?;
         Some(MatchedDoc {
             doc,
@@ -157,7 +163,7 @@ impl Aggregation {
         seed: u64,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Option<ResultTable>, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let width = self.stages[0].width;
         let mut rows = RowQueue::default();
         let needs = column_usage::of_columns(&self.stages[..rounds.selecting], |_| false);

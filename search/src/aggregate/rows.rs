@@ -1,10 +1,10 @@
 //! Rows serialized into one buffer, for passing between stages and nodes and for storing in cursors.
 
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
 use crate::limits;
-use crate::wire::{Reader, Writer};
+use crate::wire::{WireReader, WireWriter};
 
 /// The format version. Increment it when the encoding, the column order or the reducer states change.
 const VERSION: u8 = 1;
@@ -21,13 +21,13 @@ pub struct RowQueue {
     /// The total row count before LIMIT and MAX are applied.
     pub(super) total: u64,
     pub(super) len: usize,
-    buffer: Writer,
+    buffer: WireWriter,
     /// The offset of the first row that has not been popped.
     start: usize,
 }
 
 impl RowQueue {
-    pub(super) fn push(&mut self, row: &[Value], deadline: &Deadline<'_>) -> Result<(), Error> {
+    pub(super) fn push(&mut self, row: &[Value], deadline: &TimeoutChecker<'_>) -> Result<(), Error> {
         let before = self.buffer.0.len();
         self.buffer.list(row, write_value);
         self.len += 1;
@@ -35,9 +35,9 @@ impl RowQueue {
     }
 
     /// Removes the first row and returns it, padded or truncated to `width` columns.
-    pub(super) fn pop(&mut self, width: usize, deadline: &Deadline<'_>) -> Result<Option<Row>, Error> {
+    pub(super) fn pop(&mut self, width: usize, deadline: &TimeoutChecker<'_>) -> Result<Option<Row>, Error> {
         let Some(len) = self.len.checked_sub(1) else { return Ok(None) };
-        let mut input = Reader(&self.buffer.0[self.start..]);
+        let mut input = WireReader(&self.buffer.0[self.start..]);
         let mut row = read_row(&mut input)?;
         row.resize(width, Value::Missing);
         let end = self.buffer.0.len() - input.0.len();
@@ -47,7 +47,7 @@ impl RowQueue {
         Ok(Some(row))
     }
 
-    pub(super) fn skip(mut self, count: usize, deadline: &Deadline<'_>) -> Result<RowQueue, Error> {
+    pub(super) fn skip(mut self, count: usize, deadline: &TimeoutChecker<'_>) -> Result<RowQueue, Error> {
         for _ in 0..count.min(self.len) {
             self.pop(1, deadline)?;
         }
@@ -65,7 +65,7 @@ impl RowQueue {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Writer(vec![VERSION]);
+        let mut out = WireWriter(vec![VERSION]);
         out.number(self.total);
         out.number(self.len as u64);
         out.0.extend_from_slice(&self.buffer.0[self.start..]);
@@ -74,8 +74,8 @@ impl RowQueue {
 
     /// Returns a copy with every [`Value::Integer`] rounded to a double, for nodes that cannot decode that variant.
     pub(super) fn rounded(&self) -> RowQueue {
-        let mut input = Reader(&self.buffer.0[self.start..]);
-        let mut buffer = Writer::default();
+        let mut input = WireReader(&self.buffer.0[self.start..]);
+        let mut buffer = WireWriter::default();
         while let Ok(mut row) = read_row(&mut input) {
             row.iter_mut().for_each(Value::round);
             buffer.list(&row, write_value);
@@ -84,15 +84,15 @@ impl RowQueue {
     }
 
     pub fn decode(bytes: &[u8]) -> Option<RowQueue> {
-        let mut input = Reader(bytes.strip_prefix(&[VERSION])?);
+        let mut input = WireReader(bytes.strip_prefix(&[VERSION])?);
         let total = input.number()?;
         let len = input.number()?.try_into().ok()?;
-        Some(RowQueue { total, len, buffer: Writer(input.0.to_vec()), start: 0 })
+        Some(RowQueue { total, len, buffer: WireWriter(input.0.to_vec()), start: 0 })
     }
 }
 
 /// Serializes a value. Equal values produce identical bytes.
-pub(super) fn write_value(out: &mut Writer, value: &Value) {
+pub(super) fn write_value(out: &mut WireWriter, value: &Value) {
     out.0.push(if let Value::Integer(..) = value { INTEGER } else { value.kind() });
     match value {
         Value::Missing | Value::Null => {}
@@ -110,12 +110,12 @@ pub(super) fn write_value(out: &mut Writer, value: &Value) {
     }
 }
 
-pub(super) fn read_row(input: &mut Reader<'_>) -> Result<Row, Error> {
+pub(super) fn read_row(input: &mut WireReader<'_>) -> Result<Row, Error> {
     input.list(|input| read_value(input, DEPTH_MAX)).ok_or(Error::DamagedRows)
 }
 
-fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
-    let inner = |input: &mut Reader<'_>| read_value(input, depth_left.checked_sub(1)?);
+fn read_value(input: &mut WireReader<'_>, depth_left: usize) -> Option<Value> {
+    let inner = |input: &mut WireReader<'_>| read_value(input, depth_left.checked_sub(1)?);
     Some(match *input.0.split_off_first()? {
         0 => Value::Missing,
         1 => Value::Null,
@@ -128,7 +128,7 @@ fn read_value(input: &mut Reader<'_>, depth_left: usize) -> Option<Value> {
     })
 }
 
-/// Returns the cost of copying `values`, in the work units that a `Deadline` counts between timeout checks.
+/// Returns the cost of copying `values`, in the work units that a `TimeoutChecker` counts between timeout checks.
 pub(super) fn work(values: &[Value]) -> usize {
     1 + values.iter().map(Value::memory_bytes).sum::<usize>() / BYTES_PER_WORK
 }

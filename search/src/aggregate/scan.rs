@@ -1,14 +1,14 @@
 //! Runs an aggregation's first stage (up to and including the first GROUPBY, SORTBY or LIMIT) on one shard's documents.
 //! Columns needed only by later stages are loaded just for the surviving rows.
 
-use super::Aggregation;
+use super::AggregationPlan;
 use super::inputs::{KeyReader, MatchedDoc, RowLoader};
 use super::rows::{RowQueue, work};
 use super::stage::RunningStage;
-use super::syntax::Round;
+use super::syntax::ShardQueryRound;
 use super::top::{SortAndLimit, TopRows};
-use crate::deadline::Deadline;
-use crate::definition::Definition;
+use crate::deadline::TimeoutChecker;
+use crate::definition::IndexDefinition;
 use crate::error::Error;
 use crate::expression::Value;
 use crate::highlight::QueryTerms;
@@ -30,26 +30,26 @@ const DOCUMENTS_PER_SPARE_ROW: usize = 1024;
 const GROWTH: usize = 16;
 
 struct ShardScan<'a> {
-    aggregation: &'a Aggregation,
+    aggregation: &'a AggregationPlan,
     loader: RowLoader<'a>,
     is_visible: VisibilityFilter<'a>,
     is_timed_out: &'a dyn Fn() -> bool,
     seed: u64,
 }
 
-impl Aggregation {
+impl AggregationPlan {
     /// Runs the first stage on the matches of one shard.
     pub fn scan(
         &self,
-        (definition, index): (&Arc<Definition>, &Index),
+        (definition, index): (&Arc<IndexDefinition>, &Index),
         is_visible: VisibilityFilter<'_>,
         read_key: KeyReader<'_>,
         seed: u64,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<RowQueue, Error> {
-        let Aggregation { request, inputs, .. } = self;
+        let AggregationPlan { request, inputs, .. } = self;
         let stage = &self.stages[0];
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let query_terms = QueryTerms::new(&request.query.filter, request.language);
         let loader = RowLoader {
             inputs,
@@ -64,7 +64,7 @@ impl Aggregation {
         let scan = ShardScan { aggregation: self, loader, is_visible, is_timed_out, seed };
         let has_late_columns = inputs.early().len() < inputs.from_key.len() || self.round.is_some();
         match (&self.round, stage.selection()) {
-            (Some(Round::Load(references)), _) => scan.referenced(references),
+            (Some(ShardQueryRound::Load(references)), _) => scan.referenced(references),
             (_, Some(best)) if has_late_columns && !best.keys.is_empty() && best.end < index.len() => {
                 scan.best(best)
             }
@@ -103,7 +103,7 @@ impl<'a> ShardScan<'a> {
         if !self.loader.fill(row, found, &self.loader.inputs.from_key)? {
             return Ok(false);
         }
-        if let Some(Round::Select) = self.aggregation.round {
+        if let Some(ShardQueryRound::Select) = self.aggregation.round {
             row[row.len() - 1] = self.aggregation.reference(self.loader.index, found);
         }
         run.collect(Cow::Borrowed(row)).map(|()| true)

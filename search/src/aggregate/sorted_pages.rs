@@ -6,19 +6,19 @@
 //! compute all other columns.
 
 use super::rows::RowQueue;
-use super::stage::Step;
+use super::stage::RowStep;
 use super::table::ResultTable;
-use super::{Aggregation, column_usage};
-use crate::deadline::Deadline;
+use super::{AggregationPlan, column_usage};
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::expression::Value;
 use std::collections::BTreeMap;
 
-impl Aggregation {
+impl AggregationPlan {
     pub(super) fn drop_late_steps(&mut self) {
         let kept = column_usage::for_selection(&self.stages);
         for stage in &mut self.stages {
-            stage.steps.retain(|step| !matches!(step, Step::Apply(_, column) if !kept.contains(column)));
+            stage.steps.retain(|step| !matches!(step, RowStep::Apply(_, column) if !kept.contains(column)));
         }
     }
 
@@ -32,11 +32,11 @@ impl Aggregation {
         is_opening: bool,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<ResultTable, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let width = self.stages[0].width;
         let mut rows = RowQueue::default();
         let applies = Vec::from_iter(self.stages.iter().flat_map(|stage| &stage.steps).filter_map(|step| {
-            if let Step::Apply(expression, column) = step { Some((expression, *column)) } else { None }
+            if let RowStep::Apply(expression, column) = step { Some((expression, *column)) } else { None }
         }));
         // Several APPLY steps may write the same kept column, but the cursor stores only its final value. Late steps in
         // between need the intermediate values, so rerun the earlier writes, and substitute the stored value only for

@@ -4,12 +4,12 @@ use super::groups::{GroupByClause, GroupTable};
 use super::reducers::Reducer;
 use super::rows::{RowQueue, work};
 use super::top::{SortAndLimit, TopRows};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::expression::{Expression, Value};
 use std::borrow::Cow;
 
-pub(super) enum Step {
+pub(super) enum RowStep {
     Apply(Expression, usize),
     Filter(Expression),
 }
@@ -20,14 +20,14 @@ pub(super) enum TerminalStep {
     Select(SortAndLimit),
 }
 
-pub(super) struct Stage {
+pub(super) struct PipelineStage {
     /// The number of columns in the rows that `steps` operate on.
     pub width: usize,
-    pub steps: Vec<Step>,
+    pub steps: Vec<RowStep>,
     pub end: TerminalStep,
 }
 
-impl Stage {
+impl PipelineStage {
     pub(super) fn selection(&self) -> Option<&SortAndLimit> {
         if let TerminalStep::Select(selection) = &self.end { Some(selection) } else { None }
     }
@@ -35,12 +35,16 @@ impl Stage {
 
 /// Applies `steps` to a row. Returns false if a FILTER drops the row.
 #[inline]
-pub(super) fn run_steps(steps: &[Step], row: &mut [Value], deadline: &Deadline<'_>) -> Result<bool, Error> {
+pub(super) fn run_steps(
+    steps: &[RowStep],
+    row: &mut [Value],
+    deadline: &TimeoutChecker<'_>,
+) -> Result<bool, Error> {
     for step in steps {
         match step {
-            Step::Apply(expression, column) => row[*column] = expression.evaluate_until(row, deadline)?,
-            Step::Filter(expression) if expression.evaluate_until(row, deadline)?.is_true() => {}
-            Step::Filter(_) => return Ok(false),
+            RowStep::Apply(expression, column) => row[*column] = expression.evaluate_until(row, deadline)?,
+            RowStep::Filter(expression) if expression.evaluate_until(row, deadline)?.is_true() => {}
+            RowStep::Filter(_) => return Ok(false),
         }
     }
     Ok(true)
@@ -54,15 +58,19 @@ enum StageOutput<'a> {
 
 /// The state of a running stage.
 pub(super) struct RunningStage<'a> {
-    stage: &'a Stage,
+    stage: &'a PipelineStage,
     collected: StageOutput<'a>,
     /// The total row count to report. Starts as the input's total, and decreases when FILTER drops a row.
     pub total: u64,
-    deadline: &'a Deadline<'a>,
+    deadline: &'a TimeoutChecker<'a>,
 }
 
 impl<'a> RunningStage<'a> {
-    pub(super) fn new(stage: &'a Stage, seed: u64, deadline: &'a Deadline<'a>) -> RunningStage<'a> {
+    pub(super) fn new(
+        stage: &'a PipelineStage,
+        seed: u64,
+        deadline: &'a TimeoutChecker<'a>,
+    ) -> RunningStage<'a> {
         let collected = match &stage.end {
             TerminalStep::Group(grouping) => StageOutput::Groups(GroupTable::new(grouping, seed)),
             TerminalStep::Select(selection) if selection.keys.is_empty() => {

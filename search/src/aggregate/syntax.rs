@@ -1,11 +1,11 @@
 //! Splits the FT.AGGREGATE arguments into clauses. The clauses are interpreted in a separate step, because they can
 //! depend on options that follow them, such as PARAMS.
 
-use crate::arguments::{Args, Cursor, keyword};
+use crate::arguments::{ArgCursor, Args, keyword};
 use crate::error::Error;
 use crate::limits;
 
-pub(super) enum Clause<'a> {
+pub(super) enum AggregateClause<'a> {
     Load(Args<'a>),
     LoadAll,
     Apply { expression: &'a [u8], name: &'a [u8] },
@@ -29,7 +29,7 @@ pub struct CursorOptions {
 }
 
 /// One round of an aggregation that queries the shards twice.
-pub(super) enum Round {
+pub(super) enum ShardQueryRound {
     /// The first round: selects rows, and adds a column that holds a reference to each row's document.
     Select,
     /// The second round: loads the rows for these document references, in order.
@@ -40,7 +40,7 @@ pub(super) enum Round {
 pub(super) struct AggregateArgs<'a> {
     /// The query and the options shared with FT.SEARCH.
     pub search: Vec<&'a [u8]>,
-    pub clauses: Vec<Clause<'a>>,
+    pub clauses: Vec<AggregateClause<'a>>,
     pub adds_scores: bool,
     pub is_counted: bool,
     pub cursor: Option<CursorOptions>,
@@ -48,12 +48,12 @@ pub(super) struct AggregateArgs<'a> {
     /// are the names of the text, vector and combined scores, followed by each key and its three scores, in rank order.
     pub fused: Option<Args<'a>>,
     /// The stage count and the round, from the internal option `_SELECT stages` or `_LOAD stages count reference…`.
-    pub round: Option<(usize, Round)>,
+    pub round: Option<(usize, ShardQueryRound)>,
 }
 
 impl<'a> AggregateArgs<'a> {
     pub(super) fn parse(args: Args<'a>) -> Result<AggregateArgs<'a>, Error> {
-        let mut cursor = Cursor(args);
+        let mut cursor = ArgCursor(args);
         let mut syntax =
             AggregateArgs { search: vec![cursor.value("the query")?], ..AggregateArgs::default() };
         while let Some(option) = cursor.next() {
@@ -73,7 +73,7 @@ impl<'a> AggregateArgs<'a> {
         Ok(syntax)
     }
 
-    fn parse_option(&mut self, name: &str, cursor: &mut Cursor<'a>) -> Result<bool, Error> {
+    fn parse_option(&mut self, name: &str, cursor: &mut ArgCursor<'a>) -> Result<bool, Error> {
         match (name, &mut self.cursor) {
             ("ADDSCORES", _) => self.adds_scores = true,
             ("WITHCOUNT", _) => self.is_counted = true,
@@ -84,12 +84,14 @@ impl<'a> AggregateArgs<'a> {
                 options.max_idle_ms = Some(cursor.count_in("MAXIDLE", 1..=usize::MAX)? as u64)
             }
             ("_FUSED", _) => self.fused = Some(cursor.list("_FUSED")?),
-            ("_SELECT", _) => self.round = Some((cursor.count("_SELECT")?, Round::Select)),
+            ("_SELECT", _) => self.round = Some((cursor.count("_SELECT")?, ShardQueryRound::Select)),
             ("_LOAD", _) => {
                 let stages = cursor.count("_LOAD")?;
                 let references = cursor.list("_LOAD")?;
-                self.round =
-                    Some((stages, Round::Load(references.iter().map(|bytes| bytes.to_vec()).collect())));
+                self.round = Some((
+                    stages,
+                    ShardQueryRound::Load(references.iter().map(|bytes| bytes.to_vec()).collect()),
+                ));
             }
             // NOSORT allows any order, so it can be ignored.
             ("NOSORT", _) => {}
@@ -100,7 +102,7 @@ impl<'a> AggregateArgs<'a> {
     }
 }
 
-fn skip_search_option(name: &str, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
+fn skip_search_option(name: &str, cursor: &mut ArgCursor<'_>) -> Result<bool, Error> {
     match name {
         "VERBATIM" | "NOSTOPWORDS" | "INORDER" => {}
         "DIALECT"
@@ -120,15 +122,15 @@ fn skip_search_option(name: &str, cursor: &mut Cursor<'_>) -> Result<bool, Error
     Ok(true)
 }
 
-fn parse_clause<'a>(name: &str, cursor: &mut Cursor<'a>) -> Result<Option<Clause<'a>>, Error> {
+fn parse_clause<'a>(name: &str, cursor: &mut ArgCursor<'a>) -> Result<Option<AggregateClause<'a>>, Error> {
     Ok(Some(match name {
-        "LOAD" if cursor.flag("*") => Clause::LoadAll,
-        "LOAD" => Clause::Load(cursor.list("LOAD")?),
+        "LOAD" if cursor.flag("*") => AggregateClause::LoadAll,
+        "LOAD" => AggregateClause::Load(cursor.list("LOAD")?),
         "APPLY" => {
             let expression = cursor.value("APPLY")?;
-            Clause::Apply { expression, name: alias(cursor)?.unwrap_or(expression) }
+            AggregateClause::Apply { expression, name: alias(cursor)?.unwrap_or(expression) }
         }
-        "FILTER" => Clause::Filter(cursor.value("FILTER")?),
+        "FILTER" => AggregateClause::Filter(cursor.value("FILTER")?),
         "GROUPBY" => {
             let keys = cursor.list("GROUPBY")?;
             let mut reducers = Vec::new();
@@ -139,22 +141,22 @@ fn parse_clause<'a>(name: &str, cursor: &mut Cursor<'a>) -> Result<Option<Clause
                     name: alias(cursor)?,
                 });
             }
-            Clause::Group(keys, reducers)
+            AggregateClause::Group(keys, reducers)
         }
         "SORTBY" => {
             let keys = cursor.list("SORTBY")?;
             let max = cursor.flag("MAX").then(|| cursor.count("MAX")).transpose()?;
-            Clause::Sort(keys, max.filter(|&max| max > 0))
+            AggregateClause::Sort(keys, max.filter(|&max| max > 0))
         }
         "LIMIT" => match (cursor.count("LIMIT")?, cursor.count("LIMIT")?) {
             (1.., 0) => return Err(Error::OffsetWithoutResults),
-            (start, count) => Clause::Limit { start, end: start + count },
+            (start, count) => AggregateClause::Limit { start, end: start + count },
         },
         _ => return Ok(None),
     }))
 }
 
-pub(super) fn alias<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, Error> {
+pub(super) fn alias<'a>(cursor: &mut ArgCursor<'a>) -> Result<Option<&'a [u8]>, Error> {
     cursor.flag("AS").then(|| cursor.value("AS")).transpose()
 }
 

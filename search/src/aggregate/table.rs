@@ -1,11 +1,11 @@
 //! The result table of an aggregation, and its encoding as an FT.AGGREGATE or FT.HYBRID reply.
 
 use super::rows::RowQueue;
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::expression::{BYTES_PER_WORK, Value};
 use crate::reply::reply_to;
-use protocol::{Reply, Resp};
+use protocol::{ReplyWriter, RespVersion};
 use std::collections::BTreeSet;
 
 /// How a column appears in the reply.
@@ -58,7 +58,7 @@ impl ResultTable {
         len: usize,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         page.columns.clone_from(&self.columns);
         if page.is_empty() && self.len() <= len {
             let total = page.rows.total;
@@ -79,7 +79,7 @@ impl ResultTable {
         count: usize,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<Vec<Vec<u8>>, Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let mut keys = Vec::new();
         while keys.len() < count
             && let Some(mut row) = self.rows.pop(self.columns.len(), deadline)?
@@ -123,10 +123,10 @@ impl ResultTable {
         self,
         elapsed_ms: f64,
         out: &mut Vec<u8>,
-        resp: Resp,
+        resp: RespVersion,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
-        let reply = &mut Reply::new(out, resp);
+        let reply = &mut ReplyWriter::new(out, resp);
         reply.map(4);
         reply.simple("total_results");
         reply.integer(self.total());
@@ -142,11 +142,11 @@ impl ResultTable {
 
     fn write_rows(
         mut self,
-        reply: &mut Reply<'_>,
+        reply: &mut ReplyWriter<'_>,
         has_labels: bool,
         is_timed_out: &dyn Fn() -> bool,
     ) -> Result<(), Error> {
-        let deadline = &Deadline::new(is_timed_out);
+        let deadline = &TimeoutChecker::new(is_timed_out);
         let names: BTreeSet<_> = self.columns.iter().filter_map(ReplyColumn::name).collect();
         let name_bytes: usize = names.iter().map(|name| name.len()).sum();
         while let Some(row) = self.rows.pop(self.columns.len(), deadline)? {
@@ -177,7 +177,10 @@ impl ResultTable {
     }
 }
 
-fn write_map<'a>(reply: &mut Reply<'_>, pairs: impl ExactSizeIterator<Item = (&'a Vec<u8>, &'a Value)>) {
+fn write_map<'a>(
+    reply: &mut ReplyWriter<'_>,
+    pairs: impl ExactSizeIterator<Item = (&'a Vec<u8>, &'a Value)>,
+) {
     reply.map(pairs.len());
     for (name, value) in pairs {
         reply.bulk(name);
@@ -185,7 +188,7 @@ fn write_map<'a>(reply: &mut Reply<'_>, pairs: impl ExactSizeIterator<Item = (&'
     }
 }
 
-fn write_value(reply: &mut Reply<'_>, value: &Value) {
+fn write_value(reply: &mut ReplyWriter<'_>, value: &Value) {
     match value {
         Value::Missing | Value::Null => reply.null(),
         Value::Number(_) | Value::Integer(..) | Value::Text(_) => reply.bulk(&value.shown()),

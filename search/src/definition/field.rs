@@ -2,7 +2,7 @@
 
 use super::KeyType;
 use super::vector::{self, VamanaParams};
-use crate::arguments::{Cursor, keyword};
+use crate::arguments::{ArgCursor, keyword};
 use crate::error::Error;
 use crate::limits;
 use crate::vector::{HnswParams, VectorSpace};
@@ -34,7 +34,7 @@ impl FieldPath {
         Ok(FieldPath { identifier: identifier.to_vec(), path: path.map(Arc::new) })
     }
 
-    pub(crate) fn select<'a>(&self, document: &'a json::Value) -> Vec<json::View<'a>> {
+    pub(crate) fn select<'a>(&self, document: &'a json::Value) -> Vec<json::JsonValueView<'a>> {
         self.path.as_ref().map_or(Vec::new(), |path| path.select(document))
     }
 }
@@ -72,7 +72,7 @@ impl FieldKind {
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Field {
+pub(crate) struct SchemaField {
     pub location: FieldPath,
     /// The name by which queries refer to the field: its AS alias, or else its identifier.
     pub name: Vec<u8>,
@@ -90,15 +90,15 @@ pub(crate) struct Field {
     pub vamana: Option<VamanaParams>,
 }
 
-impl Field {
+impl SchemaField {
     /// Parses the alias, type and options that follow a field's identifier. `texts` is the number of TEXT fields
     /// already in the schema.
     pub(crate) fn parse(
         identifier: &[u8],
-        cursor: &mut Cursor<'_>,
+        cursor: &mut ArgCursor<'_>,
         key_type: KeyType,
         texts: usize,
-    ) -> Result<Field, Error> {
+    ) -> Result<SchemaField, Error> {
         let name = if cursor.flag("AS") { cursor.value("AS")? } else { identifier };
         let mut vamana = None;
         let kind = match keyword(cursor.next().ok_or_else(|| Error::NoFieldType(name.into()))?).as_str() {
@@ -116,7 +116,7 @@ impl Field {
             "GEOSHAPE" => return Err(Error::Unsupported("GEOSHAPE".into())),
             _ => return Err(Error::FieldType(name.into())),
         };
-        let mut field = Field {
+        let mut field = SchemaField {
             location: FieldPath::parse(identifier, key_type)?,
             name: name.to_vec(),
             kind,
@@ -142,8 +142,8 @@ impl Field {
     }
 
     /// Parses one field option. Returns false, consuming nothing, if the next argument is not an option of this field.
-    fn parse_option(&mut self, cursor: &mut Cursor<'_>) -> Result<bool, Error> {
-        let mut rest = Cursor(cursor.0);
+    fn parse_option(&mut self, cursor: &mut ArgCursor<'_>) -> Result<bool, Error> {
+        let mut rest = ArgCursor(cursor.0);
         let Some(option) = rest.next() else { return Ok(false) };
         match (keyword(option).as_str(), &mut self.kind) {
             ("WEIGHT", FieldKind::Text { weight, .. }) => {

@@ -4,13 +4,13 @@ mod vector;
 mod field;
 mod rules;
 
-pub(crate) use field::{Field, FieldKind, FieldPath, TextFieldMask};
+pub(crate) use field::{FieldKind, FieldPath, SchemaField, TextFieldMask};
 pub(crate) use rules::DocumentProperties;
 
-use crate::arguments::{Args, Cursor, keyword};
+use crate::arguments::{ArgCursor, Args, keyword};
 use crate::error::Error;
 use crate::limits;
-use crate::synonyms::Synonyms;
+use crate::synonyms::SharedSynonymLookup;
 use crate::words::{Language, StopWords, lower_case};
 use rules::DocumentRules;
 
@@ -21,7 +21,7 @@ pub enum KeyType {
 }
 
 #[derive(Clone, Debug)]
-pub struct Definition {
+pub struct IndexDefinition {
     /// The FT.CREATE arguments, followed by the field arguments of each FT.ALTER. Parsing them reproduces the index's
     /// options and schema.
     arguments: Vec<Vec<u8>>,
@@ -36,24 +36,24 @@ pub struct Definition {
     pub(crate) language: Language,
     pub(crate) score: f64,
     pub(crate) stop_words: StopWords,
-    pub(crate) fields: Vec<Field>,
-    pub synonyms: Synonyms,
+    pub(crate) fields: Vec<SchemaField>,
+    pub synonyms: SharedSynonymLookup,
     /// TEMPORARY: the idle time after which the index and its keys are deleted.
     pub idle_max_ms: Option<i64>,
 }
 
-impl PartialEq for Definition {
-    fn eq(&self, other: &Definition) -> bool {
+impl PartialEq for IndexDefinition {
+    fn eq(&self, other: &IndexDefinition) -> bool {
         self.arguments == other.arguments
     }
 }
 
-impl Definition {
+impl IndexDefinition {
     /// Parses the arguments after FT.CREATE, beginning with the name.
-    pub fn parse(args: Args<'_>) -> Result<Definition, Error> {
-        let mut cursor = Cursor(args);
+    pub fn parse(args: Args<'_>) -> Result<IndexDefinition, Error> {
+        let mut cursor = ArgCursor(args);
         cursor.value("the name of the index")?;
-        let mut definition = Definition {
+        let mut definition = IndexDefinition {
             arguments: Vec::new(),
             key_type: KeyType::Hash,
             prefixes: Vec::new(),
@@ -65,7 +65,7 @@ impl Definition {
             score: 1.0,
             stop_words: StopWords::English,
             fields: Vec::new(),
-            synonyms: Synonyms::default(),
+            synonyms: SharedSynonymLookup::default(),
             idle_max_ms: None,
         };
         while !cursor.flag("SCHEMA") {
@@ -76,7 +76,7 @@ impl Definition {
         Ok(definition)
     }
 
-    fn parse_option(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Error> {
+    fn parse_option(&mut self, cursor: &mut ArgCursor<'_>) -> Result<(), Error> {
         let option = cursor.next().ok_or(Error::NoSchema)?;
         match keyword(option).as_str() {
             "ON" => {
@@ -116,14 +116,14 @@ impl Definition {
         Ok(())
     }
 
-    fn parse_fields(&mut self, mut cursor: Cursor<'_>) -> Result<(), Error> {
+    fn parse_fields(&mut self, mut cursor: ArgCursor<'_>) -> Result<(), Error> {
         if cursor.0.is_empty() {
             return Err(Error::NoFields);
         }
         while let Some(identifier) = cursor.next() {
             let texts =
                 self.fields.iter().filter(|field| matches!(field.kind, FieldKind::Text { .. })).count();
-            let field = Field::parse(identifier, &mut cursor, self.key_type, texts)?;
+            let field = SchemaField::parse(identifier, &mut cursor, self.key_type, texts)?;
             if self.field(&field.name).is_some() {
                 return Err(Error::DuplicateField((&field.name).into()));
             }
@@ -136,8 +136,8 @@ impl Definition {
     }
 
     /// Returns a copy with added fields. `args` are the FT.ALTER arguments, starting at SCHEMA.
-    pub fn altered(&self, args: Args<'_>) -> Result<Definition, Error> {
-        let mut cursor = Cursor(args);
+    pub fn altered(&self, args: Args<'_>) -> Result<IndexDefinition, Error> {
+        let mut cursor = ArgCursor(args);
         if !cursor.flag("SCHEMA") {
             return Err(Error::AlterWithoutSchema);
         }
@@ -145,10 +145,10 @@ impl Definition {
             return Err(Error::AlterAction);
         }
         let mut altered = self.clone();
-        altered.parse_fields(Cursor(cursor.0))?;
+        altered.parse_fields(ArgCursor(cursor.0))?;
         altered.arguments.extend(cursor.0.iter().map(|arg| arg.to_vec()));
         let arguments: Vec<&[u8]> = altered.arguments.iter().map(Vec::as_slice).collect();
-        if !Definition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
+        if !IndexDefinition::parse(&arguments).is_ok_and(|parsed| parsed.fields == altered.fields) {
             return Err(Error::AmbiguousField(cursor.0[0].into()));
         }
         // A new field can change what a name in FILTER refers to, so the filter may start to accept existing keys that
@@ -168,19 +168,20 @@ impl Definition {
 
     /// Returns the names of the hash fields that the index keeps a reference to: its vectors.
     pub fn shared_hash_fields(&self) -> impl Iterator<Item = &[u8]> {
-        let is_shared =
-            |field: &&Field| self.key_type == KeyType::Hash && matches!(field.kind, FieldKind::Vector { .. });
+        let is_shared = |field: &&SchemaField| {
+            self.key_type == KeyType::Hash && matches!(field.kind, FieldKind::Vector { .. })
+        };
         self.fields.iter().filter(is_shared).map(|field| &field.location.identifier[..])
     }
 
     /// Whether this definition is `earlier` plus additional fields.
-    pub fn extends(&self, earlier: &Definition) -> bool {
+    pub fn extends(&self, earlier: &IndexDefinition) -> bool {
         self.fields.len() > earlier.fields.len()
             && self.fields.starts_with(&earlier.fields)
             && self.arguments.starts_with(&earlier.arguments)
     }
 
-    /// Returns the arguments that recreate this definition when passed to [`Definition::parse`].
+    /// Returns the arguments that recreate this definition when passed to [`IndexDefinition::parse`].
     pub fn arguments(&self) -> Vec<Vec<u8>> {
         self.arguments.clone()
     }
@@ -219,7 +220,7 @@ impl Definition {
         self.options.contains(&option)
     }
 
-    pub(crate) fn text_fields(&self, test: impl Fn(&Field) -> bool) -> TextFieldMask {
+    pub(crate) fn text_fields(&self, test: impl Fn(&SchemaField) -> bool) -> TextFieldMask {
         self.fields.iter().filter(|field| test(field)).fold(0, |set, field| set | field.text_bit())
     }
 
@@ -233,7 +234,7 @@ impl Definition {
     }
 
     /// Looks up a field by the name that queries use. Returns its position in the schema and the field.
-    pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
+    pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &SchemaField)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
     }
 }

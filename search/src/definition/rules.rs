@@ -1,8 +1,8 @@
 //! Index options that are evaluated for each document: FILTER, LANGUAGE_FIELD, SCORE_FIELD and PAYLOAD_FIELD.
 
-use super::{Definition, Field, FieldKind, FieldPath, KeyType};
+use super::{FieldKind, FieldPath, IndexDefinition, KeyType, SchemaField};
 use crate::error::Error;
-use crate::expression::{Expression, Operand, UnresolvedName, Value};
+use crate::expression::{Expression, ResolvedOperand, UnresolvedName, Value};
 use crate::limits;
 use crate::words::Language;
 
@@ -47,12 +47,12 @@ impl DocumentRules {
     }
 
     /// Parses the FILTER expression, and resolves each input name against the schema.
-    pub(super) fn resolve(&mut self, fields: &[Field], key_type: KeyType) -> Result<(), Error> {
+    pub(super) fn resolve(&mut self, fields: &[SchemaField], key_type: KeyType) -> Result<(), Error> {
         if let Some(text) = self.filter.clone() {
             self.condition = Some(Expression::parse(&text, &mut |name| match name {
-                UnresolvedName::Property(name) => self.input(name).map(Operand::Column),
+                UnresolvedName::Property(name) => self.input(name).map(ResolvedOperand::Column),
                 UnresolvedName::Parameter(name) => Err(Error::NoParameter(name.into())),
-                UnresolvedName::MatchedTerms => Ok(Operand::Constant(Value::Null)),
+                UnresolvedName::MatchedTerms => Ok(ResolvedOperand::Constant(Value::Null)),
             })?);
         }
         for input in &mut self.inputs {
@@ -65,7 +65,7 @@ impl DocumentRules {
     }
 }
 
-impl Definition {
+impl IndexDefinition {
     /// Computes a document's language, score and payload from `row`, which holds one value per rule input. Returns
     /// `None` if the FILTER expression is false or fails to evaluate.
     pub(crate) fn properties(&self, key: &[u8], mut row: Vec<Value>) -> Option<DocumentProperties> {

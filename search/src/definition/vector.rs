@@ -1,10 +1,10 @@
 //! The parameters of a VECTOR field.
 
 use super::FieldKind;
-use crate::arguments::{Cursor, keyword};
+use crate::arguments::{ArgCursor, keyword};
 use crate::error::Error;
 use crate::limits;
-use crate::vector::{ElementType, HnswParams, Metric, VectorSpace};
+use crate::vector::{DistanceMetric, ElementType, HnswParams, VectorSpace};
 
 const COMPRESSIONS: [&str; 7] =
     ["NO_COMPRESSION", "LVQ8", "LVQ4", "LVQ4x4", "LVQ4x8", "LeanVec4x8", "LeanVec8x8"];
@@ -18,7 +18,7 @@ pub(crate) struct VamanaParams {
     pub reduced_dimensions: Option<usize>,
 }
 
-pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(FieldKind, Option<VamanaParams>), Error> {
+pub(super) fn parse(cursor: &mut ArgCursor<'_>) -> Result<(FieldKind, Option<VamanaParams>), Error> {
     let algorithm = cursor.one_of("the vector algorithm", &["FLAT", "HNSW", "SVS-VAMANA"], |name| name)?;
     let mut hnsw = HnswParams::default();
     let mut vamana = VamanaParams {
@@ -27,7 +27,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(FieldKind, Option<Vamana
         training_threshold: None,
         reduced_dimensions: None,
     };
-    let mut cursor = Cursor(cursor.list("vector similarity number of parameters")?);
+    let mut cursor = ArgCursor(cursor.list("vector similarity number of parameters")?);
     let mut element = None;
     let mut dimensions = None;
     let mut metric = None;
@@ -35,7 +35,8 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<(FieldKind, Option<Vamana
         match (keyword(parameter).as_str(), algorithm) {
             ("TYPE", _) => element = Some(cursor.one_of("TYPE", &ElementType::ALL, ElementType::name)?),
             ("DISTANCE_METRIC", _) => {
-                metric = Some(cursor.one_of("DISTANCE_METRIC", &Metric::ALL, Metric::name)?);
+                metric =
+                    Some(cursor.one_of("DISTANCE_METRIC", &DistanceMetric::ALL, DistanceMetric::name)?);
             }
             ("DIM", _) => dimensions = Some(cursor.count_in("DIM", 1..=limits::DIMENSIONS)?),
             // These allocation hints are ignored.

@@ -16,21 +16,21 @@ const MATCHED_TERMS_MAX: usize = 100;
 type FunctionResult = Result<Value, Error>;
 
 #[derive(Debug)]
-pub(super) struct Function {
+pub(super) struct BuiltinFunction {
     name: &'static str,
     pub arity: RangeInclusive<usize>,
-    body: fn(&Call<'_>) -> FunctionResult,
+    body: fn(&FunctionCall<'_>) -> FunctionResult,
 }
 
 const fn row(
     name: &'static str,
     arity: RangeInclusive<usize>,
-    body: fn(&Call<'_>) -> FunctionResult,
-) -> Function {
-    Function { name, arity, body }
+    body: fn(&FunctionCall<'_>) -> FunctionResult,
+) -> BuiltinFunction {
+    BuiltinFunction { name, arity, body }
 }
 
-static FUNCTIONS: &[Function] = &[
+static FUNCTIONS: &[BuiltinFunction] = &[
     row("abs", 1..=1, |call| call.of_number(f64::abs)),
     row("ceil", 1..=1, |call| call.of_number(f64::ceil)),
     row("floor", 1..=1, |call| call.of_number(f64::floor)),
@@ -66,8 +66,8 @@ static FUNCTIONS: &[Function] = &[
     row("geodistance", 2..=4, |call| Ok(Value::Number(meters(call).unwrap_or(f64::NAN)))),
 ];
 
-impl Function {
-    pub(super) fn named(name: &[u8]) -> Option<&'static Function> {
+impl BuiltinFunction {
+    pub(super) fn named(name: &[u8]) -> Option<&'static BuiltinFunction> {
         FUNCTIONS.iter().find(|function| name.eq_ignore_ascii_case(function.name.as_bytes()))
     }
 
@@ -76,16 +76,16 @@ impl Function {
     /// Requires: `values.len()` is within `arity`.
     pub(super) fn call(&self, values: &[Cow<'_, Value>]) -> FunctionResult {
         debug_assert!(self.arity.contains(&values.len()));
-        (self.body)(&Call { name: self.name, values })
+        (self.body)(&FunctionCall { name: self.name, values })
     }
 }
 
-struct Call<'a> {
+struct FunctionCall<'a> {
     name: &'static str,
     values: &'a [Cow<'a, Value>],
 }
 
-impl Call<'_> {
+impl FunctionCall<'_> {
     fn text(&self, at: usize) -> Result<&[u8], Error> {
         self.values[at].text().ok_or(Error::ArgumentType(at, self.name))
     }
@@ -112,13 +112,13 @@ impl Call<'_> {
     }
 }
 
-fn contains(call: &Call<'_>) -> FunctionResult {
+fn contains(call: &FunctionCall<'_>) -> FunctionResult {
     Ok(Value::Number(memchr::memmem::find_iter(call.text(0)?, call.text(1)?).count() as f64))
 }
 
 /// `substr(text, offset, count)`. A negative offset counts from the end. A negative count omits that many trailing
 /// bytes.
-fn substr(call: &Call<'_>) -> FunctionResult {
+fn substr(call: &FunctionCall<'_>) -> FunctionResult {
     let text = call.text(0)?;
     let offset = call.integer(1)?;
     let count = call.integer(2)?;
@@ -127,7 +127,7 @@ fn substr(call: &Call<'_>) -> FunctionResult {
     Ok(Value::Text(rest[..place(count, rest).unwrap_or(0).min(rest.len())].to_vec()))
 }
 
-fn format(call: &Call<'_>) -> FunctionResult {
+fn format(call: &FunctionCall<'_>) -> FunctionResult {
     let mut format = call.text(0)?.iter();
     let mut values = call.values[1..].iter();
     let mut text = Vec::new();
@@ -145,7 +145,7 @@ fn format(call: &Call<'_>) -> FunctionResult {
     Ok(Value::Text(text))
 }
 
-fn split(call: &Call<'_>) -> FunctionResult {
+fn split(call: &FunctionCall<'_>) -> FunctionResult {
     let set_of = |bytes: &[u8]| {
         let mut set = [false; 256];
         bytes.iter().for_each(|&byte| set[usize::from(byte)] = true);
@@ -161,7 +161,7 @@ fn split(call: &Call<'_>) -> FunctionResult {
     if pieces.next().is_some() { Err(TOO_LARGE) } else { Ok(Value::List(list)) }
 }
 
-fn matched_terms(call: &Call<'_>) -> FunctionResult {
+fn matched_terms(call: &FunctionCall<'_>) -> FunctionResult {
     let most = call.values.get(1).and_then(|most| most.number()).filter(|&most| most >= 1.0);
     let most = most.map_or(MATCHED_TERMS_MAX, |most| MATCHED_TERMS_MAX.min(most as usize));
     Ok(match call.values[0].items() {
@@ -170,13 +170,13 @@ fn matched_terms(call: &Call<'_>) -> FunctionResult {
     })
 }
 
-fn timefmt(call: &Call<'_>) -> FunctionResult {
+fn timefmt(call: &FunctionCall<'_>) -> FunctionResult {
     let format = call.text_or(1, dates::DEFAULT_FORMAT)?;
     let text = call.values[0].number().and_then(|seconds| dates::format(seconds, format));
     Ok(text.map_or(Value::Null, Value::Text))
 }
 
-fn parsetime(call: &Call<'_>) -> FunctionResult {
+fn parsetime(call: &FunctionCall<'_>) -> FunctionResult {
     Ok(dates::parse(call.text(0)?, call.text(1)?).map_or(Value::Null, Value::Number))
 }
 
@@ -186,7 +186,7 @@ fn midnight(date: DateTime<Utc>) -> i64 {
 
 /// Returns the distance between two points in meters, rounded to centimeters. Each point is a longitude and a latitude,
 /// given either as two numbers or as one string.
-fn meters(call: &Call<'_>) -> Option<f64> {
+fn meters(call: &FunctionCall<'_>) -> Option<f64> {
     let mut degrees = Vec::new();
     for value in call.values {
         match value.text() {

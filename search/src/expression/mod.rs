@@ -7,14 +7,14 @@ mod parser;
 
 pub use value::{Value, significant};
 
-use crate::deadline::Deadline;
-use crate::error::{Error, Excerpt};
+use crate::deadline::TimeoutChecker;
+use crate::error::{Error, InputExcerpt};
 use crate::limits;
-use functions::Function;
+use functions::BuiltinFunction;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// The number of bytes read or written that count as one unit of work. A [`Deadline`] counts these units to decide when
+/// The number of bytes read or written that count as one unit of work. A [`TimeoutChecker`] counts these units to decide when
 /// to check for a timeout.
 pub const BYTES_PER_WORK: usize = 64;
 const TOO_LARGE: Error =
@@ -29,16 +29,16 @@ pub enum UnresolvedName<'a> {
 }
 
 /// What an [`UnresolvedName`] resolves to.
-pub enum Operand {
+pub enum ResolvedOperand {
     /// An index into the row.
     Column(usize),
     Constant(Value),
 }
 
-pub type Resolver<'r> = &'r mut dyn FnMut(UnresolvedName<'_>) -> Result<Operand, Error>;
+pub type NameResolver<'r> = &'r mut dyn FnMut(UnresolvedName<'_>) -> Result<ResolvedOperand, Error>;
 
 #[derive(Clone, Copy, Debug)]
-enum Operator {
+enum BinaryOperator {
     Or,
     And,
     Equal,
@@ -48,25 +48,25 @@ enum Operator {
 }
 
 #[derive(Clone, Debug)]
-enum Node {
+enum ExpressionNode {
     Constant(Value),
-    Column(usize, Excerpt),
-    Not(Box<Node>),
+    Column(usize, InputExcerpt),
+    Not(Box<ExpressionNode>),
     /// Unary plus or minus, represented as a factor of 1 or -1.
-    Sign(i16, Box<Node>),
+    Sign(i16, Box<ExpressionNode>),
     /// A chain of binary operations, applied from left to right. The flat list keeps a long sum from becoming a deep
     /// tree.
-    Chain(Box<Node>, Vec<(Operator, Node)>),
-    Exists(Box<Node>),
-    Case(Box<[Node; 3]>),
-    Call(&'static Function, Vec<Node>),
+    Chain(Box<ExpressionNode>, Vec<(BinaryOperator, ExpressionNode)>),
+    Exists(Box<ExpressionNode>),
+    Case(Box<[ExpressionNode; 3]>),
+    Call(&'static BuiltinFunction, Vec<ExpressionNode>),
 }
 
 #[derive(Clone, Debug)]
-pub struct Expression(Node);
+pub struct Expression(ExpressionNode);
 
 impl Expression {
-    pub fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Expression, Error> {
+    pub fn parse(text: &[u8], resolve: NameResolver<'_>) -> Result<Expression, Error> {
         parser::parse(text, resolve).map(Expression)
     }
 
@@ -76,12 +76,16 @@ impl Expression {
         let mut columns = Vec::new();
         while let Some(node) = nodes.pop() {
             match node {
-                Node::Constant(_) => {}
-                Node::Column(column, _) => columns.push(*column),
-                Node::Not(inner) | Node::Sign(_, inner) | Node::Exists(inner) => nodes.push(inner),
-                Node::Chain(first, rest) => nodes.extend(rest.iter().map(|(_, node)| node).chain([&**first])),
-                Node::Case(parts) => nodes.extend(parts.iter()),
-                Node::Call(_, arguments) => nodes.extend(arguments),
+                ExpressionNode::Constant(_) => {}
+                ExpressionNode::Column(column, _) => columns.push(*column),
+                ExpressionNode::Not(inner)
+                | ExpressionNode::Sign(_, inner)
+                | ExpressionNode::Exists(inner) => nodes.push(inner),
+                ExpressionNode::Chain(first, rest) => {
+                    nodes.extend(rest.iter().map(|(_, node)| node).chain([&**first]))
+                }
+                ExpressionNode::Case(parts) => nodes.extend(parts.iter()),
+                ExpressionNode::Call(_, arguments) => nodes.extend(arguments),
             }
         }
         columns
@@ -91,10 +95,10 @@ impl Expression {
     ///
     /// Requires: `row` contains every column that the expression refers to.
     pub fn evaluate(&self, row: &[Value]) -> Result<Value, Error> {
-        self.evaluate_until(row, &Deadline::new(&|| false))
+        self.evaluate_until(row, &TimeoutChecker::new(&|| false))
     }
 
-    pub fn evaluate_until(&self, row: &[Value], deadline: &Deadline<'_>) -> Result<Value, Error> {
+    pub fn evaluate_until(&self, row: &[Value], deadline: &TimeoutChecker<'_>) -> Result<Value, Error> {
         let mut evaluation = Evaluator { row, bytes: 0 };
         let value = evaluation.value(&self.0)?.into_owned();
         deadline.spend(1 + evaluation.bytes / BYTES_PER_WORK).map(|()| value)
@@ -108,36 +112,36 @@ struct Evaluator<'a> {
 }
 
 impl<'a> Evaluator<'a> {
-    fn value(&mut self, node: &'a Node) -> Result<Cow<'a, Value>, Error> {
+    fn value(&mut self, node: &'a ExpressionNode) -> Result<Cow<'a, Value>, Error> {
         let value = match node {
-            Node::Constant(value) => Cow::Borrowed(value),
-            Node::Column(column, name) => match &self.row[*column] {
+            ExpressionNode::Constant(value) => Cow::Borrowed(value),
+            ExpressionNode::Column(column, name) => match &self.row[*column] {
                 Value::Missing => return Err(Error::NoValue(name.clone())),
                 value => Cow::Borrowed(value),
             },
-            Node::Not(inner) => Cow::Owned((!self.value(inner)?.is_true()).into()),
-            Node::Sign(sign, inner) => {
+            ExpressionNode::Not(inner) => Cow::Owned((!self.value(inner)?.is_true()).into()),
+            ExpressionNode::Sign(sign, inner) => {
                 let value = self.value(inner)?;
                 let rest = value.rest().map(|rest| rest.saturating_mul(*sign));
                 Cow::Owned(Value::from_parts(number(&value)? * f64::from(*sign), rest))
             }
-            Node::Chain(first, rest) => {
+            ExpressionNode::Chain(first, rest) => {
                 let mut value = self.value(first)?;
                 for (operator, right) in rest {
                     value = Cow::Owned(self.apply(&value, *operator, right)?);
                 }
                 value
             }
-            Node::Exists(inner) => Cow::Owned(match **inner {
-                Node::Column(column, _) => self.row[column].exists().into(),
+            ExpressionNode::Exists(inner) => Cow::Owned(match **inner {
+                ExpressionNode::Column(column, _) => self.row[column].exists().into(),
                 _ => self.value(inner)?.exists().into(),
             }),
-            Node::Case(parts) => {
+            ExpressionNode::Case(parts) => {
                 let [condition, if_true, if_false] = &**parts;
                 let branch = if self.value(condition)?.is_true() { if_true } else { if_false };
                 self.value(branch)?
             }
-            Node::Call(function, arguments) => {
+            ExpressionNode::Call(function, arguments) => {
                 let values = arguments.iter().map(|argument| self.value(argument));
                 Cow::Owned(function.call(&values.collect::<Result<Vec<_>, _>>()?)?)
             }
@@ -146,15 +150,22 @@ impl<'a> Evaluator<'a> {
         if self.bytes > limits::EXPRESSION_BYTES { Err(TOO_LARGE) } else { Ok(value) }
     }
 
-    fn apply(&mut self, left: &Value, operator: Operator, right: &'a Node) -> Result<Value, Error> {
+    fn apply(
+        &mut self,
+        left: &Value,
+        operator: BinaryOperator,
+        right: &'a ExpressionNode,
+    ) -> Result<Value, Error> {
         let mut right = || self.value(right);
         Ok(match operator {
-            Operator::Or => (left.is_true() || right()?.is_true()).into(),
-            Operator::And => (left.is_true() && right()?.is_true()).into(),
-            Operator::Equal => (compare(left, &*right()?) == Ok(Some(Ordering::Equal))).into(),
-            Operator::NotEqual => (compare(left, &*right()?) != Ok(Some(Ordering::Equal))).into(),
-            Operator::Order(holds) => compare(left, &*right()?)?.is_some_and(holds).into(),
-            Operator::Arithmetic(calculate) => Value::Number(calculate(number(left)?, number(&*right()?)?)),
+            BinaryOperator::Or => (left.is_true() || right()?.is_true()).into(),
+            BinaryOperator::And => (left.is_true() && right()?.is_true()).into(),
+            BinaryOperator::Equal => (compare(left, &*right()?) == Ok(Some(Ordering::Equal))).into(),
+            BinaryOperator::NotEqual => (compare(left, &*right()?) != Ok(Some(Ordering::Equal))).into(),
+            BinaryOperator::Order(holds) => compare(left, &*right()?)?.is_some_and(holds).into(),
+            BinaryOperator::Arithmetic(calculate) => {
+                Value::Number(calculate(number(left)?, number(&*right()?)?))
+            }
         })
     }
 }

@@ -1,7 +1,9 @@
 //! Parses an expression by precedence climbing.
 
-use super::functions::Function;
-use super::{Node, Operand, Operator, Resolver, TOO_LARGE, UnresolvedName, Value};
+use super::functions::BuiltinFunction;
+use super::{
+    BinaryOperator, ExpressionNode, NameResolver, ResolvedOperand, TOO_LARGE, UnresolvedName, Value,
+};
 use crate::error::Error;
 use crate::limits;
 use std::cmp::Ordering;
@@ -13,24 +15,24 @@ const POWER: u8 = 6;
 const SIGN: u8 = 7;
 
 /// The operators and their precedence. A token must be listed before its prefixes: `<=` before `<`.
-const OPERATORS: &[(&str, u8, Operator)] = &[
-    ("||", 1, Operator::Or),
-    ("&&", 2, Operator::And),
-    ("==", COMPARISON, Operator::Equal),
-    ("!=", COMPARISON, Operator::NotEqual),
-    ("<=", COMPARISON, Operator::Order(Ordering::is_le)),
-    (">=", COMPARISON, Operator::Order(Ordering::is_ge)),
-    ("<", COMPARISON, Operator::Order(Ordering::is_lt)),
-    (">", COMPARISON, Operator::Order(Ordering::is_gt)),
-    ("+", 4, Operator::Arithmetic(|a, b| a + b)),
-    ("-", 4, Operator::Arithmetic(|a, b| a - b)),
-    ("*", 5, Operator::Arithmetic(|a, b| a * b)),
-    ("/", 5, Operator::Arithmetic(|a, b| if b == 0.0 { f64::NAN } else { a / b })),
-    ("%", 5, Operator::Arithmetic(|a, b| a % b)),
-    ("^", POWER, Operator::Arithmetic(f64::powf)),
+const OPERATORS: &[(&str, u8, BinaryOperator)] = &[
+    ("||", 1, BinaryOperator::Or),
+    ("&&", 2, BinaryOperator::And),
+    ("==", COMPARISON, BinaryOperator::Equal),
+    ("!=", COMPARISON, BinaryOperator::NotEqual),
+    ("<=", COMPARISON, BinaryOperator::Order(Ordering::is_le)),
+    (">=", COMPARISON, BinaryOperator::Order(Ordering::is_ge)),
+    ("<", COMPARISON, BinaryOperator::Order(Ordering::is_lt)),
+    (">", COMPARISON, BinaryOperator::Order(Ordering::is_gt)),
+    ("+", 4, BinaryOperator::Arithmetic(|a, b| a + b)),
+    ("-", 4, BinaryOperator::Arithmetic(|a, b| a - b)),
+    ("*", 5, BinaryOperator::Arithmetic(|a, b| a * b)),
+    ("/", 5, BinaryOperator::Arithmetic(|a, b| if b == 0.0 { f64::NAN } else { a / b })),
+    ("%", 5, BinaryOperator::Arithmetic(|a, b| a % b)),
+    ("^", POWER, BinaryOperator::Arithmetic(f64::powf)),
 ];
 
-pub(super) fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Node, Error> {
+pub(super) fn parse(text: &[u8], resolve: NameResolver<'_>) -> Result<ExpressionNode, Error> {
     let mut parser = Parser { text, at: 0, resolve, depth: 0, operands: 0, parameter_bytes: 0 };
     let node = parser.expression(0)?;
     debug_assert_eq!(parser.depth, 0);
@@ -40,7 +42,7 @@ pub(super) fn parse(text: &[u8], resolve: Resolver<'_>) -> Result<Node, Error> {
 struct Parser<'a, 'r> {
     text: &'a [u8],
     at: usize,
-    resolve: Resolver<'r>,
+    resolve: NameResolver<'r>,
     depth: usize,
     operands: usize,
     parameter_bytes: usize,
@@ -89,7 +91,7 @@ impl<'a> Parser<'a, '_> {
     }
 
     /// Parses an expression whose operators have a precedence of at least `weakest`.
-    fn expression(&mut self, weakest: u8) -> Result<Node, Error> {
+    fn expression(&mut self, weakest: u8) -> Result<ExpressionNode, Error> {
         if self.depth == limits::NESTING {
             return Err(self.error_at(self.at, "the expression is nested too deeply"));
         }
@@ -104,10 +106,10 @@ impl<'a> Parser<'a, '_> {
             chain.push((operator, self.expression(POWER.min(precedence + 1))?));
         }
         self.depth -= 1;
-        Ok(if chain.is_empty() { first } else { Node::Chain(Box::new(first), chain) })
+        Ok(if chain.is_empty() { first } else { ExpressionNode::Chain(Box::new(first), chain) })
     }
 
-    fn operand(&mut self) -> Result<Node, Error> {
+    fn operand(&mut self) -> Result<ExpressionNode, Error> {
         let first = self.rest().first().copied();
         let start = self.at;
         self.operands += 1;
@@ -121,11 +123,11 @@ impl<'a> Parser<'a, '_> {
         }
         match first {
             Some(b'(') => self.expression(0).and_then(|node| self.close().map(|()| node)),
-            Some(b'!') => Ok(Node::Not(Box::new(self.expression(COMPARISON)?))),
-            Some(b'+') => Ok(Node::Sign(1, Box::new(self.expression(SIGN)?))),
-            Some(b'-') => Ok(Node::Sign(-1, Box::new(self.expression(SIGN)?))),
+            Some(b'!') => Ok(ExpressionNode::Not(Box::new(self.expression(COMPARISON)?))),
+            Some(b'+') => Ok(ExpressionNode::Sign(1, Box::new(self.expression(SIGN)?))),
+            Some(b'-') => Ok(ExpressionNode::Sign(-1, Box::new(self.expression(SIGN)?))),
             Some(quote @ (b'"' | b'\'')) => {
-                let node = Node::Constant(Value::Text(self.unescape_while(|byte| byte != quote)));
+                let node = ExpressionNode::Constant(Value::Text(self.unescape_while(|byte| byte != quote)));
                 if self.token(quote) { Ok(node) } else { Err(self.error_at(start, "the string has no end")) }
             }
             Some(sigil @ (b'@' | b'$')) => match &self.unescape_while(is_name_byte)[..] {
@@ -137,36 +139,38 @@ impl<'a> Parser<'a, '_> {
         }
     }
 
-    fn named(&mut self, name: UnresolvedName<'_>, text: &[u8]) -> Result<Node, Error> {
+    fn named(&mut self, name: UnresolvedName<'_>, text: &[u8]) -> Result<ExpressionNode, Error> {
         match (self.resolve)(name)? {
-            Operand::Column(column) => Ok(Node::Column(column, text.into())),
-            Operand::Constant(value) => {
+            ResolvedOperand::Column(column) => Ok(ExpressionNode::Column(column, text.into())),
+            ResolvedOperand::Constant(value) => {
                 self.parameter_bytes += value.memory_bytes();
                 (self.parameter_bytes <= limits::EXPRESSION_BYTES)
-                    .then_some(Node::Constant(value))
+                    .then_some(ExpressionNode::Constant(value))
                     .ok_or(TOO_LARGE)
             }
         }
     }
 
-    fn number(&mut self) -> Result<Node, Error> {
+    fn number(&mut self) -> Result<ExpressionNode, Error> {
         let start = self.at;
         let mut last = 0;
         let text = self.take_while(|byte| {
             let is_in_exponent = b"eE".contains(&std::mem::replace(&mut last, byte));
             byte.is_ascii_alphanumeric() || byte == b'.' || is_in_exponent && b"+-".contains(&byte)
         });
-        Value::parse_number(text).map(Node::Constant).ok_or_else(|| self.error_at(start, "expected a number"))
+        Value::parse_number(text)
+            .map(ExpressionNode::Constant)
+            .ok_or_else(|| self.error_at(start, "expected a number"))
     }
 
     /// Parses a named constant or a function call.
-    fn word(&mut self) -> Result<Node, Error> {
+    fn word(&mut self) -> Result<ExpressionNode, Error> {
         let start = self.at;
         let name = self.take_while(is_name_byte).to_ascii_lowercase();
         if !self.token(b'(') {
             return match &name[..] {
-                b"inf" => Ok(Node::Constant(Value::Number(f64::INFINITY))),
-                b"null" => Ok(Node::Constant(Value::Null)),
+                b"inf" => Ok(ExpressionNode::Constant(Value::Number(f64::INFINITY))),
+                b"null" => Ok(ExpressionNode::Constant(Value::Null)),
                 _ => Err(self.error_at(start, "unknown symbol; a property begins with `@`")),
             };
         }
@@ -175,18 +179,20 @@ impl<'a> Parser<'a, '_> {
             arguments.insert(0, self.named(UnresolvedName::MatchedTerms, &name)?);
         }
         let call = match &name[..] {
-            b"exists" => <[Node; 1]>::try_from(arguments).ok().map(|[inner]| Node::Exists(Box::new(inner))),
-            b"case" => arguments.try_into().ok().map(Node::Case),
+            b"exists" => <[ExpressionNode; 1]>::try_from(arguments)
+                .ok()
+                .map(|[inner]| ExpressionNode::Exists(Box::new(inner))),
+            b"case" => arguments.try_into().ok().map(ExpressionNode::Case),
             _ => {
                 let function =
-                    Function::named(&name).ok_or_else(|| self.error_at(start, "unknown function"))?;
-                function.arity.contains(&arguments.len()).then_some(Node::Call(function, arguments))
+                    BuiltinFunction::named(&name).ok_or_else(|| self.error_at(start, "unknown function"))?;
+                function.arity.contains(&arguments.len()).then_some(ExpressionNode::Call(function, arguments))
             }
         };
         call.ok_or_else(|| self.error_at(start, "wrong number of arguments"))
     }
 
-    fn arguments(&mut self) -> Result<Vec<Node>, Error> {
+    fn arguments(&mut self) -> Result<Vec<ExpressionNode>, Error> {
         if self.token(b')') {
             return Ok(Vec::new());
         }

@@ -150,16 +150,16 @@ impl From<bool> for Value {
 }
 
 /// Arrays and objects are serialized as JSON text.
-impl From<json::View<'_>> for Value {
-    fn from(value: json::View<'_>) -> Value {
+impl From<json::JsonValueView<'_>> for Value {
+    fn from(value: json::JsonValueView<'_>) -> Value {
         match value {
-            json::View::Null => Value::Null,
-            json::View::Bool(flag) => flag.into(),
-            json::View::Number(json::Number::Int(integer)) => Value::from_integer(integer.into()),
-            json::View::Number(json::Number::UInt(integer)) => Value::from_integer(integer.into()),
-            json::View::Number(json::Number::Float(number)) => Value::Number(number),
-            json::View::String(text) => Value::Text(text.to_vec()),
-            json::View::Array(_) | json::View::Object(_) => {
+            json::JsonValueView::Null => Value::Null,
+            json::JsonValueView::Bool(flag) => flag.into(),
+            json::JsonValueView::Number(json::Number::Int(integer)) => Value::from_integer(integer.into()),
+            json::JsonValueView::Number(json::Number::UInt(integer)) => Value::from_integer(integer.into()),
+            json::JsonValueView::Number(json::Number::Float(number)) => Value::Number(number),
+            json::JsonValueView::String(text) => Value::Text(text.to_vec()),
+            json::JsonValueView::Array(_) | json::JsonValueView::Object(_) => {
                 let mut text = Vec::new();
                 value.write(&mut text);
                 Value::Text(text)

@@ -3,15 +3,15 @@
 
 use super::Index;
 use super::summaries::{GAP, TextFingerprint, TextSummary};
-use crate::definition::{Field, FieldKind};
-use crate::document::{Document, RawValue};
+use crate::definition::{FieldKind, SchemaField};
+use crate::document::{Document, RawFieldValue};
 use crate::error::DocumentError;
 use crate::expression;
 use crate::inverted::{Segment, SegmentWriter, Term, WordForm};
 use crate::limits;
 use crate::postings::DocId;
 use crate::query::FieldSet;
-use crate::shared::{SmallBytes, TransientMemory};
+use crate::shared::{SmallBytes, TransientMemoryGuard};
 use crate::vector::{Vector, VectorSpace};
 use crate::words::{self, Language, MIN_STEMMED_BYTES, lower_case};
 use keyspace::thin::SharedBytes;
@@ -90,16 +90,16 @@ struct Analyzer<'a> {
 }
 
 impl Analyzer<'_> {
-    fn value(&self, place: usize, raw: RawValue) -> Result<AnalyzedValue, DocumentError> {
+    fn value(&self, place: usize, raw: RawFieldValue) -> Result<AnalyzedValue, DocumentError> {
         let field = &self.index.definition.fields[place];
         let strings = match raw {
-            RawValue::Missing => return Ok(AnalyzedValue::Missing),
-            RawValue::Numbers(numbers, rest) if field.kind == FieldKind::Numeric => {
+            RawFieldValue::Missing => return Ok(AnalyzedValue::Missing),
+            RawFieldValue::Numbers(numbers, rest) if field.kind == FieldKind::Numeric => {
                 return Ok(AnalyzedValue::Numbers(numbers, rest));
             }
-            RawValue::Numbers(..) => return Err(DocumentError::JsonType((&field.name).into())),
-            RawValue::Strings(strings) if strings.is_empty() => return Ok(AnalyzedValue::Null),
-            RawValue::Strings(strings) => strings,
+            RawFieldValue::Numbers(..) => return Err(DocumentError::JsonType((&field.name).into())),
+            RawFieldValue::Strings(strings) if strings.is_empty() => return Ok(AnalyzedValue::Null),
+            RawFieldValue::Strings(strings) => strings,
         };
         match field.kind {
             // Numbers arrive as strings only from hashes, where a field has exactly one value.
@@ -140,7 +140,7 @@ impl Analyzer<'_> {
         }
         let bytes = Some(strings.iter().map(|text| text.len()).sum::<usize>())
             .filter(|&bytes| bytes <= limits::FIELD_BYTES)?;
-        let _memory = TransientMemory::new(bytes * MEMORY_FACTOR);
+        let _memory = TransientMemoryGuard::new(bytes * MEMORY_FACTOR);
         let segment = match field.kind {
             _ if !field.is_indexed => Segment::default(),
             FieldKind::Tag { separator, is_case_sensitive } => {
@@ -163,7 +163,7 @@ impl Analyzer<'_> {
     }
 
     /// Returns the words with their positions, or `None` if there are too many.
-    fn words(&self, field: &Field, strings: &[SharedBytes]) -> Option<Vec<(Vec<u8>, u32)>> {
+    fn words(&self, field: &SchemaField, strings: &[SharedBytes]) -> Option<Vec<(Vec<u8>, u32)>> {
         let stop_words = &self.index.definition.stop_words;
         let mut all = Vec::new();
         for (gaps, text) in strings.iter().enumerate() {
@@ -180,7 +180,7 @@ impl Analyzer<'_> {
 
     fn invert_words(
         &self,
-        field: &Field,
+        field: &SchemaField,
         mut words: Vec<(Vec<u8>, u32)>,
         summary: &mut TextSummary,
     ) -> Segment {
@@ -217,7 +217,7 @@ impl Analyzer<'_> {
 }
 
 fn tags(
-    field: &Field,
+    field: &SchemaField,
     strings: &[SharedBytes],
     separator: Option<u8>,
     is_case_sensitive: bool,

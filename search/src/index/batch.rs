@@ -1,10 +1,10 @@
 //! Batches of matching documents. Each posting list is read once per batch.
 
 use super::Index;
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::doc_set::{DocSet, DocSetBuilder};
 use crate::error::Error;
-use crate::inverted::{Cursor, PostingList, gallop};
+use crate::inverted::{PostingCursor, PostingList, gallop};
 use crate::postings::DocId;
 use std::cell::OnceCell;
 
@@ -27,7 +27,7 @@ pub(super) struct DocBatch<'a> {
     /// Maps IDs to indexes in `docs`. Each entry covers 32 IDs, starting at the first document, and holds a membership
     /// bitmask and the index just past its last member.
     table: OnceCell<Vec<(u32, u32)>>,
-    pub deadline: &'a Deadline<'a>,
+    pub deadline: &'a TimeoutChecker<'a>,
 }
 
 fn span(docs: &[DocId]) -> usize {
@@ -36,7 +36,7 @@ fn span(docs: &[DocId]) -> usize {
 
 impl<'a> DocBatch<'a> {
     /// Creates a batch. `end` is an exclusive upper bound on the index's document IDs.
-    fn new(docs: &'a [DocId], end: usize, deadline: &'a Deadline<'a>) -> DocBatch<'a> {
+    fn new(docs: &'a [DocId], end: usize, deadline: &'a TimeoutChecker<'a>) -> DocBatch<'a> {
         debug_assert!(u16::try_from(docs.len()).is_ok(), "a place has 16 bits");
         debug_assert!(docs.is_sorted_by(|a, b| a < b));
         DocBatch { docs, density: docs.len() * end / span(docs), table: OnceCell::new(), deadline }
@@ -58,7 +58,7 @@ impl<'a> DocBatch<'a> {
     pub(super) fn join<'l>(
         &self,
         list: &PostingList<'l>,
-        mut visit: impl FnMut(usize, &mut Cursor<'l>),
+        mut visit: impl FnMut(usize, &mut PostingCursor<'l>),
     ) -> Result<(), Error> {
         let docs = self.docs;
         let mut cursor = list.cursor();
@@ -96,7 +96,7 @@ impl<'a> DocBatch<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct SearchContext<'a> {
     pub index: &'a Index,
-    pub deadline: &'a Deadline<'a>,
+    pub deadline: &'a TimeoutChecker<'a>,
 }
 
 impl SearchContext<'_> {

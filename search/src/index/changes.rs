@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::hits::{Hit, SortValue};
 use crate::postings::DocId;
 use crate::query::FieldSet;
-use crate::request::{Request, SortKey};
+use crate::request::{SearchRequest, SortKey};
 use std::hash::{BuildHasher, Hash, Hasher};
 
 impl FieldIndex {
@@ -72,7 +72,7 @@ impl Index {
     /// match.
     pub fn update_hit(
         &self,
-        request: &Request,
+        request: &SearchRequest,
         hit: &mut Hit,
         later: &Document,
         is_timed_out: &dyn Fn() -> bool,

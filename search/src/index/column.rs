@@ -3,7 +3,7 @@
 use super::analysis::AnalyzedValue;
 use super::records::DocTable;
 use super::summaries::TextSummaries;
-use crate::definition::{Field, FieldKind};
+use crate::definition::{FieldKind, SchemaField};
 use crate::doc_set::DocSet;
 use crate::hits::SortValue;
 use crate::inverted::{InvertedIndex, leading_bytes};
@@ -87,7 +87,7 @@ fn distinct_keys(numbers: &[f64]) -> Vec<u64> {
 }
 
 impl FieldIndex {
-    pub(super) fn new(field: &Field, seed: u64) -> FieldIndex {
+    pub(super) fn new(field: &SchemaField, seed: u64) -> FieldIndex {
         let vectors = match field.kind {
             FieldKind::Vector { space, hnsw } => Some(Box::new(VectorStore::new(space, hnsw, seed))),
             _ => None,

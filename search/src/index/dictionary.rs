@@ -2,12 +2,12 @@
 
 use super::batch::SearchContext;
 use super::column::FieldIndex;
-use super::term::{FieldPostings, Term};
+use super::term::{FieldPostings, QueryTerm};
 use super::{Index, VisibilityFilter};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
 use crate::inverted::{PostingList, WordForm};
-use crate::query::{Pattern, TermSource};
+use crate::query::{TermPattern, TermSource};
 
 /// The fields in which a term is looked up.
 pub(super) struct LookupFields<'a>(Vec<LookupField<'a>>);
@@ -59,28 +59,28 @@ impl<'a> LookupFields<'a> {
         lists
     }
 
-    pub(super) fn exact(&self, text: &[u8]) -> Term<'a> {
-        Term::new(self.lists(|column| column.terms.lists(text)))
+    pub(super) fn exact(&self, text: &[u8]) -> QueryTerm<'a> {
+        QueryTerm::new(self.lists(|column| column.terms.lists(text)))
     }
 
-    pub(super) fn with_form(&self, form: &WordForm<'_>) -> Term<'a> {
+    pub(super) fn with_form(&self, form: &WordForm<'_>) -> QueryTerm<'a> {
         let key = form.key();
-        Term { is_disjoint: false, ..Term::new(self.lists(|column| column.terms.with_form(key))) }
+        QueryTerm { is_disjoint: false, ..QueryTerm::new(self.lists(|column| column.terms.with_form(key))) }
     }
 
     /// Visits the matching terms in sorted order. Scans every term that starts with the pattern's literal prefix.
     pub(super) fn expand(
         &self,
-        pattern: Option<&Pattern>,
-        deadline: &Deadline<'_>,
-        mut visit: impl FnMut(&[u8], Term<'a>) -> Result<(), Error>,
+        pattern: Option<&TermPattern>,
+        deadline: &TimeoutChecker<'_>,
+        mut visit: impl FnMut(&[u8], QueryTerm<'a>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        if let Some(Pattern::TooShort(_)) = pattern {
+        if let Some(TermPattern::TooShort(_)) = pattern {
             return Ok(());
         }
         let mut found = Vec::new();
         for field in &self.0 {
-            for (text, list) in field.column.terms.with_prefix(pattern.map_or(&[], Pattern::prefix)) {
+            for (text, list) in field.column.terms.with_prefix(pattern.map_or(&[], TermPattern::prefix)) {
                 deadline.spend(1)?;
                 if pattern.is_none_or(|pattern| pattern.matches(text)) {
                     found.push((text, field, list));
@@ -89,7 +89,7 @@ impl<'a> LookupFields<'a> {
         }
         found.sort_by_key(|(text, ..)| *text);
         found.chunk_by(|a, b| a.0 == b.0).try_for_each(|equal| {
-            visit(equal[0].0, Term::new(equal.iter().map(|&(_, field, list)| field.own(list)).collect()))
+            visit(equal[0].0, QueryTerm::new(equal.iter().map(|&(_, field, list)| field.own(list)).collect()))
         })
     }
 }
@@ -103,10 +103,10 @@ impl Index {
     pub(crate) fn for_each_term(
         &self,
         of: TermSource,
-        pattern: Option<&Pattern>,
+        pattern: Option<&TermPattern>,
         most: u64,
         is_visible: VisibilityFilter<'_>,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
         visit: &mut dyn FnMut(&[u8], u64),
     ) -> Result<(), Error> {
         LookupFields::new(self, of, false)?.expand(pattern, deadline, |text, mut term| {

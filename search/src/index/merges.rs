@@ -2,7 +2,7 @@
 //! one. Merging combines segments and drops the entries of removed documents.
 
 use super::Index;
-use crate::inverted::Merge;
+use crate::inverted::SegmentMerge;
 use std::sync::Arc;
 
 /// A new merge preempts the running merge if the running merge is at least this many times larger.
@@ -15,7 +15,7 @@ const PREEMPTION_FACTOR: usize = 4;
 #[derive(Default)]
 pub struct MergeScheduler {
     /// Each merge with its field's position in the schema. The last merge is running, and the others are suspended.
-    stack: Vec<(usize, Merge)>,
+    stack: Vec<(usize, SegmentMerge)>,
     /// The field to check first for a due merge, in round-robin order.
     turn: usize,
 }

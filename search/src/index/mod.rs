@@ -22,16 +22,16 @@ mod changes;
 mod report;
 
 pub use analysis::AnalyzedDocument;
-pub(crate) use matches::Match;
+pub(crate) use matches::DocMatch;
 pub use merges::MergeScheduler;
 pub use search::DocumentReader;
 
-use crate::definition::{Definition, FieldKind};
+use crate::definition::{FieldKind, IndexDefinition};
 use crate::document::Document;
 use crate::hits::SortValue;
 use crate::inverted::count_terms;
 use crate::postings::DocId;
-use crate::stats::Stats;
+use crate::stats::IndexStats;
 use crate::vector::VectorStore;
 use analysis::{AnalyzedValue, AnalyzedValues};
 use column::FieldIndex;
@@ -46,14 +46,14 @@ pub type VisibilityFilter<'a> = Option<&'a dyn Fn(&[u8]) -> bool>;
 /// A search index. Cloning it takes a copy-on-write snapshot.
 #[derive(Clone)]
 pub struct Index {
-    definition: Arc<Definition>,
+    definition: Arc<IndexDefinition>,
     seed: u64,
     hasher: FixedState,
     records: DocTable,
     /// One column per field, in schema order.
     columns: Vec<Arc<FieldIndex>>,
     /// The cumulative counters for additions and failures.
-    history: Stats,
+    history: IndexStats,
     released_bytes: u64,
 }
 
@@ -66,13 +66,13 @@ struct TextField<'a> {
 }
 
 impl Index {
-    pub fn new(definition: Arc<Definition>, seed: u64) -> Index {
+    pub fn new(definition: Arc<IndexDefinition>, seed: u64) -> Index {
         Index {
             seed,
             hasher: FixedState::with_seed(seed),
             records: DocTable::new(),
             columns: definition.fields.iter().map(|field| Arc::new(FieldIndex::new(field, seed))).collect(),
-            history: Stats::default(),
+            history: IndexStats::default(),
             released_bytes: 0,
             definition,
         }
@@ -80,8 +80,8 @@ impl Index {
 
     /// Adds the new fields as empty columns. Every document must then be reindexed.
     ///
-    /// Requires: `definition` [extends](Definition::extends) the current one.
-    pub fn alter(&mut self, definition: Arc<Definition>) {
+    /// Requires: `definition` [extends](IndexDefinition::extends) the current one.
+    pub fn alter(&mut self, definition: Arc<IndexDefinition>) {
         let added = &definition.fields[self.columns.len()..];
         self.columns.extend(added.iter().map(|field| Arc::new(FieldIndex::new(field, self.seed))));
         self.definition = definition;
@@ -270,8 +270,8 @@ impl Index {
         self.all_vectors().map(VectorStore::memory_bytes).sum()
     }
 
-    pub fn stats(&self) -> Stats {
-        Stats {
+    pub fn stats(&self) -> IndexStats {
+        IndexStats {
             documents: self.len() as u64,
             words: count_terms(self.text_fields().map(|field| &field.column.terms)) as u64,
             records: self.columns.iter().map(|column| column.records() as u64).sum(),

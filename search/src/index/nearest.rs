@@ -1,15 +1,15 @@
 //! K-nearest-neighbor (KNN) search among the documents that match a query's filter.
 
-use super::matches::{Candidates, RunningSearch};
+use super::matches::{CandidateDocs, RunningSearch};
 use crate::doc_set::DocSet;
 use crate::error::Error;
-use crate::query::{Knn, Node};
+use crate::query::{KnnClause, QueryNode};
 use crate::vector::{Neighbor, VectorId, VectorStore};
 use roaring::RoaringBitmap;
 
 impl RunningSearch<'_> {
     /// Returns the K nearest matches, and stores their distances in `self.neighbors`.
-    pub(super) fn nearest(&mut self, knn: &Knn) -> Result<DocSet, Error> {
+    pub(super) fn nearest(&mut self, knn: &KnnClause) -> Result<DocSet, Error> {
         let vectors = self.cx.index.vectors(&knn.to)?;
         // Defer range conditions that match many documents: a graph search needs to test only the documents that it
         // visits.
@@ -25,9 +25,9 @@ impl RunningSearch<'_> {
 
 struct KnnSearch<'a> {
     search: &'a RunningSearch<'a>,
-    knn: &'a Knn,
+    knn: &'a KnnClause,
     vectors: &'a VectorStore,
-    candidates: Candidates<'a>,
+    candidates: CandidateDocs<'a>,
 }
 
 impl KnnSearch<'_> {
@@ -45,7 +45,7 @@ impl KnnSearch<'_> {
     }
 
     fn is_unfiltered(&self) -> bool {
-        matches!(self.search.request.query.filter, Node::All) && self.search.is_visible.is_none()
+        matches!(self.search.request.query.filter, QueryNode::All) && self.search.is_visible.is_none()
     }
 
     fn accepts(&self, doc: u32) -> bool {

@@ -5,10 +5,10 @@
 
 use super::batch::{DocBatch, SearchContext};
 use super::ranges::RangeFilter;
-use super::term::{Term, find_phrase};
+use super::term::{QueryTerm, find_phrase};
 use crate::doc_set::DocSet;
 use crate::error::Error;
-use crate::query::{Node, Proximity};
+use crate::query::{ProximityConstraint, QueryNode};
 use std::borrow::Cow;
 
 pub(super) enum PlanOp<'a> {
@@ -17,7 +17,7 @@ pub(super) enum PlanOp<'a> {
     /// An AND of consecutive terms.
     Phrase,
     /// An AND whose words are near each other.
-    Near(&'a Proximity),
+    Near(&'a ProximityConstraint),
     /// The union of the children. Matches nothing if there are none.
     Or,
     /// An OR of the terms that match a pattern. The highest-scoring term determines the score.
@@ -25,7 +25,7 @@ pub(super) enum PlanOp<'a> {
     Not,
     Optional,
     Weighted(f64),
-    Term(Term<'a>),
+    Term(QueryTerm<'a>),
     Ranges(RangeFilter<'a>),
     Docs(Cow<'a, DocSet>),
 }
@@ -38,9 +38,9 @@ pub(super) enum MatchDetail {
     Scores,
 }
 
-pub(super) struct Plan<'a> {
+pub(super) struct PlanNode<'a> {
     pub step: PlanOp<'a>,
-    pub parts: Vec<Plan<'a>>,
+    pub parts: Vec<PlanNode<'a>>,
     /// An upper bound on the number of matches.
     pub size: usize,
     /// The number of posting lists in this subtree.
@@ -51,13 +51,13 @@ pub(super) struct Plan<'a> {
     /// list, but `a` must not add to its score. `None` if no such filtering is needed.
     pub matches: Option<DocSet>,
     /// The query leaf from which this node was built.
-    pub condition: Option<&'a Node>,
+    pub condition: Option<&'a QueryNode>,
     /// For FT.PROFILE: the number of input and output documents.
     pub counts: Option<(usize, usize)>,
 }
 
-impl<'a> Plan<'a> {
-    pub(super) fn new(step: PlanOp<'a>, parts: Vec<Plan<'a>>) -> Plan<'a> {
+impl<'a> PlanNode<'a> {
+    pub(super) fn new(step: PlanOp<'a>, parts: Vec<PlanNode<'a>>) -> PlanNode<'a> {
         let sizes = parts.iter().map(|part| part.size);
         let size = match &step {
             PlanOp::All | PlanOp::Not | PlanOp::Optional => usize::MAX,
@@ -71,18 +71,18 @@ impl<'a> Plan<'a> {
         };
         let own = if let PlanOp::Term(term) = &step { term.lists.len() } else { 0 };
         let lists = own + parts.iter().map(|part| part.lists).sum::<usize>();
-        Plan { step, parts, size, lists, matches: None, condition: None, counts: None }
+        PlanNode { step, parts, size, lists, matches: None, condition: None, counts: None }
     }
 
-    pub(super) fn leaf(step: PlanOp<'a>) -> Plan<'a> {
-        Plan::new(step, Vec::new())
+    pub(super) fn leaf(step: PlanOp<'a>) -> PlanNode<'a> {
+        PlanNode::new(step, Vec::new())
     }
 
     /// Returns the range conditions that every match must satisfy.
     pub(super) fn required_ranges(&self) -> Vec<&RangeFilter<'a>> {
         match &self.step {
             PlanOp::Ranges(ranges) => vec![ranges],
-            PlanOp::And => self.parts.iter().flat_map(Plan::required_ranges).collect(),
+            PlanOp::And => self.parts.iter().flat_map(PlanNode::required_ranges).collect(),
             _ => Vec::new(),
         }
     }
@@ -244,14 +244,14 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    fn add_occurrences(&self, batch: &DocBatch<'_>, out: &mut Vec<Occurrence>) -> Result<(), Error> {
+    fn add_occurrences(&self, batch: &DocBatch<'_>, out: &mut Vec<TermOccurrence>) -> Result<(), Error> {
         let start = out.len();
         match &self.step {
             PlanOp::Not => {}
             PlanOp::Term(term) => {
                 for (own, field) in term.queried().filter_map(|own| Some((own, own.field?))) {
                     batch.join(&own.list, |place, cursor| {
-                        out.extend(cursor.positions().map(|position| Occurrence {
+                        out.extend(cursor.positions().map(|position| TermOccurrence {
                             place: place as u16,
                             field,
                             position,
@@ -270,7 +270,7 @@ impl<'a> Plan<'a> {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Occurrence {
+struct TermOccurrence {
     /// The document's index in its batch.
     place: u16,
     field: u8,

@@ -6,7 +6,7 @@ use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::postings::DocId;
 use crate::sorted::KeyedId;
-use keyspace::types::geo::{Area, Point, Shape};
+use keyspace::types::geo::{Point, SearchArea, SearchShape};
 use std::ops::RangeInclusive;
 
 /// The cost of testing one document, relative to reading one entry of a range.
@@ -41,8 +41,8 @@ impl<'a> RangeFilter<'a> {
 
     pub(super) fn circle(column: &'a FieldIndex, center: Point, meters: f64) -> RangeFilter<'a> {
         let ranges = if meters <= MAX_BOXED_METERS && center.latitude.abs() <= MAX_BOXED_LATITUDE {
-            let shape = Shape::Circle { radius: meters, unit_meters: 1.0 };
-            Area::new(center, &shape).ranges().map(|range| range.min..=range.max).collect()
+            let shape = SearchShape::Circle { radius: meters, unit_meters: 1.0 };
+            SearchArea::new(center, &shape).ranges().map(|range| range.min..=range.max).collect()
         } else {
             vec![0.0..=f64::INFINITY]
         };

@@ -2,20 +2,20 @@
 
 use super::batch::{DocBatch, SearchContext};
 use super::matches::RunningSearch;
-use super::plan::{Plan, PlanOp};
+use super::plan::{PlanNode, PlanOp};
 use super::scores::BatchScorer;
 use super::{Index, VisibilityFilter};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::doc_set::DocSet;
 use crate::error::Error;
 use crate::hits::Hit;
-use crate::request::Request;
-use protocol::Reply;
+use crate::request::SearchRequest;
+use protocol::ReplyWriter;
 
-impl<'a> Plan<'a> {
+impl<'a> PlanNode<'a> {
     /// Returns the node's type name, term and children. A node built from a single query condition is shown as a leaf,
     /// even if it expands to several terms.
-    fn label(&self, cx: SearchContext<'_>) -> (&'static str, String, &[Plan<'a>]) {
+    fn label(&self, cx: SearchContext<'_>) -> (&'static str, String, &[PlanNode<'a>]) {
         if let Some((kind, term)) = self.condition.map(|node| node.label(&cx.index.definition)) {
             return (kind, term, &[]);
         }
@@ -33,10 +33,10 @@ impl<'a> Plan<'a> {
 
     fn start_counting(&mut self) {
         self.counts = Some((0, 0));
-        self.parts.iter_mut().for_each(Plan::start_counting);
+        self.parts.iter_mut().for_each(PlanNode::start_counting);
     }
 
-    fn write_profile(&self, cx: SearchContext<'_>, reply: &mut Reply<'_>) -> Result<(), Error> {
+    fn write_profile(&self, cx: SearchContext<'_>, reply: &mut ReplyWriter<'_>) -> Result<(), Error> {
         let (kind, term, parts) = self.label(cx);
         let (given, left) = self.counts.unwrap_or_default();
         cx.deadline.spend(1 + term.len())?;
@@ -54,7 +54,7 @@ impl<'a> Plan<'a> {
 }
 
 /// Writes one profile entry. `parts` is the number of child entries, which the caller must write next.
-fn write_step(kind: &str, term: &str, stats: &[(&str, usize)], parts: usize, reply: &mut Reply<'_>) {
+fn write_step(kind: &str, term: &str, stats: &[(&str, usize)], parts: usize, reply: &mut ReplyWriter<'_>) {
     reply.map(1 + usize::from(!term.is_empty()) + stats.len() + usize::from(parts > 0));
     reply.simple("Type");
     reply.simple(kind);
@@ -77,13 +77,13 @@ impl Index {
     /// `end_phase` is called twice: after planning and after execution.
     pub fn profile(
         &self,
-        request: &Request,
+        request: &SearchRequest,
         is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
         end_phase: &mut dyn FnMut(),
-        reply: &mut Reply<'_>,
+        reply: &mut ReplyWriter<'_>,
     ) -> Result<u64, Error> {
-        let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
+        let cx = SearchContext { index: self, deadline: &TimeoutChecker::new(is_timed_out) };
         let mut search = RunningSearch::for_page(cx, request, is_visible)?;
         search.plan.start_counting();
         end_phase();
@@ -121,7 +121,7 @@ impl RunningSearch<'_> {
     /// Adds an indented line for each plan node that contributes to the score.
     fn explain_part(
         &self,
-        plan: &Plan<'_>,
+        plan: &PlanNode<'_>,
         indent: usize,
         scores: &mut BatchScorer<'_>,
         batch: &DocBatch<'_>,

@@ -1,8 +1,8 @@
 //! Computes the scores of a batch of matches, one posting list at a time.
 
 use super::batch::{DocBatch, SearchContext};
-use super::plan::{Plan, PlanOp};
-use super::term::{FieldPostings, Term};
+use super::plan::{PlanNode, PlanOp};
+use super::term::{FieldPostings, QueryTerm};
 use crate::error::Error;
 use crate::postings::DocId;
 use crate::scoring::{DocumentStats, Scorer, spread};
@@ -31,7 +31,7 @@ impl<'a> BatchScorer<'a> {
     }
 
     /// Returns the score of each document in the batch. Requires: the plan was run with `MatchDetail::Scores`.
-    pub(super) fn of(&mut self, plan: &Plan<'_>, batch: &DocBatch<'_>) -> Result<&[f64], Error> {
+    pub(super) fn of(&mut self, plan: &PlanNode<'_>, batch: &DocBatch<'_>) -> Result<&[f64], Error> {
         let index = self.cx.index;
         let len = batch.docs.len();
         self.lengths.clear();
@@ -60,7 +60,7 @@ impl<'a> BatchScorer<'a> {
 
     /// Returns a plan node's total contribution to the scores. Requires: [`BatchScorer::of`] was last called with this
     /// batch.
-    pub(super) fn sum_of_part(&mut self, part: &Plan<'_>, batch: &DocBatch<'_>) -> Result<f64, Error> {
+    pub(super) fn sum_of_part(&mut self, part: &PlanNode<'_>, batch: &DocBatch<'_>) -> Result<f64, Error> {
         self.add(part, batch).map(|()| self.summands.drain(..).map(|(_, summand)| summand).sum())
     }
 
@@ -79,7 +79,7 @@ impl<'a> BatchScorer<'a> {
         }
     }
 
-    fn add(&mut self, plan: &Plan<'_>, batch: &DocBatch<'_>) -> Result<(), Error> {
+    fn add(&mut self, plan: &PlanNode<'_>, batch: &DocBatch<'_>) -> Result<(), Error> {
         let start = self.summands.len();
         let scorer = self.scorer;
         match &plan.step {
@@ -109,7 +109,7 @@ impl<'a> BatchScorer<'a> {
 
     fn add_parts(
         &mut self,
-        plan: &Plan<'_>,
+        plan: &PlanNode<'_>,
         batch: &DocBatch<'_>,
         both: impl Fn(f64, f64) -> f64,
     ) -> Result<(), Error> {
@@ -129,7 +129,7 @@ impl<'a> BatchScorer<'a> {
         Ok(())
     }
 
-    fn add_term(&mut self, term: &Term<'_>, batch: &DocBatch<'_>) -> Result<(), Error> {
+    fn add_term(&mut self, term: &QueryTerm<'_>, batch: &DocBatch<'_>) -> Result<(), Error> {
         let start = self.summands.len();
         for own in &term.lists {
             add_frequencies(*own, batch, &mut self.summands)?;

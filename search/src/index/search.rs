@@ -1,20 +1,20 @@
 //! Runs a request on an index.
 
 use super::batch::SearchContext;
-use super::matches::{Candidates, Match, RunningSearch};
+use super::matches::{CandidateDocs, DocMatch, RunningSearch};
 use super::plan::PlanOp;
 use super::summaries::START_BYTES;
 use super::top::TopN;
 use super::{Index, VisibilityFilter};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::definition::FieldKind;
 use crate::doc_set::DocSet;
-use crate::document::{Document, RawValue};
+use crate::document::{Document, RawFieldValue};
 use crate::error::Error;
-use crate::hits::{Hit, Hits, Order, RankKey, SortValue};
+use crate::hits::{Hit, HitOrder, RankKey, SearchHits, SortValue};
 use crate::limits;
 use crate::postings::DocId;
-use crate::request::{Request, SortKey};
+use crate::request::{SearchRequest, SortKey};
 use crate::scoring::Scorer;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -22,7 +22,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 /// The cost of ranking one match, relative to stepping over one document in a sorted list.
 const RANK_COST: usize = 4;
-/// The cost of reading a key, in the work units passed to `Deadline::spend`.
+/// The cost of reading a key, in the work units passed to `TimeoutChecker::spend`.
 const READ_WORK: usize = 64;
 
 /// Reads a document from the keyspace by its key. SORTBY uses it for strings that are not SORTABLE, because the index
@@ -30,18 +30,18 @@ const READ_WORK: usize = 64;
 pub type DocumentReader<'a> = &'a dyn Fn(&[u8]) -> Option<Document>;
 
 impl Index {
-    /// Returns the hits that [`Request::page`] needs: the top hits up to the end of the page, or all KNN results.
+    /// Returns the hits that [`SearchRequest::page`] needs: the top hits up to the end of the page, or all KNN results.
     ///
     /// Documents rejected by `is_visible` are neither returned nor counted. `is_timed_out` is polled periodically, and
     /// the search is aborted if it returns true.
     pub fn search(
         &self,
-        request: &Request,
+        request: &SearchRequest,
         is_visible: VisibilityFilter<'_>,
         stored: DocumentReader<'_>,
         is_timed_out: &dyn Fn() -> bool,
-    ) -> Result<Hits, Error> {
-        let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
+    ) -> Result<SearchHits, Error> {
+        let cx = SearchContext { index: self, deadline: &TimeoutChecker::new(is_timed_out) };
         let mut search = RunningSearch::for_page(cx, request, is_visible)?;
         let mut hits = search.run(stored)?;
         if request.explains_score {
@@ -53,22 +53,22 @@ impl Index {
     /// Visits all matches, or the K nearest for a KNN query. Without `wants_scores`, all scores are 0.
     pub(crate) fn for_each_match(
         &self,
-        request: &Request,
+        request: &SearchRequest,
         wants_scores: bool,
         is_visible: VisibilityFilter<'_>,
         is_timed_out: &dyn Fn() -> bool,
-        visit: &mut dyn FnMut(&Match<'_>) -> Result<ControlFlow<()>, Error>,
+        visit: &mut dyn FnMut(&DocMatch<'_>) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
-        let cx = SearchContext { index: self, deadline: &Deadline::new(is_timed_out) };
+        let cx = SearchContext { index: self, deadline: &TimeoutChecker::new(is_timed_out) };
         let mut search = RunningSearch::new(cx, request, wants_scores, is_visible)?;
         // `Err(None)` means that the visitor stopped early.
-        let mut visit = |found: Match<'_>| {
+        let mut visit = |found: DocMatch<'_>| {
             cx.deadline.spend(1)?;
             visit(&found)?.continue_value().ok_or(None)
         };
         let result = if let Some(knn) = &request.query.knn {
             let docs = search.nearest(knn)?;
-            let (nearest, _) = search.top(&docs, docs.len(), Order::Distance)?;
+            let (nearest, _) = search.top(&docs, docs.len(), HitOrder::Distance)?;
             nearest.into_iter().try_for_each(visit)
         } else {
             let docs = search.candidates(usize::MAX)?.docs;
@@ -81,23 +81,24 @@ impl Index {
 impl<'a> RunningSearch<'a> {
     pub(super) fn for_page(
         cx: SearchContext<'a>,
-        request: &'a Request,
+        request: &'a SearchRequest,
         is_visible: VisibilityFilter<'a>,
     ) -> Result<RunningSearch<'a>, Error> {
         if let Some(SortKey::Field(field)) = request.sort_key {
             cx.index.column(field)?;
         }
-        let wants_scores = request.page_end() > 0 && (request.order == Order::Score || request.with_scores);
+        let wants_scores =
+            request.page_end() > 0 && (request.order == HitOrder::Score || request.with_scores);
         RunningSearch::new(cx, request, wants_scores, is_visible)
     }
 
-    pub(super) fn run(&mut self, stored: DocumentReader<'_>) -> Result<Hits, Error> {
+    pub(super) fn run(&mut self, stored: DocumentReader<'_>) -> Result<SearchHits, Error> {
         let Some(knn) = &self.request.query.knn else { return self.best(stored) };
         let docs = self.nearest(knn)?;
-        Ok(Hits { total: docs.len() as u64, ..self.first(&docs, docs.len(), stored)? })
+        Ok(SearchHits { total: docs.len() as u64, ..self.first(&docs, docs.len(), stored)? })
     }
 
-    fn best(&mut self, stored: DocumentReader<'_>) -> Result<Hits, Error> {
+    fn best(&mut self, stored: DocumentReader<'_>) -> Result<SearchHits, Error> {
         let index = self.cx.index;
         let len = self.request.page_end();
         let sort_range = self.sort_field().and_then(|field| {
@@ -119,7 +120,7 @@ impl<'a> RunningSearch<'a> {
             Some(first) => Cow::Owned(first),
             None => self.confirm(&matches)?,
         };
-        Ok(Hits { total: total as u64, ..self.first(&docs, len, stored)? })
+        Ok(SearchHits { total: total as u64, ..self.first(&docs, len, stored)? })
     }
 
     fn sort_field(&self) -> Option<usize> {
@@ -130,7 +131,7 @@ impl<'a> RunningSearch<'a> {
     /// ranking all matches would be cheaper.
     fn first_in_order(
         &self,
-        matches: &Candidates<'_>,
+        matches: &CandidateDocs<'_>,
         total: usize,
         sort_range: Option<RangeInclusive<f64>>,
     ) -> Option<DocSet> {
@@ -149,7 +150,7 @@ impl<'a> RunningSearch<'a> {
         }
         if let Some(field) = self.sort_field() {
             let mut sorted = index.columns[field].sorted(sort_range);
-            return if request.order == Order::Descending {
+            return if request.order == HitOrder::Descending {
                 first_of(&mut sorted.rev())
             } else {
                 first_of(&mut sorted)
@@ -167,11 +168,11 @@ impl<'a> RunningSearch<'a> {
     }
 
     /// Returns the top `len` matches in the given order, and the highest score of any match.
-    fn top(&self, docs: &DocSet, len: usize, order: Order) -> Result<(Vec<Match<'_>>, f64), Error> {
-        let mut top = TopN::new(len, |a: &Match<'_>, b: &Match<'_>| {
+    fn top(&self, docs: &DocSet, len: usize, order: HitOrder) -> Result<(Vec<DocMatch<'_>>, f64), Error> {
+        let mut top = TopN::new(len, |a: &DocMatch<'_>, b: &DocMatch<'_>| {
             // Compare scores first, which decides most comparisons without a document lookup.
             let by_score =
-                if order == Order::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
+                if order == HitOrder::Score { b.score().total_cmp(&a.score()) } else { Ordering::Equal };
             by_score.then_with(|| order.compare(&a.rank(), &b.rank()))
         });
         let mut min_score = 0.0;
@@ -180,7 +181,7 @@ impl<'a> RunningSearch<'a> {
             if found.score() >= min_score {
                 top.offer(found);
                 max_score = found.score().max(max_score);
-                min_score = top.cutoff().filter(|_| order == Order::Score).map_or(0.0, Match::score);
+                min_score = top.cutoff().filter(|_| order == HitOrder::Score).map_or(0.0, DocMatch::score);
             }
             Ok::<_, Error>(())
         })?;
@@ -188,7 +189,7 @@ impl<'a> RunningSearch<'a> {
     }
 
     /// Ranks `docs` and returns the top `len` as hits.
-    fn first(&self, docs: &DocSet, len: usize, stored: DocumentReader<'_>) -> Result<Hits, Error> {
+    fn first(&self, docs: &DocSet, len: usize, stored: DocumentReader<'_>) -> Result<SearchHits, Error> {
         let (top, max_score) = self.top(docs, len, self.request.order)?;
         let has_starts = |&field: &usize| {
             let field = &self.cx.index.definition.fields[field];
@@ -202,7 +203,7 @@ impl<'a> RunningSearch<'a> {
                 .collect::<Result<_, _>>()?,
         };
         let max_score = if self.request.scorer == Scorer::Bm25Norm { max_score } else { 0.0 };
-        Ok(Hits { hits, max_score, ..Hits::default() })
+        Ok(SearchHits { hits, max_score, ..SearchHits::default() })
     }
 
     /// Sorts by a string field for which the index stores only prefixes. `first` holds the top matches by prefix. Their
@@ -210,16 +211,16 @@ impl<'a> RunningSearch<'a> {
     fn by_stored_text(
         &self,
         docs: &DocSet,
-        first: &[Match<'_>],
+        first: &[DocMatch<'_>],
         field: usize,
         stored: DocumentReader<'_>,
     ) -> Result<Vec<Hit>, Error> {
-        let (Some(last), order) = (first.last().map(Match::rank), self.request.order) else {
+        let (Some(last), order) = (first.last().map(DocMatch::rank), self.request.order) else {
             return Ok(Vec::new());
         };
         let read = |key: &[u8]| {
             let values = stored(key)?.into_values(&self.cx.index.definition).ok()?;
-            let RawValue::Strings(strings) = values.get(field)? else { return None };
+            let RawFieldValue::Strings(strings) = values.get(field)? else { return None };
             strings.first().map(|text| text[..text.len().min(limits::SORT_BYTES)].to_vec())
         };
         let mut top = TopN::new(first.len(), |a: &Hit, b: &Hit| order.compare(&a.rank(), &b.rank()));
@@ -242,7 +243,7 @@ impl<'a> RunningSearch<'a> {
     }
 }
 
-impl<'a> Match<'a> {
+impl<'a> DocMatch<'a> {
     fn rank(&self) -> RankKey<'a> {
         let sort_value = match self.search.request.sort_key {
             Some(SortKey::Field(field)) => self.search.cx.index.sort_value(self.doc, field),

@@ -20,12 +20,12 @@ pub(super) struct FieldPostings<'a> {
 }
 
 /// A query term that is scored as a unit: one word or tag, or all words with the same stem or phonetic code.
-pub(super) struct Term<'a> {
+pub(super) struct QueryTerm<'a> {
     /// The term's posting lists, sorted by field.
     pub lists: Vec<FieldPostings<'a>>,
     /// Whether each document appears in at most one of the lists, not counting removed entries.
     pub is_disjoint: bool,
-    /// The number of documents in the index that contain the term. Set by [`Term::find`] when scoring.
+    /// The number of documents in the index that contain the term. Set by [`QueryTerm::find`] when scoring.
     pub doc_count: usize,
 }
 
@@ -41,10 +41,10 @@ fn union_of<'a>(
     Ok(union.finish())
 }
 
-impl<'a> Term<'a> {
+impl<'a> QueryTerm<'a> {
     /// Creates a term from the posting lists of a single word or tag.
-    pub(super) fn new(lists: Vec<FieldPostings<'a>>) -> Term<'a> {
-        Term { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
+    pub(super) fn new(lists: Vec<FieldPostings<'a>>) -> QueryTerm<'a> {
+        QueryTerm { is_disjoint: lists.iter().all(|list| list.field == lists[0].field), lists, doc_count: 0 }
     }
 
     pub(super) fn queried(&self) -> impl Iterator<Item = &FieldPostings<'a>> {
@@ -86,7 +86,7 @@ impl<'a> Term<'a> {
 
 /// Visits the batch index of each document that has `words` consecutively in one field.
 pub(super) fn find_phrase(
-    words: &[&Term<'_>],
+    words: &[&QueryTerm<'_>],
     batch: &DocBatch<'_>,
     mut visit: impl FnMut(usize),
 ) -> Result<(), Error> {

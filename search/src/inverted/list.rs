@@ -181,9 +181,9 @@ impl<'a> PostingList<'a> {
 
     /// Returns a cursor at the first document. The cursor does not skip removed documents.
     #[inline]
-    pub(crate) fn cursor(&self) -> Cursor<'a> {
+    pub(crate) fn cursor(&self) -> PostingCursor<'a> {
         let ListSections { skips, blocks, .. } = self.layout();
-        let mut cursor = Cursor { skips, blocks, list_len: self.len, ..Cursor::default() };
+        let mut cursor = PostingCursor { skips, blocks, list_len: self.len, ..PostingCursor::default() };
         cursor.open(0);
         cursor
     }
@@ -228,7 +228,7 @@ impl PackedArray<'_> {
 }
 
 #[derive(Default)]
-pub(crate) struct Cursor<'a> {
+pub(crate) struct PostingCursor<'a> {
     pub doc: DocId,
     skips: &'a [[u8; 8]],
     blocks: &'a [u8],
@@ -249,7 +249,7 @@ fn first_doc(skip: &[u8; 8]) -> DocId {
     (u64::from_le_bytes(*skip) >> 32) as DocId
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> PostingCursor<'a> {
     fn open(&mut self, block: usize) {
         let len = self.list_len.saturating_sub(block * BLOCK_LEN).min(BLOCK_LEN);
         if len == 0 {
@@ -291,7 +291,11 @@ impl<'a> Cursor<'a> {
     /// Advances over the documents with IDs below `end`, calling `visit` for each. `visit` can use the cursor to read
     /// the term's frequency and positions.
     #[inline(always)]
-    pub(crate) fn for_each_below(&mut self, end: DocId, mut visit: impl FnMut(DocId, &mut Cursor<'a>)) {
+    pub(crate) fn for_each_below(
+        &mut self,
+        end: DocId,
+        mut visit: impl FnMut(DocId, &mut PostingCursor<'a>),
+    ) {
         while self.doc < end {
             // Copy to locals, so that these stay in registers.
             let gaps = self.gaps;

@@ -1,39 +1,39 @@
 //! Merges segments into one, dropping removed documents. A merge runs incrementally, without access to the index.
 
-use super::list::{Cursor, END, PostingList, PostingListWriter};
+use super::list::{END, PostingCursor, PostingList, PostingListWriter};
 use super::live_segment::LiveSegment;
 use super::segment::{Segment, SegmentWriter, leading_bytes};
-use crate::shared::TransientMemory;
+use crate::shared::TransientMemoryGuard;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 /// Marks a term that was dropped because it has no live documents.
 const DROPPED: u32 = u32::MAX;
 
-pub(crate) struct Merge {
+pub(crate) struct SegmentMerge {
     pub(super) inputs: Vec<LiveSegment>,
     /// For each input, maps the index of each term merged so far to its index in the output segment.
     numbers: Vec<Vec<u32>>,
     writer: SegmentWriter,
-    memory: TransientMemory,
+    memory: TransientMemoryGuard,
 }
 
 pub(crate) struct MergeOutput {
     pub(super) inputs: Vec<LiveSegment>,
     pub(super) segment: Segment,
-    _memory: TransientMemory,
+    _memory: TransientMemoryGuard,
 }
 
 fn bytes_of(parts: &[LiveSegment]) -> usize {
     parts.iter().map(|part| part.segment.memory_bytes()).sum()
 }
 
-impl Merge {
-    pub(super) fn new(inputs: Vec<LiveSegment>) -> Merge {
+impl SegmentMerge {
+    pub(super) fn new(inputs: Vec<LiveSegment>) -> SegmentMerge {
         let bytes = bytes_of(&inputs);
         let terms = inputs.iter().map(|part| part.segment.len()).sum();
-        Merge {
-            memory: TransientMemory::new(bytes + 2 * terms * size_of::<u32>()),
+        SegmentMerge {
+            memory: TransientMemoryGuard::new(bytes + 2 * terms * size_of::<u32>()),
             numbers: inputs.iter().map(|part| Vec::with_capacity(part.segment.len())).collect(),
             writer: SegmentWriter::with_capacity(bytes, terms),
             inputs,
@@ -46,7 +46,7 @@ impl Merge {
 
     /// Merges about `budget` bytes, and deducts them from the budget. Returns whether all terms have been merged.
     pub(crate) fn advance(&mut self, budget: &mut usize) -> bool {
-        let Merge { inputs, numbers, writer, .. } = self;
+        let SegmentMerge { inputs, numbers, writer, .. } = self;
         let head = |input: usize, number: usize| {
             let segment = &inputs[input].segment;
             let (term, _) = (number < segment.len()).then(|| segment.entry(number))?;
@@ -87,7 +87,7 @@ impl Merge {
     /// Builds the merged segment. Requires: all terms have been merged.
     pub(crate) fn finish(mut self) -> MergeOutput {
         // Account for the temporary copy made when the result is shrunk to fit.
-        let _copy = TransientMemory::new(self.input_bytes());
+        let _copy = TransientMemoryGuard::new(self.input_bytes());
         for (part, numbers) in self.inputs.iter().zip(self.numbers) {
             debug_assert_eq!(numbers.len(), part.segment.len());
             for form in part.segment.forms.iter().filter(|form| numbers[form.id as usize] != DROPPED) {
@@ -101,7 +101,7 @@ impl Merge {
 }
 
 /// Merges the live documents of all lists into `out`, in ascending ID order.
-fn interleave(cursors: &mut [(PostingList<'_>, Cursor<'_>)], out: &mut PostingListWriter) {
+fn interleave(cursors: &mut [(PostingList<'_>, PostingCursor<'_>)], out: &mut PostingListWriter) {
     loop {
         let mut first = 0;
         let mut lowest = END;

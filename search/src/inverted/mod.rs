@@ -11,8 +11,8 @@ mod segment;
 mod live_segment;
 mod merge;
 
-pub(crate) use list::{Cursor, PostingList, gallop};
-pub(crate) use merge::{Merge, MergeOutput};
+pub(crate) use list::{PostingCursor, PostingList, gallop};
+pub(crate) use merge::{MergeOutput, SegmentMerge};
 pub(crate) use segment::{Segment, SegmentWriter, Term, WordForm, leading_bytes};
 
 use crate::doc_set::{DocSet, DocSetBuilder};
@@ -119,8 +119,8 @@ impl InvertedIndex {
         &self,
         max_bytes: usize,
         join_bytes: usize,
-        running: impl Iterator<Item = &'m Merge> + Clone,
-    ) -> Option<Merge> {
+        running: impl Iterator<Item = &'m SegmentMerge> + Clone,
+    ) -> Option<SegmentMerge> {
         let is_input = |part: &LiveSegment| {
             running.clone().flat_map(|merge| &merge.inputs).any(|input| input.segment.is(&part.segment))
         };
@@ -137,9 +137,9 @@ impl InvertedIndex {
             }
         }
         if count > 0 {
-            return Some(Merge::new(free.take(count).cloned().collect()));
+            return Some(SegmentMerge::new(free.take(count).cloned().collect()));
         }
-        free.find(|part| part.is_wasteful()).map(|part| Merge::new(vec![part.clone()]))
+        free.find(|part| part.is_wasteful()).map(|part| SegmentMerge::new(vec![part.clone()]))
     }
 
     /// Replaces a merge's inputs with its output, preserving removals made during the merge. `end` is an exclusive

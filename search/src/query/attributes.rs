@@ -1,6 +1,6 @@
 //! Parses query attributes: `=>{$name: value; …}`.
 
-use super::Node;
+use super::QueryNode;
 use super::parser::{ParseResult, Parser};
 use crate::arguments::keyword;
 use crate::error::Error;
@@ -10,14 +10,14 @@ use protocol::number::parse_u64;
 
 impl Parser<'_> {
     /// Applies the attributes that follow a node, if there are any.
-    pub(super) fn with_attributes(&mut self, node: Option<Node>) -> ParseResult {
+    pub(super) fn with_attributes(&mut self, node: Option<QueryNode>) -> ParseResult {
         let mut weight = None;
         let mut is_phonetic = None;
         let mut proximity = self.context.proximity;
         self.attributes(|parser, name, value| {
             match (keyword(name).as_str(), &node) {
                 ("WEIGHT", _) => weight = Some(amount("weight", value)?),
-                (_, &Some(Node::Range(at))) => parser.range_option(at, name, value)?,
+                (_, &Some(QueryNode::Range(at))) => parser.range_option(at, name, value)?,
                 ("SLOP", _) if value == b"-1" => {}
                 ("SLOP", _) => proximity.slop = Some(count("slop", value, 0)?),
                 ("INORDER", _) => proximity.is_in_order = flag("inorder", value)?,
@@ -34,17 +34,17 @@ impl Parser<'_> {
             node.walk(&mut |node| self.set_phonetic(node, is_phonetic))?;
         }
         Ok(Some(match weight {
-            Some(weight) => Node::Weighted(Box::new(node), weight),
+            Some(weight) => QueryNode::Weighted(Box::new(node), weight),
             None => node,
         }))
     }
 
-    fn set_phonetic(&self, node: &mut Node, is_phonetic: bool) -> Result<(), Error> {
+    fn set_phonetic(&self, node: &mut QueryNode, is_phonetic: bool) -> Result<(), Error> {
         if is_phonetic && node.text_fields().is_some_and(|fields| fields & self.phonetic == 0) {
             return Err(Error::NoPhonetics);
         }
-        if !is_phonetic && let Node::Or(parts) = node {
-            parts.retain(|part| !matches!(part, Node::Sounds { .. }));
+        if !is_phonetic && let QueryNode::Or(parts) = node {
+            parts.retain(|part| !matches!(part, QueryNode::Sounds { .. }));
         }
         Ok(())
     }

@@ -1,10 +1,10 @@
 //! Parses query conditions on a named field, such as `@price:[1 10]` or `@color:{red}`.
 
 use super::parser::{ParseResult, Parser};
-use super::scanner::{Scanner, unescape};
-use super::{Node, Pattern, TextFieldMask};
+use super::scanner::{QueryScanner, unescape};
+use super::{QueryNode, TermPattern, TextFieldMask};
 use crate::arguments::keyword;
-use crate::definition::{Field, FieldKind};
+use crate::definition::{FieldKind, SchemaField};
 use crate::error::Error;
 use crate::words::lower_case;
 use keyspace::types::geo::Point;
@@ -13,7 +13,7 @@ use keyspace::types::number::parse_double;
 /// An `@field` reference in a query.
 pub(super) struct FieldRef<'a> {
     /// The position of the `@`.
-    start: Scanner<'a>,
+    start: QueryScanner<'a>,
     name: Vec<u8>,
 }
 
@@ -31,7 +31,7 @@ impl<'a> Parser<'a> {
         &self,
         named: &FieldRef<'a>,
         kind: &'static str,
-    ) -> Result<(usize, &'a Field), Error> {
+    ) -> Result<(usize, &'a SchemaField), Error> {
         match self.definition.field(&named.name) {
             Some((place, field)) if field.kind.name() == kind => Ok((place, field)),
             Some(_) => Err(Error::ExpectedField(kind, named.start.at, (&named.name).into())),
@@ -45,7 +45,7 @@ impl<'a> Parser<'a> {
         &self,
         named: &FieldRef<'a>,
         kind: &'static str,
-    ) -> Result<Option<(usize, &'a Field)>, Error> {
+    ) -> Result<Option<(usize, &'a SchemaField)>, Error> {
         match self.field(named, kind) {
             Ok(found) => Ok(found.1.is_indexed.then_some(found)),
             Err(_) if self.context.is_dialect_1 => Ok(None),
@@ -63,7 +63,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses a TAG, NUMERIC, GEO or VECTOR_RANGE condition, if one comes next.
-    fn value_condition(&mut self, named: &FieldRef<'a>) -> Result<Option<Node>, Error> {
+    fn value_condition(&mut self, named: &FieldRef<'a>) -> Result<Option<QueryNode>, Error> {
         let mut ahead = self.input;
         if let Some(operator) = ["==", "!=", ">=", "<=", ">", "<"].into_iter().find(|text| ahead.token(text))
         {
@@ -104,17 +104,17 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `ismissing(@field)`.
-    pub(super) fn missing(&mut self) -> Result<Node, Error> {
+    pub(super) fn missing(&mut self) -> Result<QueryNode, Error> {
         let FieldRef { start, name } = self.name()?;
         self.input.expect(")")?;
         match self.definition.field(&name) {
-            Some((field, Field { indexes_missing: true, .. })) => Ok(Node::Missing { field }),
+            Some((field, SchemaField { indexes_missing: true, .. })) => Ok(QueryNode::Missing { field }),
             Some(_) => Err(Error::NoIndexMissing((&name).into())),
             None => Err(Error::UnknownField(start.at, (&name).into())),
         }
     }
 
-    fn tags(&mut self, named: &FieldRef<'a>) -> Result<Node, Error> {
+    fn tags(&mut self, named: &FieldRef<'a>) -> Result<QueryNode, Error> {
         let found = self.searchable(named, "TAG")?;
         let mut patterns = Vec::new();
         loop {
@@ -123,9 +123,9 @@ impl<'a> Parser<'a> {
             if !self.input.token("|") {
                 self.input.expect("}")?;
                 while self.context.is_dialect_1 && self.input.token("}") {}
-                let node = found.map_or(Node::Nothing, |(field, _)| Node::Tags { field, patterns });
+                let node = found.map_or(QueryNode::Nothing, |(field, _)| QueryNode::Tags { field, patterns });
                 return Ok(if self.context.has_unscored_tags {
-                    Node::Weighted(Box::new(node), 0.0)
+                    QueryNode::Weighted(Box::new(node), 0.0)
                 } else {
                     node
                 });
@@ -133,14 +133,16 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn tag(&mut self, field: Option<&Field>) -> Result<Pattern, Error> {
+    fn tag(&mut self, field: Option<&SchemaField>) -> Result<TermPattern, Error> {
         self.input.skip_space();
         let in_case = |text| match field {
-            Some(Field { kind: FieldKind::Tag { is_case_sensitive: false, .. }, .. }) => lower_case(text),
+            Some(SchemaField { kind: FieldKind::Tag { is_case_sensitive: false, .. }, .. }) => {
+                lower_case(text)
+            }
             _ => text,
         };
         if let Some(text) = self.wildcard()? {
-            return Ok(Pattern::Wildcard(in_case(text.to_vec())));
+            return Ok(TermPattern::Wildcard(in_case(text.to_vec())));
         }
         let is_open_before = self.input.eat("*");
         let text = if let Some(text) = self.input.quoted() {
@@ -153,7 +155,7 @@ impl<'a> Parser<'a> {
         if text.is_empty() && field.is_some_and(|field| !field.indexes_empty) {
             return Err(Error::NoIndexEmpty);
         }
-        Ok(Pattern::affix(
+        Ok(TermPattern::affix(
             in_case(text),
             is_open_before,
             self.input.eat("*"),
@@ -202,7 +204,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `[value]`, `[min max]` or `[longitude latitude radius unit]`.
-    fn bracket(&mut self, named: &FieldRef<'a>) -> Result<Node, Error> {
+    fn bracket(&mut self, named: &FieldRef<'a>) -> Result<QueryNode, Error> {
         let first = self.bound()?;
         if !first.1 && self.input.token("]") {
             return self.numbers(named, first, first);
@@ -217,26 +219,26 @@ impl<'a> Parser<'a> {
         circle(self.searchable(named, "GEO")?.map(|(field, _)| field), [first.0, second.0, radius], unit)
     }
 
-    fn comparison(&mut self, named: &FieldRef<'a>, operator: &str) -> Result<Node, Error> {
+    fn comparison(&mut self, named: &FieldRef<'a>, operator: &str) -> Result<QueryNode, Error> {
         let bound = (self.number()?, operator.len() == 1);
         match operator {
             "==" => self.numbers(named, bound, bound),
-            "!=" => Ok(Node::Not(Box::new(self.numbers(named, bound, bound)?))),
+            "!=" => Ok(QueryNode::Not(Box::new(self.numbers(named, bound, bound)?))),
             ">" | ">=" => self.numbers(named, bound, (f64::INFINITY, false)),
             _ => self.numbers(named, (f64::NEG_INFINITY, false), bound),
         }
     }
 
-    fn numbers(&self, named: &FieldRef<'a>, min: (f64, bool), max: (f64, bool)) -> Result<Node, Error> {
+    fn numbers(&self, named: &FieldRef<'a>, min: (f64, bool), max: (f64, bool)) -> Result<QueryNode, Error> {
         Ok(numbers(self.searchable(named, "NUMERIC")?.map(|(field, _)| field), min, max))
     }
 }
 
 /// Builds a numeric range from two `(value, is_exclusive)` bounds. If `field` is `None`, it matches nothing.
-pub(crate) fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) -> Node {
+pub(crate) fn numbers(field: Option<usize>, min: (f64, bool), max: (f64, bool)) -> QueryNode {
     let range = if min.1 { min.0.next_up() } else { min.0 }..=if max.1 { max.0.next_down() } else { max.0 };
     let is_empty = range.is_empty() || min == (f64::INFINITY, true) || max == (f64::NEG_INFINITY, true);
-    field.filter(|_| !is_empty).map_or(Node::Nothing, |field| Node::Numbers { field, range })
+    field.filter(|_| !is_empty).map_or(QueryNode::Nothing, |field| QueryNode::Numbers { field, range })
 }
 
 /// Builds a radius condition on a GEO field. If `field` is `None`, the condition matches nothing.
@@ -244,7 +246,7 @@ pub(crate) fn circle(
     field: Option<usize>,
     [longitude, latitude, radius]: [f64; 3],
     unit: &[u8],
-) -> Result<Node, Error> {
+) -> Result<QueryNode, Error> {
     let meters = match keyword(unit).as_str() {
         "M" => radius,
         "KM" => radius * 1000.0,
@@ -256,5 +258,5 @@ pub(crate) fn circle(
     if meters <= 0.0 {
         return Err(Error::Geo("radius"));
     }
-    Ok(field.map_or(Node::Nothing, |field| Node::Circle { field, center, meters }))
+    Ok(field.map_or(QueryNode::Nothing, |field| QueryNode::Circle { field, center, meters }))
 }

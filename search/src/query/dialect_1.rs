@@ -10,7 +10,7 @@
 //!  AND of plain words                          a b | c       (a b) | c
 //! ```
 
-use super::Node;
+use super::QueryNode;
 use super::parser::{ParseResult, Parser, combine};
 
 impl Parser<'_> {
@@ -20,11 +20,11 @@ impl Parser<'_> {
         loop {
             let is_list = self.is_at_plain_word();
             match self.alternatives(false)? {
-                Some(Node::And(words)) if is_list => parts.extend(words),
+                Some(QueryNode::And(words)) if is_list => parts.extend(words),
                 part => parts.extend(part),
             }
             if self.is_at_end_of_group() || self.input.peek().is_some_and(|byte| ends.contains(&byte)) {
-                return Ok(combine(parts, Node::And));
+                return Ok(combine(parts, QueryNode::And));
             }
         }
     }
@@ -41,7 +41,7 @@ impl Parser<'_> {
             self.input.skip_separators();
             let mut ahead = self.input;
             if !ahead.eat("|") || are_of_field && { ahead }.token("@") {
-                return Ok(combine(parts, Node::Or));
+                return Ok(combine(parts, QueryNode::Or));
             }
             self.input = ahead;
         }
@@ -53,7 +53,7 @@ impl Parser<'_> {
             self.count_clause()?;
             words.extend(self.words()?);
         }
-        Ok(combine(words, Node::And))
+        Ok(combine(words, QueryNode::And))
     }
 
     pub(super) fn is_at_plain_word(&mut self) -> bool {

@@ -1,15 +1,15 @@
 //! Formats a parsed query for FT.EXPLAIN.
 
-use super::{Node, Pattern, Query, TextFieldMask, VectorClause};
-use crate::deadline::Deadline;
-use crate::definition::Definition;
+use super::{Query, QueryNode, TermPattern, TextFieldMask, VectorClause};
+use crate::deadline::TimeoutChecker;
+use crate::definition::IndexDefinition;
 use crate::error::Error;
 use std::borrow::Cow;
 
-struct Printer<'a> {
-    definition: &'a Definition,
+struct ExplainPrinter<'a> {
+    definition: &'a IndexDefinition,
     query: &'a Query,
-    deadline: &'a Deadline<'a>,
+    deadline: &'a TimeoutChecker<'a>,
     depth: usize,
     out: String,
 }
@@ -17,13 +17,17 @@ struct Printer<'a> {
 type PrintResult = Result<(), Error>;
 
 impl Query {
-    pub(crate) fn explain(&self, definition: &Definition, deadline: &Deadline<'_>) -> Result<String, Error> {
-        let mut printer = Printer { definition, query: self, deadline, depth: 0, out: String::new() };
+    pub(crate) fn explain(
+        &self,
+        definition: &IndexDefinition,
+        deadline: &TimeoutChecker<'_>,
+    ) -> Result<String, Error> {
+        let mut printer = ExplainPrinter { definition, query: self, deadline, depth: 0, out: String::new() };
         let Some(knn) = &self.knn else { return printer.node(&self.filter).map(|()| printer.out) };
         let nearest = format!("{{K={} nearest vectors {}}}", knn.k, printer.similarity(&knn.to));
         match &self.filter {
-            Node::All => printer.line(&format!("VECTOR {nearest}"))?,
-            filter => printer.block("VECTOR ", &format!(" => {nearest}"), [filter], Printer::node)?,
+            QueryNode::All => printer.line(&format!("VECTOR {nearest}"))?,
+            filter => printer.block("VECTOR ", &format!(" => {nearest}"), [filter], ExplainPrinter::node)?,
         }
         Ok(printer.out)
     }
@@ -33,45 +37,45 @@ fn text(bytes: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(bytes)
 }
 
-impl Node {
+impl QueryNode {
     /// Returns a leaf node's type name and term, for FT.PROFILE and EXPLAINSCORE.
-    pub(crate) fn label(&self, definition: &Definition) -> (&'static str, String) {
+    pub(crate) fn label(&self, definition: &IndexDefinition) -> (&'static str, String) {
         let name = |field: &usize| format!("@{}", text(&definition.fields[*field].name));
         match self {
-            Node::Words { pattern, .. } => ("TEXT", pattern.describe()),
-            Node::Stemmed { word, .. } => ("TEXT", text(word).into()),
-            Node::Sounds { sound, .. } => ("TEXT", format!("<{}", text(sound))),
-            Node::Phrase { words, .. } => ("TEXT", format!("\"{}\"", text(&words.join(&b' ')))),
-            Node::Tags { patterns, .. } => {
-                ("TAG", Vec::from_iter(patterns.iter().map(Pattern::describe)).join("|"))
+            QueryNode::Words { pattern, .. } => ("TEXT", pattern.describe()),
+            QueryNode::Stemmed { word, .. } => ("TEXT", text(word).into()),
+            QueryNode::Sounds { sound, .. } => ("TEXT", format!("<{}", text(sound))),
+            QueryNode::Phrase { words, .. } => ("TEXT", format!("\"{}\"", text(&words.join(&b' ')))),
+            QueryNode::Tags { patterns, .. } => {
+                ("TAG", Vec::from_iter(patterns.iter().map(TermPattern::describe)).join("|"))
             }
-            Node::Numbers { field, .. } => ("NUMERIC", name(field)),
-            Node::Circle { field, .. } => ("GEO", name(field)),
-            Node::Missing { field } => ("MISSING", name(field)),
-            Node::Range(_) => ("METRIC - VECTOR DISTANCE", String::new()),
-            Node::Keys(_) => ("ID-LIST", String::new()),
-            Node::All => ("WILDCARD", String::new()),
+            QueryNode::Numbers { field, .. } => ("NUMERIC", name(field)),
+            QueryNode::Circle { field, .. } => ("GEO", name(field)),
+            QueryNode::Missing { field } => ("MISSING", name(field)),
+            QueryNode::Range(_) => ("METRIC - VECTOR DISTANCE", String::new()),
+            QueryNode::Keys(_) => ("ID-LIST", String::new()),
+            QueryNode::All => ("WILDCARD", String::new()),
             _ => ("EMPTY", String::new()),
         }
     }
 }
 
-impl Pattern {
+impl TermPattern {
     fn describe(&self) -> String {
         match self {
-            Pattern::Exact(word) if word.is_empty() => "\"\"".into(),
-            Pattern::Exact(word) => text(word).into(),
-            Pattern::Prefix(word) => format!("PREFIX{{{}*}}", text(word)),
-            Pattern::Suffix(word) => format!("SUFFIX{{*{}}}", text(word)),
-            Pattern::Infix(word) => format!("INFIX{{*{}*}}", text(word)),
-            Pattern::Fuzzy { word, .. } => format!("FUZZY{{{}}}", String::from_iter(word)),
-            Pattern::TooShort(pattern) => pattern.describe(),
-            Pattern::Wildcard(word) => format!("WILDCARD{{{}}}", text(word)),
+            TermPattern::Exact(word) if word.is_empty() => "\"\"".into(),
+            TermPattern::Exact(word) => text(word).into(),
+            TermPattern::Prefix(word) => format!("PREFIX{{{}*}}", text(word)),
+            TermPattern::Suffix(word) => format!("SUFFIX{{*{}}}", text(word)),
+            TermPattern::Infix(word) => format!("INFIX{{*{}*}}", text(word)),
+            TermPattern::Fuzzy { word, .. } => format!("FUZZY{{{}}}", String::from_iter(word)),
+            TermPattern::TooShort(pattern) => pattern.describe(),
+            TermPattern::Wildcard(word) => format!("WILDCARD{{{}}}", text(word)),
         }
     }
 }
 
-impl Printer<'_> {
+impl ExplainPrinter<'_> {
     fn line(&mut self, line: &str) -> PrintResult {
         self.out.extend(std::iter::repeat_n("  ", self.depth).chain([line, "\n"]));
         self.deadline.spend(self.depth + line.len())
@@ -91,17 +95,17 @@ impl Printer<'_> {
         self.line(&format!("}}{tail}"))
     }
 
-    fn node(&mut self, node: &Node) -> PrintResult {
+    fn node(&mut self, node: &QueryNode) -> PrintResult {
         let (head, tail) = match node {
-            Node::And(_) => ("INTERSECT ", String::new()),
-            Node::Or(_) => ("UNION ", String::new()),
-            Node::Not(_) => ("NOT", String::new()),
-            Node::Optional(_) => ("OPTIONAL", String::new()),
-            Node::Near { proximity, .. } => {
+            QueryNode::And(_) => ("INTERSECT ", String::new()),
+            QueryNode::Or(_) => ("UNION ", String::new()),
+            QueryNode::Not(_) => ("NOT", String::new()),
+            QueryNode::Optional(_) => ("OPTIONAL", String::new()),
+            QueryNode::Near { proximity, .. } => {
                 let slop = proximity.slop.map(|slop| format!(" $slop: {slop};")).unwrap_or_default();
                 ("INTERSECT ", format!(" => {{{slop} $inorder: {}; }}", proximity.is_in_order))
             }
-            Node::Weighted(node, weight) => {
+            QueryNode::Weighted(node, weight) => {
                 self.node(node)?;
                 self.out.insert_str(self.out.len() - 1, &format!(" => {{ $weight: {weight}; }}"));
                 return Ok(());
@@ -111,40 +115,40 @@ impl Printer<'_> {
         self.block(head, &tail, node.parts(), Self::node)
     }
 
-    fn leaf(&mut self, node: &Node) -> PrintResult {
+    fn leaf(&mut self, node: &QueryNode) -> PrintResult {
         let scope = node.text_fields().map(|fields| self.scope(fields)).unwrap_or_default();
         let line = |printer: &mut Self, line: Cow<'_, str>| printer.line(&format!("{scope}{line}"));
         let single = match node {
-            Node::Stemmed { word, stem, .. } => {
+            QueryNode::Stemmed { word, stem, .. } => {
                 let expanded = |sign| format!("{sign}{}(expanded)", text(stem)).into();
                 let words =
                     [text(word), expanded("+")].into_iter().chain((stem != word).then(|| expanded("")));
                 return self.block(&format!("{scope}UNION "), "", words, line);
             }
-            Node::Phrase { words, .. } => {
+            QueryNode::Phrase { words, .. } => {
                 return self.block(&format!("{scope}EXACT "), "", words.iter().map(|word| text(word)), line);
             }
-            Node::Tags { field, patterns } => {
+            QueryNode::Tags { field, patterns } => {
                 let tags = patterns.iter().map(|pattern| pattern.describe().into());
                 return self.block(&format!("TAG:@{} ", self.name(*field)), "", tags, line);
             }
-            Node::Keys(keys) => return self.block("IDS ", "", keys.iter().map(|key| text(key)), line),
-            Node::Words { pattern, .. } => pattern.describe(),
-            Node::Sounds { sound, .. } => format!("<{}(expanded)", text(sound)),
-            Node::Numbers { field, range } => {
+            QueryNode::Keys(keys) => return self.block("IDS ", "", keys.iter().map(|key| text(key)), line),
+            QueryNode::Words { pattern, .. } => pattern.describe(),
+            QueryNode::Sounds { sound, .. } => format!("<{}(expanded)", text(sound)),
+            QueryNode::Numbers { field, range } => {
                 let (min, max) = (*range.start(), *range.end());
                 let (min, above) = bound(min, min.next_down());
                 let (max, below) = bound(max, max.next_up());
                 format!("NUMERIC {{{min:.6} {above} @{} {below} {max:.6}}}", self.name(*field))
             }
-            Node::Circle { field, center, meters } => {
+            QueryNode::Circle { field, center, meters } => {
                 let name = self.name(*field);
                 let longitude = center.longitude;
                 let latitude = center.latitude;
                 format!("GEO {name}:{{{longitude:.6},{latitude:.6} --> {meters:.6} m}}")
             }
-            Node::Missing { field } => format!("ISMISSING{{{}}}", self.name(*field)),
-            Node::Range(place) => {
+            QueryNode::Missing { field } => format!("ISMISSING{{{}}}", self.name(*field)),
+            QueryNode::Range(place) => {
                 let range = &self.query.ranges[*place];
                 format!(
                     "VECTOR {{Vectors within the distance {} {}}}",
@@ -152,7 +156,7 @@ impl Printer<'_> {
                     self.similarity(&range.to)
                 )
             }
-            Node::All => "<WILDCARD>".into(),
+            QueryNode::All => "<WILDCARD>".into(),
             _ => "<empty>".into(),
         };
         line(self, single.into())

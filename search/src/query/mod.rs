@@ -14,8 +14,8 @@ mod explain;
 pub(crate) use crate::definition::TextFieldMask;
 pub(crate) use conditions::{circle, numbers};
 pub(crate) use parser::{ParseOptions, parse};
-pub(crate) use pattern::Pattern;
-pub(crate) use proximity::Proximity;
+pub(crate) use pattern::TermPattern;
+pub(crate) use proximity::ProximityConstraint;
 
 use crate::error::Error;
 use crate::limits;
@@ -36,23 +36,23 @@ pub(crate) enum TermSource {
 
 /// A node of the query's syntax tree. `field` is a position in the schema.
 #[derive(Clone, Debug)]
-pub(crate) enum Node {
+pub(crate) enum QueryNode {
     All,
     Nothing,
-    And(Vec<Node>),
+    And(Vec<QueryNode>),
     /// An AND whose words are near each other, or in order.
     Near {
-        parts: Vec<Node>,
-        proximity: Proximity,
+        parts: Vec<QueryNode>,
+        proximity: ProximityConstraint,
     },
-    Or(Vec<Node>),
-    Not(Box<Node>),
+    Or(Vec<QueryNode>),
+    Not(Box<QueryNode>),
     /// The `~` operator. Matches all documents, but those that match the child node score higher.
-    Optional(Box<Node>),
-    Weighted(Box<Node>, f64),
+    Optional(Box<QueryNode>),
+    Weighted(Box<QueryNode>, f64),
     Words {
         fields: TextFieldMask,
-        pattern: Pattern,
+        pattern: TermPattern,
     },
     /// Matches `word` and all other words with the same stem.
     Stemmed {
@@ -71,7 +71,7 @@ pub(crate) enum Node {
     },
     Tags {
         field: usize,
-        patterns: Vec<Pattern>,
+        patterns: Vec<TermPattern>,
     },
     Numbers {
         field: usize,
@@ -91,11 +91,13 @@ pub(crate) enum Node {
     Keys(Vec<Vec<u8>>),
 }
 
-impl Node {
-    pub(crate) fn parts(&self) -> &[Node] {
+impl QueryNode {
+    pub(crate) fn parts(&self) -> &[QueryNode] {
         match self {
-            Node::And(parts) | Node::Near { parts, .. } | Node::Or(parts) => parts,
-            Node::Not(node) | Node::Optional(node) | Node::Weighted(node, _) => std::slice::from_ref(node),
+            QueryNode::And(parts) | QueryNode::Near { parts, .. } | QueryNode::Or(parts) => parts,
+            QueryNode::Not(node) | QueryNode::Optional(node) | QueryNode::Weighted(node, _) => {
+                std::slice::from_ref(node)
+            }
             _ => &[],
         }
     }
@@ -103,13 +105,15 @@ impl Node {
     /// Visits all nodes, children first.
     pub(crate) fn walk(
         &mut self,
-        visit: &mut dyn FnMut(&mut Node) -> Result<(), Error>,
+        visit: &mut dyn FnMut(&mut QueryNode) -> Result<(), Error>,
     ) -> Result<(), Error> {
         match self {
-            Node::And(parts) | Node::Near { parts, .. } | Node::Or(parts) => {
+            QueryNode::And(parts) | QueryNode::Near { parts, .. } | QueryNode::Or(parts) => {
                 parts.iter_mut().try_for_each(|part| part.walk(visit))?
             }
-            Node::Not(node) | Node::Optional(node) | Node::Weighted(node, _) => node.walk(visit)?,
+            QueryNode::Not(node) | QueryNode::Optional(node) | QueryNode::Weighted(node, _) => {
+                node.walk(visit)?
+            }
             _ => {}
         }
         visit(self)
@@ -118,10 +122,10 @@ impl Node {
     /// Returns the fields that this node searches, if it is a text condition.
     fn text_fields(&self) -> Option<TextFieldMask> {
         match *self {
-            Node::Words { fields, .. }
-            | Node::Stemmed { fields, .. }
-            | Node::Sounds { fields, .. }
-            | Node::Phrase { fields, .. } => Some(fields),
+            QueryNode::Words { fields, .. }
+            | QueryNode::Stemmed { fields, .. }
+            | QueryNode::Sounds { fields, .. }
+            | QueryNode::Phrase { fields, .. } => Some(fields),
             _ => None,
         }
     }
@@ -129,29 +133,29 @@ impl Node {
     /// Collects the fields that decide whether a document matches: TEXT fields in `texts`, and the rest in `others`.
     pub(crate) fn add_fields(&self, others: &mut FieldSet, texts: &mut TextFieldMask) {
         match *self {
-            Node::Tags { field, .. }
-            | Node::Numbers { field, .. }
-            | Node::Circle { field, .. }
-            | Node::Missing { field } => _ = others.insert(field),
+            QueryNode::Tags { field, .. }
+            | QueryNode::Numbers { field, .. }
+            | QueryNode::Circle { field, .. }
+            | QueryNode::Missing { field } => _ = others.insert(field),
             _ => *texts |= self.text_fields().unwrap_or(0),
         }
         self.parts().iter().for_each(|part| part.add_fields(others, texts));
         // SLOP and INORDER compare word positions, which are numbered consecutively across a document's TEXT fields. A
         // position thus depends on the lengths of all earlier TEXT fields, so include those fields too.
-        if let Node::Near { .. } = self {
+        if let QueryNode::Near { .. } = self {
             *texts |= TextFieldMask::MAX.checked_shr(texts.leading_zeros()).unwrap_or(0);
         }
     }
 
     /// Applies SLOP and INORDER, if this is an AND.
-    fn require(&mut self, proximity: Proximity) -> Result<(), Error> {
-        if let Node::And(parts) = self
-            && proximity != Proximity::default()
+    fn require(&mut self, proximity: ProximityConstraint) -> Result<(), Error> {
+        if let QueryNode::And(parts) = self
+            && proximity != ProximityConstraint::default()
         {
             if parts.len() > limits::NEAR_PARTS {
                 return Err(Error::Limit { what: "words with SLOP or INORDER", limit: limits::NEAR_PARTS });
             }
-            *self = Node::Near { parts: std::mem::take(parts), proximity };
+            *self = QueryNode::Near { parts: std::mem::take(parts), proximity };
         }
         Ok(())
     }
@@ -168,7 +172,7 @@ pub(crate) struct VectorClause {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Knn {
+pub(crate) struct KnnClause {
     pub to: VectorClause,
     pub k: usize,
     pub ef_runtime: Option<usize>,
@@ -177,7 +181,7 @@ pub(crate) struct Knn {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct VectorRange {
+pub(crate) struct VectorRangeClause {
     pub to: VectorClause,
     pub radius: f64,
     pub epsilon: Option<f64>,
@@ -185,27 +189,27 @@ pub(crate) struct VectorRange {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Query {
-    pub filter: Node,
-    pub knn: Option<Knn>,
-    pub ranges: Vec<VectorRange>,
+    pub filter: QueryNode,
+    pub knn: Option<KnnClause>,
+    pub ranges: Vec<VectorRangeClause>,
     /// The number of clauses, used to estimate the work per document.
     pub clauses: usize,
 }
 
 impl Query {
     /// Adds the conditions of FILTER, GEOFILTER and INKEYS.
-    pub(crate) fn restrict(&mut self, mut conditions: Vec<Node>) {
+    pub(crate) fn restrict(&mut self, mut conditions: Vec<QueryNode>) {
         if conditions.is_empty() {
             return;
         }
         self.clauses += conditions.len();
-        match std::mem::replace(&mut self.filter, Node::Nothing) {
+        match std::mem::replace(&mut self.filter, QueryNode::Nothing) {
             // Drop the `*` in `*=>[KNN …]`, so that it does not contribute to the score.
-            Node::All if self.knn.is_some() => {}
-            Node::And(parts) => conditions.extend(parts),
+            QueryNode::All if self.knn.is_some() => {}
+            QueryNode::And(parts) => conditions.extend(parts),
             filter => conditions.push(filter),
         }
-        self.filter = Node::And(conditions);
+        self.filter = QueryNode::And(conditions);
     }
 
     /// Returns the vector clauses in the same order as a hit's distances: KNN first, then each VECTOR_RANGE.

@@ -10,9 +10,9 @@
 //!
 //! The legacy syntax, `DIALECT 1`, has the same atoms but different operator precedence.
 
-use super::scanner::Scanner;
-use super::{Node, Proximity, Query, TextFieldMask, VectorRange};
-use crate::definition::Definition;
+use super::scanner::QueryScanner;
+use super::{ProximityConstraint, Query, QueryNode, TextFieldMask, VectorRangeClause};
+use crate::definition::IndexDefinition;
 use crate::error::Error;
 use crate::limits;
 use crate::node_options::NodeOptions;
@@ -31,15 +31,15 @@ pub(crate) struct ParseOptions<'a> {
     pub language: Option<Language>,
     /// The TEXT fields to which INFIELDS restricts the search.
     pub fields: Option<TextFieldMask>,
-    pub proximity: Proximity,
+    pub proximity: ProximityConstraint,
     pub node: NodeOptions,
 }
 
 pub(super) struct Parser<'a> {
-    pub definition: &'a Definition,
+    pub definition: &'a IndexDefinition,
     pub context: &'a ParseOptions<'a>,
-    pub input: Scanner<'a>,
-    pub ranges: Vec<VectorRange>,
+    pub input: QueryScanner<'a>,
+    pub ranges: Vec<VectorRangeClause>,
     /// The fields selected by the enclosing `@field:` modifiers.
     pub scope: Option<TextFieldMask>,
     pub stemmed: TextFieldMask,
@@ -53,17 +53,17 @@ pub(super) struct Parser<'a> {
 }
 
 /// The result of parsing a clause. `None` means that it had only stop words, and is omitted.
-pub(super) type ParseResult = Result<Option<Node>, Error>;
+pub(super) type ParseResult = Result<Option<QueryNode>, Error>;
 
 pub(crate) fn parse(
     text: &[u8],
-    definition: &Definition,
+    definition: &IndexDefinition,
     context: &ParseOptions<'_>,
 ) -> Result<Query, Error> {
     let mut parser = Parser {
         definition,
         context,
-        input: Scanner::new(text, context.is_dialect_1),
+        input: QueryScanner::new(text, context.is_dialect_1),
         ranges: Vec::new(),
         scope: None,
         stemmed: definition.stemmed_fields(),
@@ -80,12 +80,15 @@ pub(crate) fn parse(
     if parser.input.peek().is_some() {
         return Err(parser.input.syntax_error());
     }
-    let mut filter = filter.unwrap_or(Node::Nothing);
+    let mut filter = filter.unwrap_or(QueryNode::Nothing);
     filter.walk(&mut |node| node.require(context.proximity))?;
     Ok(Query { filter, knn, ranges: parser.ranges, clauses: parser.clauses })
 }
 
-pub(super) fn combine(mut nodes: Vec<Node>, combined: fn(Vec<Node>) -> Node) -> Option<Node> {
+pub(super) fn combine(
+    mut nodes: Vec<QueryNode>,
+    combined: fn(Vec<QueryNode>) -> QueryNode,
+) -> Option<QueryNode> {
     if nodes.len() > 1 { Some(combined(nodes)) } else { nodes.pop() }
 }
 
@@ -107,11 +110,11 @@ impl<'a> Parser<'a> {
         loop {
             sequence.extend(self.unary()?);
             if self.is_at_end_of_group() {
-                alternatives.extend(combine(sequence, Node::And));
-                return Ok(combine(alternatives, Node::Or));
+                alternatives.extend(combine(sequence, QueryNode::And));
+                return Ok(combine(alternatives, QueryNode::Or));
             }
             if self.input.eat("|") {
-                alternatives.extend(combine(std::mem::take(&mut sequence), Node::And));
+                alternatives.extend(combine(std::mem::take(&mut sequence), QueryNode::And));
             }
         }
     }
@@ -133,9 +136,9 @@ impl<'a> Parser<'a> {
         self.depth += 1;
         self.input.skip_separators();
         let node = if self.input.eat("-") {
-            self.operand(b"~-\"")?.map(|node| Node::Not(Box::new(node)))
+            self.operand(b"~-\"")?.map(|node| QueryNode::Not(Box::new(node)))
         } else if self.input.eat("~") {
-            self.operand(b"~")?.map(|node| Node::Optional(Box::new(node)))
+            self.operand(b"~")?.map(|node| QueryNode::Optional(Box::new(node)))
         } else {
             let node = self.atom()?;
             self.with_attributes(node)?

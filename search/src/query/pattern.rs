@@ -5,7 +5,7 @@ use crate::limits;
 use crate::words::is_within_edits;
 
 #[derive(Clone, Debug)]
-pub(crate) enum Pattern {
+pub(crate) enum TermPattern {
     Exact(Vec<u8>),
     Prefix(Vec<u8>),
     Suffix(Vec<u8>),
@@ -17,53 +17,57 @@ pub(crate) enum Pattern {
     /// The contents of a `w'…'` wildcard pattern, with escape sequences left in place.
     Wildcard(Vec<u8>),
     /// A prefix, suffix or infix below the minimum length. As in Redis, it matches nothing.
-    TooShort(Box<Pattern>),
+    TooShort(Box<TermPattern>),
 }
 
-impl Pattern {
+impl TermPattern {
     /// Returns the pattern for `text`, `text*`, `*text` or `*text*`.
     pub(super) fn affix(
         text: Vec<u8>,
         is_open_before: bool,
         is_open_behind: bool,
         min_bytes: usize,
-    ) -> Pattern {
+    ) -> TermPattern {
         let is_too_short = text.len() < min_bytes;
         let pattern = match (is_open_before, is_open_behind) {
-            (false, false) => return Pattern::Exact(text),
-            (false, true) => Pattern::Prefix(text),
-            (true, false) => Pattern::Suffix(text),
-            (true, true) => Pattern::Infix(text),
+            (false, false) => return TermPattern::Exact(text),
+            (false, true) => TermPattern::Prefix(text),
+            (true, false) => TermPattern::Suffix(text),
+            (true, true) => TermPattern::Infix(text),
         };
-        if is_too_short { Pattern::TooShort(Box::new(pattern)) } else { pattern }
+        if is_too_short { TermPattern::TooShort(Box::new(pattern)) } else { pattern }
     }
 
-    pub(crate) fn fuzzy(word: &[u8], edits: usize) -> Result<Pattern, Error> {
+    pub(crate) fn fuzzy(word: &[u8], edits: usize) -> Result<TermPattern, Error> {
         let word: Vec<char> = String::from_utf8_lossy(word).chars().take(limits::FUZZY_CHARS + 1).collect();
         if word.len() > limits::FUZZY_CHARS {
             return Err(Error::Limit { what: "characters in a fuzzy word", limit: limits::FUZZY_CHARS });
         }
-        Ok(Pattern::Fuzzy { word, edits })
+        Ok(TermPattern::Fuzzy { word, edits })
     }
 
     /// Returns the literal prefix shared by all matching terms, which may be empty.
     pub(crate) fn prefix(&self) -> &[u8] {
         match self {
-            Pattern::Exact(text) | Pattern::Prefix(text) => text,
-            Pattern::Wildcard(text) => text.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default(),
+            TermPattern::Exact(text) | TermPattern::Prefix(text) => text,
+            TermPattern::Wildcard(text) => {
+                text.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default()
+            }
             _ => b"",
         }
     }
 
     pub(crate) fn matches(&self, term: &[u8]) -> bool {
         match self {
-            Pattern::TooShort(_) => false,
-            Pattern::Exact(text) => term == text,
-            Pattern::Prefix(text) => term.starts_with(text),
-            Pattern::Suffix(text) => term.ends_with(text),
-            Pattern::Infix(text) => term.len() >= text.len() && memchr::memmem::find(term, text).is_some(),
-            Pattern::Fuzzy { word, edits } => is_within_edits(word, term, *edits),
-            Pattern::Wildcard(text) => matches_wildcard(text, term),
+            TermPattern::TooShort(_) => false,
+            TermPattern::Exact(text) => term == text,
+            TermPattern::Prefix(text) => term.starts_with(text),
+            TermPattern::Suffix(text) => term.ends_with(text),
+            TermPattern::Infix(text) => {
+                term.len() >= text.len() && memchr::memmem::find(term, text).is_some()
+            }
+            TermPattern::Fuzzy { word, edits } => is_within_edits(word, term, *edits),
+            TermPattern::Wildcard(text) => matches_wildcard(text, term),
         }
     }
 }

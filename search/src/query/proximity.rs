@@ -5,13 +5,13 @@ use std::collections::BinaryHeap;
 
 /// Constraints on word distance and order. The default is unconstrained.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(crate) struct Proximity {
+pub(crate) struct ProximityConstraint {
     /// The maximum number of other words between the first and last matched words.
     pub slop: Option<usize>,
     pub is_in_order: bool,
 }
 
-impl Proximity {
+impl ProximityConstraint {
     /// Checks the constraints, given the sorted positions of each AND operand. Operands without positions are ignored.
     pub(crate) fn holds(&self, parts: &[impl AsRef<[u32]>]) -> bool {
         let parts = Vec::from_iter(parts.iter().map(AsRef::as_ref).filter(|part| !part.is_empty()));

@@ -1,19 +1,19 @@
 //! The query tokenizer.
 
-use crate::error::{Error, Excerpt};
+use crate::error::{Error, InputExcerpt};
 use crate::words::is_word_byte;
 
 #[derive(Clone, Copy)]
-pub(super) struct Scanner<'a> {
+pub(super) struct QueryScanner<'a> {
     text: &'a [u8],
     pub at: usize,
     /// Whether the query uses `DIALECT 1`, which treats single quotes around words as separators.
     is_dialect_1: bool,
 }
 
-impl<'a> Scanner<'a> {
-    pub(super) fn new(text: &'a [u8], is_dialect_1: bool) -> Scanner<'a> {
-        Scanner { text, at: 0, is_dialect_1 }
+impl<'a> QueryScanner<'a> {
+    pub(super) fn new(text: &'a [u8], is_dialect_1: bool) -> QueryScanner<'a> {
+        QueryScanner { text, at: 0, is_dialect_1 }
     }
 
     pub(super) fn rest(&self) -> &'a [u8] {
@@ -36,7 +36,7 @@ impl<'a> Scanner<'a> {
         is_next
     }
 
-    /// Like [`Scanner::eat`], but first skips whitespace, even if the token does not match.
+    /// Like [`QueryScanner::eat`], but first skips whitespace, even if the token does not match.
     pub(super) fn token(&mut self, token: &str) -> bool {
         self.skip_space();
         self.eat(token)
@@ -114,7 +114,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Returns the word to quote in a syntax error: the word at the current position, or else the previous word.
-    fn near(&self) -> Excerpt {
+    fn near(&self) -> InputExcerpt {
         let next = { *self }.take_while(is_word_byte);
         let mut before = self.text[..self.at].rsplit(|&byte| !is_word_byte(byte));
         if next.is_empty() { before.find(|word| !word.is_empty()).unwrap_or_default() } else { next }.into()

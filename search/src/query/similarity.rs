@@ -3,7 +3,7 @@
 use super::attributes::{amount, count};
 use super::conditions::FieldRef;
 use super::parser::Parser;
-use super::{Knn, Node, VectorClause, VectorRange};
+use super::{KnnClause, QueryNode, VectorClause, VectorRangeClause};
 use crate::arguments::keyword;
 use crate::definition::FieldKind;
 use crate::error::Error;
@@ -12,12 +12,12 @@ use keyspace::thin::SharedBytes;
 
 impl<'a> Parser<'a> {
     /// Parses the `[KNN …]` clause after `=>`.
-    pub(super) fn knn(&mut self) -> Result<Knn, Error> {
+    pub(super) fn knn(&mut self) -> Result<KnnClause, Error> {
         self.input.expect("[")?;
         self.input.expect("KNN")?;
         let k = count("K", self.value()?, 0)?;
         let named = self.name()?;
-        let mut knn = Knn { to: self.similarity(&named)?, k, ef_runtime: None, is_exact: false };
+        let mut knn = KnnClause { to: self.similarity(&named)?, k, ef_runtime: None, is_exact: false };
         while !self.input.token("]") {
             let name = self.value()?;
             let value = self.value()?;
@@ -29,7 +29,7 @@ impl<'a> Parser<'a> {
         Ok(knn)
     }
 
-    fn knn_option(&self, knn: &mut Knn, name: &[u8], value: &[u8]) -> Result<(), Error> {
+    fn knn_option(&self, knn: &mut KnnClause, name: &[u8], value: &[u8]) -> Result<(), Error> {
         match keyword(name).as_str() {
             "AS" | "YIELD_DISTANCE_AS" => knn.to.alias = Some(value.to_vec()),
             "EF_RUNTIME" | "SEARCH_WINDOW_SIZE" if self.has_graph(&knn.to) => {
@@ -52,15 +52,15 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the rest of `@field:[VECTOR_RANGE radius $vector]`.
-    pub(super) fn vector_range(&mut self, named: &FieldRef<'a>) -> Result<Node, Error> {
+    pub(super) fn vector_range(&mut self, named: &FieldRef<'a>) -> Result<QueryNode, Error> {
         if self.ranges.len() == limits::VECTOR_RANGES {
             return Err(Error::Limit { what: "VECTOR_RANGE conditions", limit: limits::VECTOR_RANGES });
         }
         let radius = amount("the radius of VECTOR_RANGE", self.value()?)?;
         let to = self.similarity(named)?;
         self.input.expect("]")?;
-        self.ranges.push(VectorRange { to, radius, epsilon: None });
-        Ok(Node::Range(self.ranges.len() - 1))
+        self.ranges.push(VectorRangeClause { to, radius, epsilon: None });
+        Ok(QueryNode::Range(self.ranges.len() - 1))
     }
 
     /// Reads the `$parameter` that holds the query vector, and validates the vector for the named field.

@@ -1,7 +1,7 @@
 //! Parses the words, phrases and patterns in a query.
 
 use super::parser::{ParseResult, Parser, combine};
-use super::{Node, Pattern, TextFieldMask};
+use super::{QueryNode, TermPattern, TextFieldMask};
 use crate::error::Error;
 use crate::limits;
 use crate::words::{self, lower_case};
@@ -18,24 +18,27 @@ impl<'a> Parser<'a> {
             return self.phrase(fields, text);
         }
         if self.input.peek() == Some(b'%') {
-            return Ok(Some(Node::Words { fields, pattern: self.fuzzy()? }));
+            return Ok(Some(QueryNode::Words { fields, pattern: self.fuzzy()? }));
         }
         if let Some(text) = self.wildcard()? {
-            return Ok(Some(Node::Words { fields, pattern: Pattern::Wildcard(lower_case(text.to_vec())) }));
+            return Ok(Some(QueryNode::Words {
+                fields,
+                pattern: TermPattern::Wildcard(lower_case(text.to_vec())),
+            }));
         }
         let is_open_before = self.input.eat("*");
         let word = match self.word()? {
             Some(word) => word,
-            None if is_open_before && self.allows_asterisk() => return Ok(Some(Node::All)),
+            None if is_open_before && self.allows_asterisk() => return Ok(Some(QueryNode::All)),
             None => return Err(self.input.syntax_error()),
         };
         let pattern = match (is_open_before, self.input.eat("*")) {
             (false, false) if word.is_empty() => return self.phrase(fields, b""),
             (false, false) if self.is_stop_word(&word) => return Ok(None),
             (false, false) if !self.context.is_verbatim => return self.expanded(fields, word),
-            (before, behind) => Pattern::affix(word, before, behind, self.context.node.min_affix_bytes),
+            (before, behind) => TermPattern::affix(word, before, behind, self.context.node.min_affix_bytes),
         };
-        Ok(Some(Node::Words { fields, pattern }))
+        Ok(Some(QueryNode::Words { fields, pattern }))
     }
 
     /// Reads a word or a parameter's value, and converts it to lowercase.
@@ -49,11 +52,11 @@ impl<'a> Parser<'a> {
 
     /// Expands a word to also match its synonyms and any words with the same stem or phonetic code.
     fn expanded(&mut self, fields: TextFieldMask, word: Vec<u8>) -> ParseResult {
-        let exact = |word| Node::Words { fields, pattern: Pattern::Exact(word) };
+        let exact = |word| QueryNode::Words { fields, pattern: TermPattern::Exact(word) };
         let mut parts = Vec::new();
         if fields & self.phonetic != 0 {
             parts.extend(
-                words::sound(&word).map(|sound| Node::Sounds { fields: fields & self.phonetic, sound }),
+                words::sound(&word).map(|sound| QueryNode::Sounds { fields: fields & self.phonetic, sound }),
             );
         }
         let synonyms =
@@ -70,10 +73,10 @@ impl<'a> Parser<'a> {
         let own = if fields & self.stemmed == 0 {
             exact(word)
         } else {
-            Node::Stemmed { fields, stem: language.stem(&word), word }
+            QueryNode::Stemmed { fields, stem: language.stem(&word), word }
         };
         parts.insert(0, own);
-        Ok(combine(parts, Node::Or))
+        Ok(combine(parts, QueryNode::Or))
     }
 
     /// Consumes a `w'…'` or `w'$name'` wildcard if one comes next, and returns its pattern.
@@ -102,7 +105,7 @@ impl<'a> Parser<'a> {
             {
                 return Err(Error::NoIndexEmpty);
             }
-            return Ok(Some(Node::Words { fields, pattern: Pattern::Exact(Vec::new()) }));
+            return Ok(Some(QueryNode::Words { fields, pattern: TermPattern::Exact(Vec::new()) }));
         }
         let mut words = Vec::new();
         for word in words::split(text) {
@@ -111,14 +114,14 @@ impl<'a> Parser<'a> {
                 words.push(word);
             }
         }
-        Ok((!words.is_empty()).then_some(Node::Phrase { fields, words }))
+        Ok((!words.is_empty()).then_some(QueryNode::Phrase { fields, words }))
     }
 
-    fn fuzzy(&mut self) -> Result<Pattern, Error> {
+    fn fuzzy(&mut self) -> Result<TermPattern, Error> {
         let edits = (0..3).take_while(|_| self.input.eat("%")).count();
         let word = self.word()?.ok_or_else(|| self.input.syntax_error())?;
         (0..edits).try_for_each(|_| self.input.expect("%"))?;
-        Pattern::fuzzy(&word, edits)
+        TermPattern::fuzzy(&word, edits)
     }
 
     fn is_stop_word(&self, word: &[u8]) -> bool {

@@ -5,9 +5,9 @@
 
 use super::links::AdjacencyLists;
 use super::space::{Vector, VectorSpace};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
-use crate::postings::VectorDocs;
+use crate::postings::SmallDocSet;
 use crate::slab::Slab;
 use crate::sorted::SortedList;
 use std::cmp::Reverse;
@@ -24,22 +24,22 @@ const PREFETCH_BYTES: usize = 2048;
 /// A vector and all documents that contain it. Duplicates share a node, because separate nodes would spend all their
 /// links on each other.
 #[derive(Clone, Default)]
-pub(super) struct Point {
+pub(super) struct IndexedVector {
     pub vector: Vector,
-    pub docs: VectorDocs,
+    pub docs: SmallDocSet,
 }
 
 /// The nodes of a graph.
 #[derive(Clone)]
 pub(super) struct PointStore {
     pub space: VectorSpace,
-    pub slab: Slab<Point>,
+    pub slab: Slab<IndexedVector>,
 }
 
 impl PointStore {
     #[inline]
-    fn near(&self, query: &Vector, node: u32) -> Candidate {
-        Candidate::new(self.space.distance(query, &self.slab[node].vector, None), node)
+    fn near(&self, query: &Vector, node: u32) -> NeighborCandidate {
+        NeighborCandidate::new(self.space.distance(query, &self.slab[node].vector, None), node)
     }
 
     /// Visits each node with its distance from `query`. Memory latency dominates, so vectors are prefetched.
@@ -69,10 +69,10 @@ impl PointStore {
     }
 
     /// Returns the nodes in the order of their distance from `base`.
-    fn sorted(&self, base: u32, nodes: &[u32]) -> Vec<Candidate> {
+    fn sorted(&self, base: u32, nodes: &[u32]) -> Vec<NeighborCandidate> {
         let mut sorted = Vec::with_capacity(nodes.len());
         self.measure(&self.slab[base].vector, nodes, |node, distance| {
-            sorted.push(Candidate::new(distance, node))
+            sorted.push(NeighborCandidate::new(distance, node))
         });
         sorted.sort_unstable();
         sorted
@@ -80,7 +80,7 @@ impl PointStore {
 
     /// Whether a link to `candidate` would be redundant, because a node in `others` is closer to it than the link's
     /// source is. `candidate` stores its distance from that source.
-    fn is_covered(&self, candidate: Candidate, others: &[u32]) -> bool {
+    fn is_covered(&self, candidate: NeighborCandidate, others: &[u32]) -> bool {
         let vector = &self.slab[candidate.node()].vector;
         others.iter().any(|&other| self.near(vector, other).rank() < candidate.rank())
     }
@@ -88,7 +88,7 @@ impl PointStore {
     /// Applies the HNSW neighbor selection heuristic: chooses up to `most` nodes that lie in different directions.
     ///
     /// Requires: `candidates` is sorted by distance.
-    fn diverse(&self, candidates: &[Candidate], most: usize) -> Vec<u32> {
+    fn diverse(&self, candidates: &[NeighborCandidate], most: usize) -> Vec<u32> {
         let mut chosen = Vec::with_capacity(most);
         for &candidate in candidates {
             if chosen.len() < most && (candidates.len() <= most || !self.is_covered(candidate, &chosen)) {
@@ -101,14 +101,14 @@ impl PointStore {
 
 /// A single-precision distance and a node ID, packed into one integer that sorts by distance.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Candidate(u64);
+struct NeighborCandidate(u64);
 
-impl Candidate {
+impl NeighborCandidate {
     #[inline]
-    fn new(distance: f64, node: u32) -> Candidate {
+    fn new(distance: f64, node: u32) -> NeighborCandidate {
         let bits = (distance as f32).to_bits();
         let rank = if bits >> 31 == 0 { bits | 1 << 31 } else { !bits };
-        Candidate(u64::from(rank) << 32 | u64::from(node))
+        NeighborCandidate(u64::from(rank) << 32 | u64::from(node))
     }
 
     fn rank(self) -> u32 {
@@ -131,11 +131,11 @@ pub(super) struct SearchParams<'a> {
     pub accepts: Option<&'a dyn Fn(u32) -> bool>,
     /// The maximum number of distance computations before the search gives up.
     pub budget: usize,
-    pub deadline: &'a Deadline<'a>,
+    pub deadline: &'a TimeoutChecker<'a>,
 }
 
 #[derive(Clone)]
-pub(super) struct Graph {
+pub(super) struct HnswGraph {
     links: AdjacencyLists,
     /// The nodes above level 0, sorted by their top level.
     tall: SortedList<(usize, u32)>,
@@ -145,9 +145,9 @@ pub(super) struct Graph {
     rng: fastrand::Rng,
 }
 
-impl Graph {
-    pub(super) fn new(m: usize, ef_construction: usize, seed: u64) -> Graph {
-        Graph {
+impl HnswGraph {
+    pub(super) fn new(m: usize, ef_construction: usize, seed: u64) -> HnswGraph {
+        HnswGraph {
             links: AdjacencyLists::new(m),
             tall: SortedList::default(),
             entry: None,
@@ -164,7 +164,7 @@ impl Graph {
         self.links.node_bytes()
     }
 
-    /// Allocates a node before [`Graph::insert`], so that it counts toward `maxmemory` while its insertion is pending.
+    /// Allocates a node before [`HnswGraph::insert`], so that it counts toward `maxmemory` while its insertion is pending.
     pub(super) fn reserve(&mut self, node: u32) {
         self.links.add_node(node);
     }
@@ -183,18 +183,18 @@ impl Graph {
         let Some(entry) = self.entry else { return Ok(Some(Vec::new())) };
         let start = self.descend(points, beam.query, entry, 0);
         let found = self.search_level(points, beam, &[start], 0)?;
-        Ok(found.map(|found| found.into_iter().map(Candidate::node).collect()))
+        Ok(found.map(|found| found.into_iter().map(NeighborCandidate::node).collect()))
     }
 
     /// Walks greedily toward the query on the levels above `level`, and returns the nearest node found.
-    fn descend(&self, points: &PointStore, query: &Vector, entry: u32, level: usize) -> Candidate {
+    fn descend(&self, points: &PointStore, query: &Vector, entry: u32, level: usize) -> NeighborCandidate {
         let mut best = points.near(query, entry);
         for level in (level + 1..=self.links.top_level(entry)).rev() {
             loop {
                 let before = best;
                 let targets = self.links.targets(best.node(), level);
                 points.measure(query, targets, |node, distance| {
-                    best = best.min(Candidate::new(distance, node))
+                    best = best.min(NeighborCandidate::new(distance, node))
                 });
                 if best == before {
                     break;
@@ -209,16 +209,16 @@ impl Graph {
         &self,
         points: &PointStore,
         beam: &SearchParams<'_>,
-        starts: &[Candidate],
+        starts: &[NeighborCandidate],
         level: usize,
-    ) -> Result<Option<Vec<Candidate>>, Error> {
+    ) -> Result<Option<Vec<NeighborCandidate>>, Error> {
         let mut visited = vec![0_u64; self.links.end().div_ceil(64)];
         let mut is_new = |node: u32| {
             let word = &mut visited[node as usize / 64];
             let bit = 1 << (node % 64);
             std::mem::replace(word, *word | bit) & bit == 0
         };
-        let mut frontier = Frontier::new(beam);
+        let mut frontier = SearchFrontier::new(beam);
         starts.iter().filter(|start| is_new(start.node())).for_each(|&start| frontier.offer(start));
         let mut fresh = Vec::with_capacity(self.links.capacity(level));
         let mut spent = 0;
@@ -237,8 +237,9 @@ impl Graph {
                 return Ok(None);
             }
             beam.deadline.spend(fresh.len())?;
-            points
-                .measure(beam.query, &fresh, |node, distance| frontier.offer(Candidate::new(distance, node)));
+            points.measure(beam.query, &fresh, |node, distance| {
+                frontier.offer(NeighborCandidate::new(distance, node))
+            });
         }
         Ok(Some(frontier.kept.into_sorted_vec()))
     }
@@ -264,7 +265,7 @@ impl Graph {
             radius: None,
             accepts: None,
             budget: usize::MAX,
-            deadline: &Deadline::new(&|| false),
+            deadline: &TimeoutChecker::new(&|| false),
         };
         let mut nearest = vec![self.descend(points, beam.query, entry, top_level)];
         for level in (0..=top_level.min(self.links.top_level(entry))).rev() {
@@ -302,7 +303,7 @@ impl Graph {
     }
 
     /// If no link leads to `node`, adds one from the nearest candidate that has room or can spare a link.
-    fn keep_reachable(&mut self, node: u32, candidates: &[Candidate], level: usize) {
+    fn keep_reachable(&mut self, node: u32, candidates: &[NeighborCandidate], level: usize) {
         if !self.links.sources(node, level).is_empty() {
             return;
         }
@@ -403,30 +404,32 @@ impl Graph {
 }
 
 /// The state of a search on one level.
-struct Frontier<'a> {
+struct SearchFrontier<'a> {
     beam: &'a SearchParams<'a>,
     /// The nodes whose links have not been followed.
-    open: BinaryHeap<Reverse<Candidate>>,
-    kept: BinaryHeap<Candidate>,
-    radius: Candidate,
+    open: BinaryHeap<Reverse<NeighborCandidate>>,
+    kept: BinaryHeap<NeighborCandidate>,
+    radius: NeighborCandidate,
     /// Nodes farther away than this are discarded.
-    bound: Candidate,
+    bound: NeighborCandidate,
 }
 
-impl<'a> Frontier<'a> {
+impl<'a> SearchFrontier<'a> {
     fn new(beam: &'a SearchParams<'a>) -> Self {
         let room = beam.width.min(1024) + 1;
-        Frontier {
+        SearchFrontier {
             beam,
             open: BinaryHeap::with_capacity(2 * room),
             kept: BinaryHeap::with_capacity(room),
-            radius: beam.radius.map_or(Candidate(0), |radius| Candidate::new(radius, u32::MAX)),
-            bound: Candidate(u64::MAX),
+            radius: beam
+                .radius
+                .map_or(NeighborCandidate(0), |radius| NeighborCandidate::new(radius, u32::MAX)),
+            bound: NeighborCandidate(u64::MAX),
         }
     }
 
     #[inline]
-    fn offer(&mut self, near: Candidate) {
+    fn offer(&mut self, near: NeighborCandidate) {
         if near > self.bound {
             return;
         }

@@ -7,5 +7,5 @@ mod saved;
 mod store;
 
 pub(crate) use saved::hash as stable_hash;
-pub(crate) use space::{ElementType, Metric, Vector, VectorSpace};
+pub(crate) use space::{DistanceMetric, ElementType, Vector, VectorSpace};
 pub(crate) use store::{HnswParams, Neighbor, VectorId, VectorStore};

@@ -8,7 +8,7 @@
 //!  node   number (4) │ XXH3 of the vector (8) │ count of levels (1) │ for each level: count (2), numbers of the targets (4 each)
 //! ```
 
-use super::graph::{Graph, MAX_LEVEL, PointStore};
+use super::graph::{HnswGraph, MAX_LEVEL, PointStore};
 use foldhash::HashMap;
 use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
@@ -31,7 +31,7 @@ fn head(name: u64) -> Vec<u8> {
 /// Serializes a graph as a sequence of parts.
 pub(super) fn save<'a>(
     name: u64,
-    graph: &'a Graph,
+    graph: &'a HnswGraph,
     points: &'a PointStore,
     unlinked: &'a RoaringBitmap,
 ) -> impl Iterator<Item = Vec<u8>> {
@@ -91,9 +91,9 @@ fn read<'a>(name: u64, parts: &'a [Vec<u8>], points: &PointStore) -> Option<Hash
 pub(super) fn restore(
     name: u64,
     parts: &[Vec<u8>],
-    mut graph: Graph,
+    mut graph: HnswGraph,
     points: &PointStore,
-) -> Option<(Graph, RoaringBitmap)> {
+) -> Option<(HnswGraph, RoaringBitmap)> {
     let nodes = read(name, parts, points)?;
     let mut kept = Vec::from_iter(nodes.values().filter_map(|node| Some((node.id?, &node.levels))));
     if kept.is_empty() || GONE_ONE_IN * (nodes.len() - kept.len()) > nodes.len() {

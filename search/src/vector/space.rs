@@ -99,7 +99,7 @@ impl ElementType {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Metric {
+pub(crate) enum DistanceMetric {
     /// The square of the Euclidean distance.
     L2,
     /// One minus the inner product.
@@ -108,14 +108,15 @@ pub(crate) enum Metric {
     Cosine,
 }
 
-impl Metric {
-    pub(crate) const ALL: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
+impl DistanceMetric {
+    pub(crate) const ALL: [DistanceMetric; 3] =
+        [DistanceMetric::L2, DistanceMetric::InnerProduct, DistanceMetric::Cosine];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Metric::L2 => "L2",
-            Metric::InnerProduct => "IP",
-            Metric::Cosine => "COSINE",
+            DistanceMetric::L2 => "L2",
+            DistanceMetric::InnerProduct => "IP",
+            DistanceMetric::Cosine => "COSINE",
         }
     }
 }
@@ -139,7 +140,7 @@ impl Default for Vector {
 pub(crate) struct VectorSpace {
     pub element: ElementType,
     pub dimensions: usize,
-    pub metric: Metric,
+    pub metric: DistanceMetric,
 }
 
 impl VectorSpace {
@@ -167,10 +168,10 @@ impl VectorSpace {
     #[inline]
     pub(crate) fn distance(&self, a: &Vector, b: &Vector, later: Option<&SharedBytes>) -> f64 {
         let distance = match self.metric {
-            Metric::L2 => self.element.sum::<true>(&a.bytes, &b.bytes, later),
-            Metric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes, later),
-            Metric::Cosine if a.square == 0.0 || b.square == 0.0 => 1.0,
-            Metric::Cosine => {
+            DistanceMetric::L2 => self.element.sum::<true>(&a.bytes, &b.bytes, later),
+            DistanceMetric::InnerProduct => 1.0 - self.element.sum::<false>(&a.bytes, &b.bytes, later),
+            DistanceMetric::Cosine if a.square == 0.0 || b.square == 0.0 => 1.0,
+            DistanceMetric::Cosine => {
                 let product = if ORDINARY_SQUARES.contains(&a.square) && ORDINARY_SQUARES.contains(&b.square)
                 {
                     self.element.sum::<false>(&a.bytes, &b.bytes, later)

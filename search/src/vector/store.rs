@@ -1,11 +1,11 @@
 //! The vectors of one field, with a graph if the field is HNSW.
 
-use super::graph::{BATCH, Graph, Point, PointStore, SearchParams};
+use super::graph::{BATCH, HnswGraph, IndexedVector, PointStore, SearchParams};
 use super::saved;
 use super::space::{Vector, VectorSpace};
-use crate::deadline::Deadline;
+use crate::deadline::TimeoutChecker;
 use crate::error::Error;
-use crate::postings::{DocId, VectorDocs};
+use crate::postings::{DocId, SmallDocSet};
 use crate::slab::Slab;
 use crate::sorted::{KeyedId, SortedList};
 use foldhash::fast::FixedState;
@@ -44,7 +44,7 @@ pub(crate) struct Neighbor {
 #[derive(Clone)]
 pub(crate) struct VectorStore {
     points: PointStore,
-    graph: Option<(Graph, HnswParams)>,
+    graph: Option<(HnswGraph, HnswParams)>,
     /// The vectors that are not in the graph yet. Every search checks them by brute force.
     unlinked: RoaringBitmap,
     /// The vectors that no document contains any more, but that are still in the graph. Searches traverse them without
@@ -63,7 +63,7 @@ impl VectorStore {
     pub(crate) fn new(space: VectorSpace, hnsw: Option<HnswParams>, seed: u64) -> VectorStore {
         VectorStore {
             points: PointStore { space, slab: Slab::default() },
-            graph: hnsw.map(|hnsw| (Graph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
+            graph: hnsw.map(|hnsw| (HnswGraph::new(hnsw.m, hnsw.ef_construction, seed), hnsw)),
             by_hash: SortedList::default(),
             hasher: FixedState::with_seed(seed),
             unlinked: RoaringBitmap::new(),
@@ -182,7 +182,7 @@ impl VectorStore {
             self.orphans.remove(id);
             return id;
         }
-        let id = self.points.slab.insert(Point { vector, docs: VectorDocs::One(doc) });
+        let id = self.points.slab.insert(IndexedVector { vector, docs: SmallDocSet::One(doc) });
         self.by_hash.insert(KeyedId { key, id }, |other| other < KeyedId { key, id });
         if let Some((graph, _)) = &mut self.graph {
             graph.reserve(id);
@@ -241,7 +241,7 @@ impl VectorStore {
         query: &Vector,
         width: usize,
         filter: Option<(&dyn Fn(DocId) -> bool, usize)>,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<Option<Vec<VectorId>>, Error> {
         let Some((graph, _)) = &self.graph else { return Ok(None) };
         let accepts = |id: VectorId| {
@@ -266,7 +266,7 @@ impl VectorStore {
         query: &Vector,
         radius: f64,
         epsilon: Option<f64>,
-        deadline: &Deadline<'_>,
+        deadline: &TimeoutChecker<'_>,
     ) -> Result<Vec<Neighbor>, Error> {
         let mut found = None;
         if let (Some((graph, hnsw)), Some((width, _))) = (&self.graph, self.graph_plan(RANGE_WIDTH, None)) {
@@ -296,8 +296,8 @@ impl VectorStore {
         &self,
         query: &Vector,
         ids: &[VectorId],
-        deadline: &Deadline<'_>,
-        mut visit: impl FnMut(&VectorDocs, f64),
+        deadline: &TimeoutChecker<'_>,
+        mut visit: impl FnMut(&SmallDocSet, f64),
     ) -> Result<(), Error> {
         for batch in ids.chunks(BATCH) {
             deadline.spend(batch.len())?;

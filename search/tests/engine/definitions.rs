@@ -1,8 +1,8 @@
 //! FT.CREATE, FT.ALTER and FT.INFO, and values that do not fit.
 
 use crate::support::{Shard, Stored, blob, show, words};
-use balas_search::{Definition, Error, Hits, Index, Request, Stats, info};
-use keyspace::types::Limits;
+use balas_search::{Error, Index, IndexDefinition, IndexStats, SearchHits, SearchRequest, info};
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
 
 #[test]
@@ -25,11 +25,14 @@ fn wrong_definitions_are_refused() {
             "Bad arguments for DIM: Value is outside acceptable bounds",
         ),
     ] {
-        let parsed = Definition::parse(&words(&format!("idx {arguments}")));
+        let parsed = IndexDefinition::parse(&words(&format!("idx {arguments}")));
         assert_eq!(parsed.expect_err(arguments).to_string(), error);
     }
     let texts: String = (0..129).map(|number| format!(" f{number} TEXT")).collect();
-    assert!(matches!(Definition::parse(&words(&format!("idx SCHEMA{texts}"))), Err(Error::Limit { .. })));
+    assert!(matches!(
+        IndexDefinition::parse(&words(&format!("idx SCHEMA{texts}"))),
+        Err(Error::Limit { .. })
+    ));
 }
 
 #[test]
@@ -37,12 +40,15 @@ fn an_altered_definition_is_parsed_from_its_arguments() {
     let old = Shard::new("PREFIX 2 a: b: SCHEMA t TAG");
     let new = old.definition.altered(&words("SCHEMA ADD n NUMERIC SORTABLE")).expect("a definition");
     let arguments = new.arguments();
-    assert_eq!(Definition::parse(&arguments.iter().map(Vec::as_slice).collect::<Vec<_>>()), Ok(new.clone()));
+    assert_eq!(
+        IndexDefinition::parse(&arguments.iter().map(Vec::as_slice).collect::<Vec<_>>()),
+        Ok(new.clone())
+    );
     assert!(new.covers(b"b:1") && !new.covers(b"c:1"));
     assert!(matches!(new.altered(&words("SCHEMA ADD t TEXT")), Err(Error::DuplicateField(_))));
     assert!(matches!(new.altered(&words("SCHEMA ADD noindex TEXT")), Err(Error::AmbiguousField(_))));
     for query in ["@n:[1,2]", "* SORTBY n"] {
-        let request = Request::parse(&new, &words(query)).expect("a request");
+        let request = SearchRequest::parse(&new, &words(query)).expect("a request");
         assert_eq!(old.index.search(&request, None, &|_| None, &|| false), Err(Error::Altered));
     }
 }
@@ -59,7 +65,7 @@ fn a_document_with_a_value_that_does_not_fit_is_left_out_and_counted() {
         shard.hash("key", &[misfit]);
         assert_eq!(shard.index.len(), 0);
     }
-    let mut stats = Stats::decode(&shard.index.stats().encode()).expect("figures");
+    let mut stats = IndexStats::decode(&shard.index.stats().encode()).expect("figures");
     stats.add(&shard.index.stats());
     assert_eq!(stats.failures, 8);
     assert_eq!(
@@ -73,7 +79,7 @@ fn an_expired_field_is_missing() {
     let mut shard = Shard::new("SCHEMA t TAG INDEXMISSING");
     for (key, at_ms) in [("expired", 999), ("alive", 1000)] {
         let mut hash = HashValue::new();
-        hash.set_expiring(b"t", &[b'x'; 100], at_ms, &Limits::default());
+        hash.set_expiring(b"t", &[b'x'; 100], at_ms, &EncodingLimits::default());
         shard.put(key, Stored::Hash(hash));
     }
     assert_eq!(
@@ -106,7 +112,10 @@ fn threads_can_share_the_types() {
     fn size_of_shared<T: Send + Sync>() -> usize {
         size_of::<T>()
     }
-    assert!(size_of_shared::<(Definition, Index, Request, Hits, balas_search::Document, Error)>() > 0);
+    assert!(
+        size_of_shared::<(IndexDefinition, Index, SearchRequest, SearchHits, balas_search::Document, Error)>(
+        ) > 0
+    );
 }
 
 #[test]

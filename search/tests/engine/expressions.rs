@@ -1,6 +1,6 @@
 //! The values and errors of expressions.
 
-use balas_search::expression::{Expression, Operand, UnresolvedName, Value};
+use balas_search::expression::{Expression, ResolvedOperand, UnresolvedName, Value};
 
 const CASES: &str = r#"
     1 + 2 * 3 - 8 / 4 % 3 -> 5
@@ -42,7 +42,7 @@ const CASES: &str = r#"
 fn result(text: &str) -> String {
     let row = [Value::Missing, Value::Text(vec![b'x'; 1 << 20])];
     let expression = Expression::parse(text.as_bytes(), &mut |name| {
-        Ok(Operand::Column(matches!(name, UnresolvedName::Property(b"large")).into()))
+        Ok(ResolvedOperand::Column(matches!(name, UnresolvedName::Property(b"large")).into()))
     });
     match expression.and_then(|expression| expression.evaluate(&row)) {
         Ok(value) => {

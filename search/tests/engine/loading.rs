@@ -1,7 +1,7 @@
 //! Which keys an aggregation reads, and what it makes of those that have changed since its snapshot.
 
 use crate::support::{Shard, show, words};
-use balas_search::{Aggregation, Document, Index, ResultTable, SourceValue};
+use balas_search::{AggregationPlan, Document, Index, ResultTable, SourceValue};
 use protocol::ArgVec;
 use std::cell::Cell;
 
@@ -32,8 +32,8 @@ impl Fixture {
         (self.snapshot, self.written) = (self.shard.index.clone(), Vec::new());
     }
 
-    fn parse(&self, args: &ArgVec) -> Aggregation {
-        Aggregation::parse(&self.shard.definition, &Vec::from_iter(args.as_argv().iter())).unwrap()
+    fn parse(&self, args: &ArgVec) -> AggregationPlan {
+        AggregationPlan::parse(&self.shard.definition, &Vec::from_iter(args.as_argv().iter())).unwrap()
     }
 
     fn run(&self, args: &ArgVec) -> ResultTable {

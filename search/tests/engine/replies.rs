@@ -1,7 +1,7 @@
 //! The content and order of replies.
 
 use crate::support::{Shard, blob};
-use balas_search::Hits;
+use balas_search::SearchHits;
 
 #[test]
 fn hashes_are_returned_in_both_protocols() {
@@ -70,6 +70,6 @@ fn a_key_in_two_shards_counts_once_and_damaged_hits_are_refused() {
     let hits = shard.search(&request);
     assert_eq!(request.page(vec![hits.clone(), hits.clone()]), hits);
     let bytes = hits.encode();
-    assert!((0..bytes.len()).all(|len| Hits::decode(&bytes[..len]).is_none()));
-    assert_eq!(Hits::decode(&[&bytes[..9], &[0xff; 64]].concat()), None);
+    assert!((0..bytes.len()).all(|len| SearchHits::decode(&bytes[..len]).is_none()));
+    assert_eq!(SearchHits::decode(&[&bytes[..9], &[0xff; 64]].concat()), None);
 }

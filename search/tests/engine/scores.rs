@@ -1,7 +1,7 @@
 //! SCORER, EXPLAINSCORE and payloads.
 
 use crate::support::{Shard, show};
-use balas_search::Hits;
+use balas_search::SearchHits;
 
 /// The scores of one word are those that the tests of redis-py expect of Redis.
 #[test]
@@ -47,7 +47,7 @@ fn the_best_match_of_all_shards_normalizes_the_scores() {
     });
     let request = shards[0].request("x", "SCORER BM25STD.NORM WITHSCORES NOCONTENT SORTBY s LIMIT 0 1", b"");
     let (request, mut out) = (request.expect("a request"), Vec::new());
-    let parts = shards.iter().filter_map(|shard| Hits::decode(&shard.search(&request).encode()));
+    let parts = shards.iter().filter_map(|shard| SearchHits::decode(&shard.search(&request).encode()));
     request.reply(&request.page(parts.collect()), &mut out, false);
     assert_eq!(show(&out), "[:2 0.5 0.5]");
 }

@@ -1,7 +1,7 @@
 //! Results do not depend on how the documents are spread over segments, and a snapshot does not change.
 
 use crate::support::{Shard, Stored, blob, keys_of, words};
-use balas_search::{Document, Hits, Index, MergeScheduler, Request};
+use balas_search::{Document, Index, MergeScheduler, SearchHits, SearchRequest};
 use fastrand::Rng;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn random(rng: &mut Rng) -> Stored {
     Stored::Json(json::Value::parse(text.as_bytes()).expect("JSON"))
 }
 
-fn search(index: &Index, request: &Request) -> Hits {
+fn search(index: &Index, request: &SearchRequest) -> SearchHits {
     index.search(request, None, &|_| None, &|| false).expect("hits")
 }
 

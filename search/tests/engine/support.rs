@@ -1,7 +1,7 @@
 //! An index with its keys, as the server combines them.
 
-use balas_search::{Definition, Document, Error, Hits, Index, Request, SourceValue};
-use keyspace::types::Limits;
+use balas_search::{Document, Error, Index, IndexDefinition, SearchHits, SearchRequest, SourceValue};
+use keyspace::types::EncodingLimits;
 use keyspace::types::hash::HashValue;
 use protocol::{Decoder, Value};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ pub(crate) fn blob(vector: &[f32]) -> Vec<u8> {
     vector.iter().flat_map(|component| component.to_le_bytes()).collect()
 }
 
-pub(crate) fn keys_of(hits: &Hits) -> Vec<String> {
+pub(crate) fn keys_of(hits: &SearchHits) -> Vec<String> {
     hits.hits.iter().map(|hit| String::from_utf8_lossy(hit.key()).into_owned()).collect()
 }
 
@@ -32,8 +32,10 @@ pub(crate) fn show(mut bytes: &[u8]) -> String {
             other => other.text(),
         }
     }
-    let value =
-        Decoder::new(protocol::Limits::CLIENT).decode(&mut bytes).expect("RESP").expect("a whole reply");
+    let value = Decoder::new(protocol::DecodeLimits::CLIENT)
+        .decode(&mut bytes)
+        .expect("RESP")
+        .expect("a whole reply");
     assert!(bytes.is_empty());
     line(&value)
 }
@@ -53,7 +55,7 @@ impl Stored {
 }
 
 pub(crate) struct Shard {
-    pub definition: Arc<Definition>,
+    pub definition: Arc<IndexDefinition>,
     pub index: Index,
     pub keys: BTreeMap<Vec<u8>, Stored>,
 }
@@ -61,7 +63,7 @@ pub(crate) struct Shard {
 impl Shard {
     pub(crate) fn new(arguments: &str) -> Shard {
         let definition =
-            Arc::new(Definition::parse(&words(&format!("idx {arguments}"))).expect("a definition"));
+            Arc::new(IndexDefinition::parse(&words(&format!("idx {arguments}"))).expect("a definition"));
         Shard { index: Index::new(definition.clone(), 1), definition, keys: BTreeMap::new() }
     }
 
@@ -76,7 +78,7 @@ impl Shard {
 
     pub(crate) fn hash<V: AsRef<[u8]>>(&mut self, key: &str, fields: &[(&str, V)]) {
         let mut hash = HashValue::new();
-        hash.set_all(fields, &Limits::default());
+        hash.set_all(fields, &EncodingLimits::default());
         self.put(key, Stored::Hash(hash));
     }
 
@@ -91,17 +93,17 @@ impl Shard {
     }
 
     /// The dialect is 2 unless the options name another. `$v` is the vector.
-    pub(crate) fn request(&self, query: &str, options: &str, vector: &[u8]) -> Result<Request, Error> {
+    pub(crate) fn request(&self, query: &str, options: &str, vector: &[u8]) -> Result<SearchRequest, Error> {
         let arguments = [&[query.as_bytes()], &words("DIALECT 2 PARAMS 2 v")[..], &[vector], &words(options)];
-        Request::parse(&self.definition, &arguments.concat())
+        SearchRequest::parse(&self.definition, &arguments.concat())
     }
 
-    pub(crate) fn search(&self, request: &Request) -> Hits {
+    pub(crate) fn search(&self, request: &SearchRequest) -> SearchHits {
         let stored = |key: &[u8]| Some(Document::extract(&self.definition, self.keys.get(key)?.source()));
         self.index.search(request, None, &stored, &|| false).expect("hits")
     }
 
-    pub(crate) fn page(&self, query: &str, options: &str, vector: &[u8]) -> Hits {
+    pub(crate) fn page(&self, query: &str, options: &str, vector: &[u8]) -> SearchHits {
         let request = self.request(query, options, vector).unwrap_or_else(|error| panic!("{query}: {error}"));
         request.page(vec![self.search(&request)])
     }
@@ -127,7 +129,7 @@ impl Shard {
         for hit in page.hits.iter_mut().filter(|_| request.wants_content()) {
             request.load(hit, self.keys[hit.key()].source(), &|| false);
         }
-        assert_eq!(Hits::decode(&page.encode()).as_ref(), Some(&page));
+        assert_eq!(SearchHits::decode(&page.encode()).as_ref(), Some(&page));
         request.mark_up(&self.definition, &mut page, &|| false).expect("no timeout");
         let mut out = Vec::new();
         request.reply(&page, &mut out, resp3);

@@ -3,7 +3,7 @@
 use crate::support::{Shard, Stored, blob, keys_of};
 use balas_search::{Document, SourceValue};
 use fastrand::Rng;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 
 const DIMENSIONS: usize = 8;
 const COUNT: usize = 1500;
@@ -123,7 +123,7 @@ fn a_vector_is_shared_with_its_hash_until_that_changes() {
     let Some(Stored::Hash(hash)) = shard.keys.get_mut(&b"key"[..]) else { panic!("a hash") };
     let shared = hash.stored().share(b"v").expect("a value");
     assert_eq!(shared.as_ptr(), hash.get(b"v").expect("a value").to_text().as_ptr());
-    hash.set(b"v", &blob(&[2.0; 4096]), &Limits::default());
+    hash.set(b"v", &blob(&[2.0; 4096]), &EncodingLimits::default());
     assert_eq!(shard.page("@v:[VECTOR_RANGE 0 $v]", "", &vector).total, 1);
 }
 

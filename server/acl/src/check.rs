@@ -1,27 +1,27 @@
 //! The input to a permission check, and the error messages for denied commands.
 
-use crate::DatabaseScope;
+use crate::DatabaseContext;
 use crate::selector::DenialReason;
 use command_table::{Command, KeyFlags};
 use protocol::{Argv, ReplyError};
 use std::cell::OnceCell;
 
 /// A command invocation to check against a user's selectors.
-pub struct Call<'a> {
+pub struct CommandToCheck<'a> {
     pub(crate) command: &'a Command,
     pub(crate) argv: Argv<'a>,
-    pub(crate) scope: DatabaseScope,
+    pub(crate) scope: DatabaseContext,
     keys: OnceCell<Vec<(usize, KeyFlags)>>,
 }
 
-impl<'a> Call<'a> {
-    pub fn new(command: &'a Command, argv: Argv<'a>, scope: DatabaseScope) -> Call<'a> {
-        Call { command, argv, scope, keys: OnceCell::new() }
+impl<'a> CommandToCheck<'a> {
+    pub fn new(command: &'a Command, argv: Argv<'a>, scope: DatabaseContext) -> CommandToCheck<'a> {
+        CommandToCheck { command, argv, scope, keys: OnceCell::new() }
     }
 
     /// Returns the argument index and flags of each key in the command. The result is cached for use by all selectors.
     pub(crate) fn keys(&self) -> &[(usize, KeyFlags)] {
-        let &Call { command, argv, .. } = self;
+        let &CommandToCheck { command, argv, .. } = self;
         self.keys.get_or_init(|| {
             let mut keys = Vec::new();
             let found = command.spec.each_key(argv, |at, flags| {

@@ -2,22 +2,22 @@
 
 use crate::error::RuleError;
 use crate::selector::DenialReason;
-use command_table::{Acl, DatabaseSpec, KeyFlags, Spec};
+use command_table::{Acl, CommandDefinition, DatabaseSpec, KeyFlags};
 use protocol::Argv;
 use protocol::number::parse_i64;
 use std::collections::BTreeSet;
 
 /// The database context for a permission check: the client's selected database and the number of databases.
 #[derive(Clone, Copy, Debug)]
-pub struct DatabaseScope {
+pub struct DatabaseContext {
     pub selected: usize,
     /// The number of databases. An out-of-range index passes the ACL check, and the handler reports the error.
     pub count: usize,
 }
 
-impl DatabaseScope {
+impl DatabaseContext {
     /// The scope for commands that use no database.
-    pub const FIRST: DatabaseScope = DatabaseScope { selected: 0, count: 1 };
+    pub const FIRST: DatabaseContext = DatabaseContext { selected: 0, count: 1 };
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,7 +59,12 @@ impl AllowedDatabases {
     }
 
     /// Checks that every database used by the command is allowed.
-    pub fn check(&self, spec: &Spec, argv: Argv<'_>, scope: DatabaseScope) -> Result<(), DenialReason> {
+    pub fn check(
+        &self,
+        spec: &CommandDefinition,
+        argv: Argv<'_>,
+        scope: DatabaseContext,
+    ) -> Result<(), DenialReason> {
         let AllowedDatabases::Only(allowed) = self else { return Ok(()) };
         let is_denied = |&at: &usize| {
             let db = parse_i64(argv.get(at)).and_then(|db| usize::try_from(db).ok());
@@ -77,7 +82,7 @@ impl AllowedDatabases {
     }
 }
 
-fn uses_selected(spec: &Spec) -> bool {
+fn uses_selected(spec: &CommandDefinition) -> bool {
     let has_keys = spec.keys.iter().any(|keys| !keys.flags.contains(KeyFlags::NOT_KEY));
     let uses_data = spec.acl_categories().intersects(Acl::KEYSPACE | Acl::READ | Acl::WRITE);
     has_keys || uses_data && spec.databases == DatabaseSpec::Selected

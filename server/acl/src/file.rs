@@ -1,11 +1,11 @@
 //! Loads and saves users and roles, either as `user` and `role` lines in redis.conf or in a separate `aclfile`.
 
-use crate::role::{self, PrincipalKind, Roles};
+use crate::role::{self, PrincipalKind, RulesByRole};
 use crate::{
-    Acl, PasswordHash, ReloadedUsers, RuleError, Rules, has_space_or_nul, initial_default, merge_selectors,
+    Acl, AclRules, PasswordHash, ReloadedUsers, RuleError, has_space_or_nul, initial_default, merge_selectors,
 };
 use command_table::secrets::REDACTED;
-use config::text_file::{self, Syntax, SyntaxMistake, is_false_space};
+use config::text_file::{self, ConfigFileKind, SyntaxMistake, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
 use os::log;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ impl Acl {
         ));
     }
 
-    fn load_line(&self, settings: &Settings, (subject, name, rules): Declaration<'_>) -> Result<(), String> {
+    fn load_line(&self, settings: &Settings, (subject, name, rules): AclDirective<'_>) -> Result<(), String> {
         let keyword = subject.keyword();
         if has_space_or_nul(name.as_bytes()) {
             return Err("Spaces not allowed in ACL usernames".into());
@@ -97,10 +97,10 @@ impl Acl {
     /// returned.
     pub fn load_file(&self, settings: &Settings) -> Result<ReloadedUsers, String> {
         let name = &settings.aclfile;
-        let text = text_file::read(&config::path_of(name), Syntax::Users).map_err(|error| {
+        let text = text_file::read(&config::path_of(name), ConfigFileKind::Users).map_err(|error| {
             format!("Error loading ACLs, opening file '{name}': {}", config::strerror(&error))
         })?;
-        let mut roles = Roles::new();
+        let mut roles = RulesByRole::new();
         let mut users = Vec::new();
         let mut seen = BTreeSet::new();
         let mut errors = String::new();
@@ -165,9 +165,9 @@ impl Acl {
             let rules: Vec<_> = rules.iter().map(|word| bytes_of(word)).collect();
             let words: Vec<&[u8]> = rules.iter().map(|word| &**word).collect();
             let key = (subject, Box::<[u8]>::from(bytes_of(name)));
-            let saved = |rules: Rules| saved_words(subject, &key.1, &rules);
+            let saved = |rules: AclRules| saved_words(subject, &key.1, &rules);
             let included = parse_rules(subject, &words, settings.acl_all_channels()).map(saved);
-            let present = lines.entry(key.clone()).or_insert_with(|| saved(Rules::new(false)));
+            let present = lines.entry(key.clone()).or_insert_with(|| saved(AclRules::new(false)));
             if included.as_ref() == Ok(&*present) {
                 lines.remove(&key);
             }
@@ -180,16 +180,16 @@ impl Acl {
 type LineTokens = Vec<Vec<u8>>;
 
 /// A `user` or `role` line of redis.conf: its kind, name and rules.
-type Declaration<'a> = (PrincipalKind, &'a str, &'a [String]);
+type AclDirective<'a> = (PrincipalKind, &'a str, &'a [String]);
 
 /// Splits a declaration into its kind, name and rules. Requires: the line starts with `user` or `role`, followed by a
 /// name.
-fn split_declaration(line: &[String]) -> Declaration<'_> {
+fn split_declaration(line: &[String]) -> AclDirective<'_> {
     (PrincipalKind::of_keyword(line[0].as_bytes()).expect("user or role"), &line[1], &line[2..])
 }
 
 /// Formats a user or role as a line for the ACL file, split into words.
-pub(crate) fn saved_words(subject: PrincipalKind, name: &[u8], rules: &Rules) -> LineTokens {
+pub(crate) fn saved_words(subject: PrincipalKind, name: &[u8], rules: &AclRules) -> LineTokens {
     // Quote rules that would be misread inside a parenthesized selector, where quotes are interpreted and a trailing
     // `)` closes the selector.
     let saved = |rule: &Vec<u8>| quoted_if(has_quotes(rule) || rule.ends_with(b")"), rule);
@@ -217,7 +217,8 @@ fn name_contains_rules(name: &[u8], rules: &[&[u8]]) -> bool {
     text_of(name).contains(is_false_space)
         && !rules.iter().any(|rule| rule.ends_with(b"sanitize-payload"))
         && text_of(name).split(is_false_space).any(|part| {
-            part == "default" || !part.is_empty() && Rules::new(false).apply(&bytes_of(part), false).is_ok()
+            part == "default"
+                || !part.is_empty() && AclRules::new(false).apply(&bytes_of(part), false).is_ok()
         })
 }
 
@@ -257,7 +258,7 @@ pub fn redacted_rules(rules: &[&[u8]]) -> Vec<Vec<u8>> {
 fn shown_rule(rule: &[u8]) -> Option<&[u8]> {
     let is_password =
         rule.first().is_some_and(|first| b"><#!".contains(first)) || text_of(rule).contains(is_false_space);
-    let is_unknown = Rules::new(false).apply(rule, false) == Err(RuleError::Syntax);
+    let is_unknown = AclRules::new(false).apply(rule, false) == Err(RuleError::Syntax);
     (!is_password && !is_unknown).then_some(rule)
 }
 
@@ -274,7 +275,7 @@ fn first_invalid(
     counts: impl Fn(RuleError) -> bool,
 ) -> Option<(Vec<u8>, RuleError)> {
     let words: Vec<&[u8]> = rules.iter().map(String::as_bytes).collect();
-    let mut applied = Rules::new(all_channels);
+    let mut applied = AclRules::new(all_channels);
     merge_selectors(&words).ok()?.iter().find_map(|rule| {
         let error = subject.apply(&mut applied, rule, all_channels).err().filter(|error| counts(*error))?;
         Some((rule.clone(), error))
@@ -282,7 +283,7 @@ fn first_invalid(
 }
 
 /// The name and the rules of a user or role.
-type ParsedDeclaration = (PrincipalKind, Box<[u8]>, Rules);
+type ParsedDeclaration = (PrincipalKind, Box<[u8]>, AclRules);
 
 /// Validates a line of ACL LIST. The error names the user or role, and never contains a password.
 pub fn check_line(line: &str) -> Result<(), String> {
@@ -298,7 +299,7 @@ pub fn may_replicate(line: &str, all: &[String]) -> bool {
     let roles = all.iter().filter_map(|line| parse(line));
     let mut roles =
         roles.filter(|(subject, role, _)| *subject == PrincipalKind::Role && rules.role_names.contains(role));
-    let allows = |rules: Rules| {
+    let allows = |rules: AclRules| {
         let user = crate::User::new(&name, rules);
         user.may_replicate() && user.may_run(b"replconf", &["REPLCONF", "capa", "eof"])
     };
@@ -345,10 +346,10 @@ fn read_words(words: &[&[u8]], all_channels: bool) -> Result<ParsedDeclaration, 
     Ok((subject, (*name).into(), parse_rules(subject, rest, all_channels)?))
 }
 
-fn parse_rules(subject: PrincipalKind, words: &[&[u8]], all_channels: bool) -> Result<Rules, String> {
+fn parse_rules(subject: PrincipalKind, words: &[&[u8]], all_channels: bool) -> Result<AclRules, String> {
     let merged =
         merge_selectors(words).map_err(|_| ": Unmatched parenthesis in selector definition".to_owned())?;
-    let mut rules = Rules::new(all_channels);
+    let mut rules = AclRules::new(all_channels);
     for rule in &merged {
         let rule = rule.trim_ascii();
         subject.apply(&mut rules, rule, all_channels).map_err(|error| match error {

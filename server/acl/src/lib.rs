@@ -5,8 +5,8 @@
 //!     └── RESTRICTED: not everything is allowed
 //! ```
 //!
-//! Start with [`Acl`], the registry of users and roles. Each [`User`] has [`Rules`], which allow a command if any
-//! [`Selector`] does, and a [`Usage`], which enforces the user's resource limits.
+//! Start with [`Acl`], the registry of users and roles. Each [`User`] has [`AclRules`], which allow a command if any
+//! [`Selector`] does, and a [`UserUsage`], which enforces the user's resource limits.
 //!
 //! Each session caches whether its user is restricted, so the permission check is usually a single flag test. Rules
 //! change only while no other command is running, and `apply_to_sessions` then updates the flag in every session. A
@@ -27,23 +27,23 @@ mod unsaved;
 mod usage;
 mod user;
 
-pub use check::{Call, explain, no_longer_permitted, no_perm, refusal};
-pub use databases::{AllowedDatabases, DatabaseScope};
+pub use check::{CommandToCheck, explain, no_longer_permitted, no_perm, refusal};
+pub use databases::{AllowedDatabases, DatabaseContext};
 pub use error::RuleError;
 pub use failures::network;
 pub use file::{check_declaration, check_line, may_replicate, redacted_rules};
-pub use limits::Resource;
-pub use log::{Context, Denial, Reason};
+pub use limits::LimitedResource;
+pub use log::{AclLogContext, AclLogReason, Denial};
 pub use selector::{DenialReason, Selector, is_channel_among};
 pub use unsupported_commands::contains as may_be_absent;
-pub use usage::{DelayGuard, Usage, UsageDelta, UserConnectionGuard};
-pub use user::{PasswordHash, Rules, User};
+pub use usage::{DelayedConnectionGuard, UsageDelta, UserConnectionGuard, UserUsage};
+pub use user::{AclRules, PasswordHash, User};
 
 use config::Settings;
 use failures::LoginFailures;
-use log::Log;
+use log::AclLog;
 use parking_lot::RwLock;
-use role::{PrincipalKind, Roles};
+use role::{PrincipalKind, RulesByRole};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -51,10 +51,10 @@ use std::sync::atomic::AtomicI64;
 const DEFAULT: &[u8] = b"default";
 
 /// A user, and its previous rules if it existed.
-type ChangedUser = (Arc<User>, Option<Arc<Rules>>);
+type ChangedUser = (Arc<User>, Option<Arc<AclRules>>);
 
 /// Users, each with its previous rules.
-pub type UpdatedUsers = Vec<(Arc<User>, Arc<Rules>)>;
+pub type UpdatedUsers = Vec<(Arc<User>, Arc<AclRules>)>;
 
 /// The users that ACL LOAD has kept or removed.
 pub struct ReloadedUsers {
@@ -66,11 +66,11 @@ pub struct ReloadedUsers {
 /// All users and roles, and the ACL log.
 pub struct Acl {
     users: RwLock<BTreeMap<Box<[u8]>, Arc<User>>>,
-    roles: RwLock<Roles>,
+    roles: RwLock<RulesByRole>,
     saved: RwLock<unsaved::RulesByPrincipal>,
     /// The user of connections that have not authenticated. It is never removed, but its rules can change.
     pub default: Arc<User>,
-    pub log: Log,
+    pub log: AclLog,
     pub failures: LoginFailures,
     /// The monotonic time until which INFO warns that a connected Sentinel could not log in again, for example because
     /// its password has been removed.
@@ -87,7 +87,7 @@ impl Acl {
             roles: RwLock::default(),
             saved: RwLock::default(),
             default,
-            log: Log::default(),
+            log: AclLog::default(),
             failures: LoginFailures::default(),
             sentinel_outdated_until_ms: AtomicI64::new(i64::MIN),
         }
@@ -103,7 +103,7 @@ impl Acl {
     }
 
     /// Returns all roles, and then all users.
-    fn entries(&self) -> impl Iterator<Item = (PrincipalKind, Box<[u8]>, Arc<Rules>)> {
+    fn entries(&self) -> impl Iterator<Item = (PrincipalKind, Box<[u8]>, Arc<AclRules>)> {
         let roles =
             self.roles.read().clone().into_iter().map(|(name, rules)| (PrincipalKind::Role, name, rules));
         roles.chain(
@@ -159,11 +159,11 @@ impl Acl {
     fn changed(
         &self,
         subject: PrincipalKind,
-        old: Option<&Rules>,
+        old: Option<&AclRules>,
         rules: &[&[u8]],
         all_channels: bool,
-    ) -> Result<Rules, Vec<u8>> {
-        let mut new = old.map_or_else(|| Rules::new(all_channels), Rules::clone);
+    ) -> Result<AclRules, Vec<u8>> {
+        let mut new = old.map_or_else(|| AclRules::new(all_channels), AclRules::clone);
         let merged = merge_selectors(rules).map_err(|start| {
             [b"Unmatched parenthesis in acl selector starting at '", start, b"'."].concat()
         })?;
@@ -184,13 +184,13 @@ impl Acl {
 
     /// Updates the `default` user's password after `requirepass` has changed.
     pub fn require_password(&self, password: &str) {
-        let mut rules = Rules::clone(&self.default.rules());
+        let mut rules = AclRules::clone(&self.default.rules());
         rules.require_password(password);
         self.default.replace(rules);
     }
 
     /// Replaces the rules of all users. If `users` does not include `default`, that user is reset to its initial rules.
-    fn replace_all(&self, settings: &Settings, users: Vec<(Box<[u8]>, Rules)>) -> ReloadedUsers {
+    fn replace_all(&self, settings: &Settings, users: Vec<(Box<[u8]>, AclRules)>) -> ReloadedUsers {
         let mut rules = BTreeMap::from([(DEFAULT.into(), initial_default(settings))]);
         rules.extend(users);
         let mut users = self.users.write();
@@ -213,8 +213,8 @@ impl Acl {
 
 /// Returns the rules for the `default` user if it is not declared explicitly. These rules always honor `requirepass`.
 /// Redis differs: with an ACL file, it ignores `requirepass` and requires no password.
-fn initial_default(settings: &Settings) -> Rules {
-    let mut rules = Rules::of_default();
+fn initial_default(settings: &Settings) -> AclRules {
+    let mut rules = AclRules::of_default();
     rules.require_password(&settings.requirepass);
     if !settings.requirepass.is_empty() && !settings.requirepass_extra.is_empty() {
         rules.add_password(PasswordHash::of(&config::bytes_of(&settings.requirepass_extra)));

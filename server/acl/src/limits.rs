@@ -6,7 +6,7 @@ use config::memory_bytes;
 /// A resource whose use can be limited per user.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString)]
 #[strum(serialize_all = "lowercase", ascii_case_insensitive)]
-pub enum Resource {
+pub enum LimitedResource {
     /// Commands per second.
     Ops,
     /// Bytes per second, received and sent.
@@ -21,19 +21,26 @@ pub enum Resource {
 /// The highest allowed limit, chosen so that all calculations fit in 64 bits.
 const LIMIT_MAX: u64 = 1 << 50;
 
-impl Resource {
-    pub const ALL: [Resource; 5] =
-        [Resource::Ops, Resource::Bytes, Resource::Memory, Resource::Connections, Resource::Cpu];
+impl LimitedResource {
+    pub const ALL: [LimitedResource; 5] = [
+        LimitedResource::Ops,
+        LimitedResource::Bytes,
+        LimitedResource::Memory,
+        LimitedResource::Connections,
+        LimitedResource::Cpu,
+    ];
 
     fn parse(self, text: &str) -> Option<u64> {
         let number = |text: &str| text.parse::<u64>().ok().filter(|_| !text.starts_with('+'));
         let limit = match self {
-            Resource::Ops | Resource::Connections => number(text),
-            Resource::Cpu => number(text.strip_suffix('%')?),
-            Resource::Bytes | Resource::Memory if text.starts_with(|c: char| c.is_ascii_digit()) => {
+            LimitedResource::Ops | LimitedResource::Connections => number(text),
+            LimitedResource::Cpu => number(text.strip_suffix('%')?),
+            LimitedResource::Bytes | LimitedResource::Memory
+                if text.starts_with(|c: char| c.is_ascii_digit()) =>
+            {
                 memory_bytes(text).and_then(|bytes| bytes.try_into().ok())
             }
-            Resource::Bytes | Resource::Memory => None,
+            LimitedResource::Bytes | LimitedResource::Memory => None,
         };
         limit.filter(|limit| *limit <= LIMIT_MAX)
     }
@@ -41,9 +48,9 @@ impl Resource {
     fn format(self, limit: u64) -> String {
         const UNITS: [(u64, &str); 3] = [(1 << 30, "gb"), (1 << 20, "mb"), (1 << 10, "kb")];
         match self {
-            Resource::Ops | Resource::Connections => limit.to_string(),
-            Resource::Cpu => format!("{limit}%"),
-            Resource::Bytes | Resource::Memory => {
+            LimitedResource::Ops | LimitedResource::Connections => limit.to_string(),
+            LimitedResource::Cpu => format!("{limit}%"),
+            LimitedResource::Bytes | LimitedResource::Memory => {
                 let unit = UNITS.iter().find(|(bytes, _)| limit.is_multiple_of(*bytes));
                 unit.map_or_else(|| limit.to_string(), |(bytes, name)| format!("{}{name}", limit / bytes))
             }
@@ -53,10 +60,10 @@ impl Resource {
 
 /// The limits of a user. 0 means no limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Limits([u64; Resource::ALL.len()]);
+pub struct UserLimits([u64; LimitedResource::ALL.len()]);
 
-impl Limits {
-    pub fn of(&self, resource: Resource) -> u64 {
+impl UserLimits {
+    pub fn of(&self, resource: LimitedResource) -> u64 {
         self.0[resource as usize]
     }
 
@@ -64,19 +71,19 @@ impl Limits {
     /// invalid rule changes nothing.
     pub fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         if rule.eq_ignore_ascii_case(b"none") {
-            *self = Limits::default();
+            *self = UserLimits::default();
             return Ok(());
         }
         let rule = std::str::from_utf8(rule).map_err(|_| RuleError::UnknownLimit)?;
         let (name, value) = rule.split_once('=').ok_or(RuleError::UnknownLimit)?;
-        let resource: Resource = name.parse().map_err(|_| RuleError::UnknownLimit)?;
+        let resource: LimitedResource = name.parse().map_err(|_| RuleError::UnknownLimit)?;
         self.0[resource as usize] = resource.parse(value).ok_or(RuleError::BadLimit)?;
         Ok(())
     }
 
     /// Returns one `limit:…` rule for each limit that is set.
     pub fn rules(&self) -> impl Iterator<Item = String> {
-        let set = Resource::ALL.into_iter().zip(self.0).filter(|(_, limit)| *limit > 0);
+        let set = LimitedResource::ALL.into_iter().zip(self.0).filter(|(_, limit)| *limit > 0);
         set.map(|(resource, limit)| format!("limit:{resource}={}", resource.format(limit)))
     }
 }
@@ -85,8 +92,8 @@ impl Limits {
 mod tests {
     use super::*;
 
-    fn limits(rules: &[&str]) -> Result<Limits, RuleError> {
-        let mut limits = Limits::default();
+    fn limits(rules: &[&str]) -> Result<UserLimits, RuleError> {
+        let mut limits = UserLimits::default();
         rules.iter().try_for_each(|rule| limits.apply(rule.as_bytes()))?;
         Ok(limits)
     }
@@ -105,8 +112,8 @@ mod tests {
 
     #[test]
     fn none_and_0_remove_limits() {
-        assert_eq!(limits(&["ops=5", "cpu=5%", "none"]), Ok(Limits::default()));
-        assert_eq!(limits(&["ops=5", "ops=0"]), Ok(Limits::default()));
+        assert_eq!(limits(&["ops=5", "cpu=5%", "none"]), Ok(UserLimits::default()));
+        assert_eq!(limits(&["ops=5", "ops=0"]), Ok(UserLimits::default()));
     }
 
     #[test]

@@ -13,7 +13,7 @@ const MERGE_WINDOW_MS: i64 = 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumCount)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum Reason {
+pub enum AclLogReason {
     Command,
     Key,
     Channel,
@@ -21,20 +21,20 @@ pub enum Reason {
     Database,
 }
 
-impl From<DenialReason> for Reason {
-    fn from(denied: DenialReason) -> Reason {
+impl From<DenialReason> for AclLogReason {
+    fn from(denied: DenialReason) -> AclLogReason {
         match denied {
-            DenialReason::Database(_) => Reason::Database,
-            DenialReason::Command => Reason::Command,
-            DenialReason::AllKeys | DenialReason::Key(_) => Reason::Key,
-            DenialReason::Channel(_) => Reason::Channel,
+            DenialReason::Database(_) => AclLogReason::Database,
+            DenialReason::Command => AclLogReason::Command,
+            DenialReason::AllKeys | DenialReason::Key(_) => AclLogReason::Key,
+            DenialReason::Channel(_) => AclLogReason::Channel,
         }
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum Context {
+pub enum AclLogContext {
     Toplevel,
     Multi,
     Lua,
@@ -42,8 +42,8 @@ pub enum Context {
 
 /// An access that was denied.
 pub struct Denial {
-    pub reason: Reason,
-    pub context: Context,
+    pub reason: AclLogReason,
+    pub context: AclLogContext,
     /// The command, key or channel.
     pub object: Box<[u8]>,
     pub user: Box<[u8]>,
@@ -51,7 +51,7 @@ pub struct Denial {
     pub client: String,
 }
 
-pub struct Entry {
+pub struct AclLogEntry {
     pub id: u64,
     pub count: u64,
     pub created_ms: i64,
@@ -60,17 +60,17 @@ pub struct Entry {
 }
 
 #[derive(Default)]
-pub struct Log {
-    entries: Mutex<(u64, VecDeque<Entry>)>,
-    counts: [AtomicU64; Reason::COUNT],
+pub struct AclLog {
+    entries: Mutex<(u64, VecDeque<AclLogEntry>)>,
+    counts: [AtomicU64; AclLogReason::COUNT],
 }
 
-impl Log {
+impl AclLog {
     pub fn add(&self, max_len: usize, now_ms: i64, what: Denial) {
         self.counts[what.reason as usize].fetch_add(1, Ordering::Relaxed);
         let mut guard = self.entries.lock();
         let (next_id, entries) = &mut *guard;
-        let repeats = |entry: &Entry| {
+        let repeats = |entry: &AclLogEntry| {
             let other = &entry.what;
             (other.reason, other.context) == (what.reason, what.context)
                 && (now_ms - entry.updated_ms).abs() <= MERGE_WINDOW_MS
@@ -85,7 +85,13 @@ impl Log {
             entries.push_front(entry);
             return;
         }
-        entries.push_front(Entry { id: *next_id, count: 1, created_ms: now_ms, updated_ms: now_ms, what });
+        entries.push_front(AclLogEntry {
+            id: *next_id,
+            count: 1,
+            created_ms: now_ms,
+            updated_ms: now_ms,
+            what,
+        });
         *next_id += 1;
         entries.truncate(max_len);
     }
@@ -95,14 +101,14 @@ impl Log {
     }
 
     /// Selects up to `count` of the newest entries, and calls `show` with their number and an iterator over them.
-    pub fn show(&self, count: usize, mut show: impl FnMut(usize, &mut dyn Iterator<Item = &Entry>)) {
+    pub fn show(&self, count: usize, mut show: impl FnMut(usize, &mut dyn Iterator<Item = &AclLogEntry>)) {
         let entries = &self.entries.lock().1;
         let count = count.min(entries.len());
         show(count, &mut entries.iter().take(count));
     }
 
     /// Returns the total number of denials for this reason.
-    pub fn count(&self, reason: Reason) -> u64 {
+    pub fn count(&self, reason: AclLogReason) -> u64 {
         self.counts[reason as usize].load(Ordering::Relaxed)
     }
 }
@@ -113,10 +119,10 @@ mod tests {
 
     #[test]
     fn repetitions_are_counted_and_old_entries_are_removed() {
-        let log = Log::default();
+        let log = AclLog::default();
         let what = |object: &[u8]| Denial {
-            reason: Reason::Key,
-            context: Context::Toplevel,
+            reason: AclLogReason::Key,
+            context: AclLogContext::Toplevel,
             object: object.into(),
             user: b"u".as_slice().into(),
             client: String::new(),
@@ -130,6 +136,6 @@ mod tests {
             seen.extend(entries.map(|entry| (entry.id, entry.count, entry.updated_ms)));
         });
         assert_eq!(seen, [(3, 0, 0), (3, 1, 90_000), (2, 1, 3), (0, 2, 2)]);
-        assert_eq!((log.count(Reason::Key), log.count(Reason::Auth)), (5, 0));
+        assert_eq!((log.count(AclLogReason::Key), log.count(AclLogReason::Auth)), (5, 0));
     }
 }

@@ -1,13 +1,13 @@
 //! Roles: named selectors that users share, as in Valkey 9.2.
 //!
-//! A role is a [`Rules`] value that has only selectors. A user's rules embed the rules of its roles, so a permission
+//! A role is an [`AclRules`] value that has only selectors. A user's rules embed the rules of its roles, so a permission
 //! check needs no lookup. Changing a role therefore replaces the rules of all its users.
 
-use crate::{Acl, RuleError, Rules, UpdatedUsers, User};
+use crate::{Acl, AclRules, RuleError, UpdatedUsers, User};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(crate) type Roles = BTreeMap<Box<[u8]>, Arc<Rules>>;
+pub(crate) type RulesByRole = BTreeMap<Box<[u8]>, Arc<AclRules>>;
 
 /// Whether a list of rules belongs to a role or a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,12 @@ impl PrincipalKind {
             .find(|subject| subject.keyword().as_bytes() == word)
     }
 
-    pub(crate) fn apply(self, rules: &mut Rules, rule: &[u8], all_channels: bool) -> Result<(), RuleError> {
+    pub(crate) fn apply(
+        self,
+        rules: &mut AclRules,
+        rule: &[u8],
+        all_channels: bool,
+    ) -> Result<(), RuleError> {
         match self {
             PrincipalKind::Role => rules.apply_to_selectors(rule, all_channels),
             PrincipalKind::User => rules.apply(rule, all_channels),
@@ -62,7 +67,7 @@ pub(crate) fn parse_names(list: &[u8]) -> Result<Vec<Box<[u8]>>, RuleError> {
 }
 
 impl Acl {
-    pub fn role(&self, name: &[u8]) -> Option<Arc<Rules>> {
+    pub fn role(&self, name: &[u8]) -> Option<Arc<AclRules>> {
         self.roles.read().get(name).cloned()
     }
 
@@ -89,7 +94,7 @@ impl Acl {
         self.roles.write().insert(name.into(), Arc::new(new));
         let update = |user: Arc<User>| {
             let old = user.rules();
-            let mut new = Rules::clone(&old);
+            let mut new = AclRules::clone(&old);
             new.find_roles(&self.roles.read()).expect("a role with users cannot be removed");
             user.replace(new);
             (user, old)

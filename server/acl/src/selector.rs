@@ -3,7 +3,7 @@
 
 use crate::databases::AllowedDatabases;
 use crate::error::RuleError;
-use crate::{Call, unsupported_commands};
+use crate::{CommandToCheck, unsupported_commands};
 use command_table::{Command, KeyFlags, table};
 use protocol::{Argv, glob};
 use std::collections::BTreeMap;
@@ -282,8 +282,8 @@ impl Selector {
     }
 
     /// Checks whether the command may run with these arguments.
-    pub fn check(&self, call: &Call<'_>) -> Result<(), DenialReason> {
-        let &Call { command, argv, scope, .. } = call;
+    pub fn check(&self, call: &CommandToCheck<'_>) -> Result<(), DenialReason> {
+        let &CommandToCheck { command, argv, scope, .. } = call;
         self.databases.check(command.spec, argv, scope)?;
         if !self.allows_command(command, argv) {
             return Err(DenialReason::Command);

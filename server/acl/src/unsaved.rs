@@ -2,13 +2,13 @@
 
 use crate::file::saved_words;
 use crate::role::PrincipalKind;
-use crate::{Acl, Rules};
+use crate::{Acl, AclRules};
 use config::{Config, ParamValues, bytes_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-pub(crate) type RulesByPrincipal = BTreeMap<(PrincipalKind, Box<[u8]>), Arc<Rules>>;
+pub(crate) type RulesByPrincipal = BTreeMap<(PrincipalKind, Box<[u8]>), Arc<AclRules>>;
 
 impl Acl {
     pub(crate) fn snapshot(&self) -> RulesByPrincipal {

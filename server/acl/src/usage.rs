@@ -4,9 +4,9 @@
 //!  IO thread: commands, bytes, time ──spend──▶ Usage of the user ──▶ Budget per rate ──▶ how long to wait
 //! ```
 //!
-//! A user's `Usage` is shared by all IO threads, and is preserved across rule changes and ACL LOAD.
+//! A user's `UserUsage` is shared by all IO threads, and is preserved across rule changes and ACL LOAD.
 
-use crate::limits::{Limits, Resource};
+use crate::limits::{LimitedResource, UserLimits};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
@@ -75,9 +75,9 @@ impl UsageDelta {
 
 /// A user's resource usage, limits and budgets.
 #[derive(Default)]
-pub struct Usage {
-    /// The user's limits, in the order of [`Resource::ALL`]. 0 means no limit.
-    limits: [AtomicU64; Resource::ALL.len()],
+pub struct UserUsage {
+    /// The user's limits, in the order of [`LimitedResource::ALL`]. 0 means no limit.
+    limits: [AtomicU64; LimitedResource::ALL.len()],
     ops: RateBudget,
     bytes: RateBudget,
     cpu: RateBudget,
@@ -113,20 +113,20 @@ impl UsageTotals {
     }
 }
 
-impl Usage {
-    pub fn limit(&self, resource: Resource) -> u64 {
+impl UserUsage {
+    pub fn limit(&self, resource: LimitedResource) -> u64 {
         self.limits[resource as usize].load(Relaxed)
     }
 
     pub fn limits_cpu(&self) -> bool {
-        self.limit(Resource::Cpu) > 0
+        self.limit(LimitedResource::Cpu) > 0
     }
 
     /// Sets the limits. If any limit changes, refills all budgets, so that no client keeps waiting because of an old
     /// limit.
-    pub(crate) fn set_limits(&self, limits: &Limits) {
+    pub(crate) fn set_limits(&self, limits: &UserLimits) {
         let mut is_changed = false;
-        for resource in Resource::ALL {
+        for resource in LimitedResource::ALL {
             let limit = limits.of(resource);
             is_changed |= self.limits[resource as usize].swap(limit, Relaxed) != limit;
         }
@@ -138,9 +138,9 @@ impl Usage {
 
     /// Whether IO threads must check this user's limits while serving its clients.
     pub fn is_limited(&self) -> bool {
-        Resource::ALL
+        LimitedResource::ALL
             .into_iter()
-            .any(|resource| resource != Resource::Connections && self.limit(resource) > 0)
+            .any(|resource| resource != LimitedResource::Connections && self.limit(resource) > 0)
     }
 
     /// Returns, for each active rate limit, its budget, its limit per second, and a function that extracts the amount
@@ -150,9 +150,9 @@ impl Usage {
         let bytes: fn(&UsageDelta) -> u64 = |work| work.in_bytes + work.out_bytes;
         let cpu: fn(&UsageDelta) -> u64 = |work| work.nanos;
         let rates = [
-            (&self.ops, self.limit(Resource::Ops), ops),
-            (&self.bytes, self.limit(Resource::Bytes), bytes),
-            (&self.cpu, self.limit(Resource::Cpu) * NANOS_PER_PERCENT, cpu),
+            (&self.ops, self.limit(LimitedResource::Ops), ops),
+            (&self.bytes, self.limit(LimitedResource::Bytes), bytes),
+            (&self.cpu, self.limit(LimitedResource::Cpu) * NANOS_PER_PERCENT, cpu),
         ];
         rates.into_iter().filter(|(_, per_second, _)| *per_second > 0)
     }
@@ -184,7 +184,7 @@ impl Usage {
     }
 
     fn correct_cpu(&self, old_nanos: u64, new_nanos: u64, now_ms: fn() -> i64) {
-        let per_second = self.limit(Resource::Cpu) * NANOS_PER_PERCENT;
+        let per_second = self.limit(LimitedResource::Cpu) * NANOS_PER_PERCENT;
         if per_second > 0 {
             let [old, new] = [old_nanos, new_nanos].map(|nanos| RateBudget::nanos_to_earn(nanos, per_second));
             self.cpu.add_debt(new - old, now_ms() * NANOS_PER_MS);
@@ -201,7 +201,7 @@ impl Usage {
     /// Returns the number of commands left in the user's budget. Large or slow commands may still exceed the other
     /// limits, because their cost is known only after they run.
     pub fn commands_left(&self, now_ms: i64) -> u64 {
-        match self.limit(Resource::Ops) {
+        match self.limit(LimitedResource::Ops) {
             0 => u64::MAX,
             per_second => self.ops.left(per_second, now_ms * NANOS_PER_MS),
         }
@@ -210,32 +210,32 @@ impl Usage {
     /// Returns the number of bytes to send between budget checks: the user's allowance for a tenth of a second.
     pub fn bytes_per_check(&self) -> usize {
         const LEAST: u64 = 16 * 1024;
-        match self.limit(Resource::Bytes) {
+        match self.limit(LimitedResource::Bytes) {
             0 => usize::MAX,
             per_second => (per_second / 10).max(LEAST) as usize,
         }
     }
 
     pub fn is_at_connection_limit(&self) -> bool {
-        (1..=self.connections.load(Relaxed)).contains(&self.limit(Resource::Connections))
+        (1..=self.connections.load(Relaxed)).contains(&self.limit(LimitedResource::Connections))
     }
 
     pub fn is_over_memory(&self) -> bool {
-        let limit_bytes = self.limit(Resource::Memory);
+        let limit_bytes = self.limit(LimitedResource::Memory);
         limit_bytes > 0 && self.memory_bytes.load(Relaxed) > limit_bytes
     }
 }
 
 /// Counts a connection and its memory toward the user's limits until dropped.
 pub struct UserConnectionGuard {
-    pub usage: Arc<Usage>,
+    pub usage: Arc<UserUsage>,
     memory_bytes: u64,
 }
 
 impl UserConnectionGuard {
     /// Counts a new connection. Returns `None` if the user is at its connection limit.
-    pub fn begin(usage: &Arc<Usage>) -> Option<UserConnectionGuard> {
-        let limit = usage.limit(Resource::Connections);
+    pub fn begin(usage: &Arc<UserUsage>) -> Option<UserConnectionGuard> {
+        let limit = usage.limit(LimitedResource::Connections);
         let is_allowed = |count: u64| (limit == 0 || count < limit).then_some(count + 1);
         if usage.connections.fetch_update(Relaxed, Relaxed, is_allowed).is_err() {
             usage.totals.refused.fetch_add(1, Relaxed);
@@ -262,17 +262,17 @@ impl Drop for UserConnectionGuard {
 }
 
 /// Counts a connection as delayed until dropped.
-pub struct DelayGuard(Arc<Usage>);
+pub struct DelayedConnectionGuard(Arc<UserUsage>);
 
-impl DelayGuard {
-    pub fn begin(usage: &Arc<Usage>) -> DelayGuard {
+impl DelayedConnectionGuard {
+    pub fn begin(usage: &Arc<UserUsage>) -> DelayedConnectionGuard {
         usage.delayed.fetch_add(1, Relaxed);
         usage.totals.delays.fetch_add(1, Relaxed);
-        DelayGuard(usage.clone())
+        DelayedConnectionGuard(usage.clone())
     }
 }
 
-impl Drop for DelayGuard {
+impl Drop for DelayedConnectionGuard {
     fn drop(&mut self) {
         self.0.delayed.fetch_sub(1, Relaxed);
     }
@@ -284,10 +284,10 @@ mod tests {
 
     const NOW_MS: i64 = 1_000_000;
 
-    fn limited(rules: &[&str]) -> Arc<Usage> {
-        let mut limits = Limits::default();
+    fn limited(rules: &[&str]) -> Arc<UserUsage> {
+        let mut limits = UserLimits::default();
         rules.iter().for_each(|rule| limits.apply(rule.as_bytes()).unwrap());
-        let usage = Usage::default();
+        let usage = UserUsage::default();
         usage.set_limits(&limits);
         Arc::new(usage)
     }
@@ -343,7 +343,7 @@ mod tests {
         assert_eq!(usage.wait_ms(NOW_MS), Some(59_000));
         usage.spend(&UsageDelta { nanos: u64::MAX, ..UsageDelta::default() }, || NOW_MS);
         assert_eq!(usage.wait_ms(NOW_MS), Some(60_000));
-        let mut limits = Limits::default();
+        let mut limits = UserLimits::default();
         limits.apply(b"cpu=2%").unwrap();
         usage.set_limits(&limits);
         assert_eq!(usage.wait_ms(NOW_MS), None);

@@ -1,12 +1,12 @@
 //! A user: its name, its passwords and its rules.
 
-use crate::Call;
-use crate::databases::DatabaseScope;
+use crate::CommandToCheck;
+use crate::databases::DatabaseContext;
 use crate::error::RuleError;
-use crate::limits::Limits;
-use crate::role::{self, PrincipalKind, Roles};
+use crate::limits::UserLimits;
+use crate::role::{self, PrincipalKind, RulesByRole};
 use crate::selector::{DenialReason, Selector, find};
-use crate::usage::Usage;
+use crate::usage::UserUsage;
 use arc_swap::ArcSwap;
 use command_table::{Command, KeyFlags};
 use config::bytes_of;
@@ -17,28 +17,33 @@ use std::sync::Arc;
 /// An ACL user, shared by its sessions. A change replaces all its rules atomically.
 pub struct User {
     pub name: Box<[u8]>,
-    rules: ArcSwap<Rules>,
-    pub usage: Arc<Usage>,
+    rules: ArcSwap<AclRules>,
+    pub usage: Arc<UserUsage>,
 }
 
 impl User {
-    pub fn new(name: &[u8], rules: Rules) -> User {
-        let usage = Arc::<Usage>::default();
+    pub fn new(name: &[u8], rules: AclRules) -> User {
+        let usage = Arc::<UserUsage>::default();
         usage.set_limits(&rules.limits);
         User { name: name.into(), rules: ArcSwap::from_pointee(rules), usage }
     }
 
-    pub fn rules(&self) -> Arc<Rules> {
+    pub fn rules(&self) -> Arc<AclRules> {
         self.rules.load_full()
     }
 
-    pub(crate) fn replace(&self, rules: Rules) {
+    pub(crate) fn replace(&self, rules: AclRules) {
         self.usage.set_limits(&rules.limits);
         self.rules.store(Arc::new(rules));
     }
 
     /// Checks whether the user may run a command.
-    pub fn check(&self, command: &Command, argv: Argv<'_>, scope: DatabaseScope) -> Result<(), DenialReason> {
+    pub fn check(
+        &self,
+        command: &Command,
+        argv: Argv<'_>,
+        scope: DatabaseContext,
+    ) -> Result<(), DenialReason> {
         self.rules.load().check(command, argv, scope)
     }
 
@@ -60,7 +65,7 @@ impl User {
 
     pub(crate) fn may_run(&self, name: &[u8], words: &[&str]) -> bool {
         let argv: ArgVec = words.iter().map(|word| word.as_bytes()).collect();
-        find(name).is_some_and(|command| self.check(command, argv.as_argv(), DatabaseScope::FIRST).is_ok())
+        find(name).is_some_and(|command| self.check(command, argv.as_argv(), DatabaseContext::FIRST).is_ok())
     }
 }
 
@@ -102,30 +107,30 @@ impl PasswordHash {
 
 /// The rules of a user.
 #[derive(Clone, Debug)]
-pub struct Rules {
+pub struct AclRules {
     pub is_on: bool,
     pub needs_no_password: bool,
     skips_sanitizing: bool,
     pub passwords: Vec<PasswordHash>,
-    pub limits: Limits,
+    pub limits: UserLimits,
     /// The root selector, which every user has.
     pub root: Selector,
     pub others: Vec<Selector>,
     pub role_names: Vec<Box<[u8]>>,
-    /// The rules of the roles in `role_names`, resolved by [`Rules::find_roles`].
-    roles: Vec<Arc<Rules>>,
+    /// The rules of the roles in `role_names`, resolved by [`AclRules::find_roles`].
+    roles: Vec<Arc<AclRules>>,
 }
 
-impl Rules {
+impl AclRules {
     /// Returns the rules for a new user, which is disabled and has no permissions. `all_channels` is true if
     /// `acl-pubsub-default` is `allchannels`.
-    pub fn new(all_channels: bool) -> Rules {
-        Rules {
+    pub fn new(all_channels: bool) -> AclRules {
+        AclRules {
             is_on: false,
             needs_no_password: false,
             skips_sanitizing: false,
             passwords: Vec::new(),
-            limits: Limits::default(),
+            limits: UserLimits::default(),
             root: Selector::new(all_channels),
             others: Vec::new(),
             role_names: Vec::new(),
@@ -134,8 +139,8 @@ impl Rules {
     }
 
     /// Returns the initial rules of the user `default`.
-    pub fn of_default() -> Rules {
-        let mut rules = Rules::new(true);
+    pub fn of_default() -> AclRules {
+        let mut rules = AclRules::new(true);
         for rule in ["+@all", "~*", "&*", "on", "nopass"] {
             rules.apply(rule.as_bytes(), true).expect("known rules");
         }
@@ -161,7 +166,7 @@ impl Rules {
     }
 
     /// Resolves the user's role names to the current rules of those roles.
-    pub(crate) fn find_roles(&mut self, all: &Roles) -> Result<(), RuleError> {
+    pub(crate) fn find_roles(&mut self, all: &RulesByRole) -> Result<(), RuleError> {
         let found = self.role_names.iter().map(|name| all.get(name).cloned().ok_or(RuleError::NoSuchRole));
         self.roles = found.collect::<Result<_, _>>()?;
         Ok(())
@@ -207,7 +212,7 @@ impl Rules {
                 self.role_names = role::parse_names(&rule[b"role=".len()..])?
             }
             _ if is("resetroles") => self.role_names.clear(),
-            _ if is("reset") => *self = Rules::new(all_channels),
+            _ if is("reset") => *self = AclRules::new(all_channels),
             _ => self.apply_to_selectors(rule, all_channels)?,
         }
         Ok(())
@@ -252,8 +257,13 @@ impl Rules {
 
     /// Checks that a single selector allows the command with all its arguments. If none does, returns the denial from
     /// the selector that came closest to allowing it.
-    pub fn check(&self, command: &Command, argv: Argv<'_>, scope: DatabaseScope) -> Result<(), DenialReason> {
-        let call = Call::new(command, argv, scope);
+    pub fn check(
+        &self,
+        command: &Command,
+        argv: Argv<'_>,
+        scope: DatabaseContext,
+    ) -> Result<(), DenialReason> {
+        let call = CommandToCheck::new(command, argv, scope);
         let mut denied = DenialReason::Database(None);
         for selector in self.selectors() {
             match selector.check(&call) {
@@ -270,22 +280,22 @@ impl Rules {
     }
 
     /// Whether a single selector both allows the command and grants read access to all keys.
-    pub fn check_reading_all(&self, command: &Command, argv: Argv<'_>, scope: DatabaseScope) -> bool {
-        self.allowing(&Call::new(command, argv, scope)).any(Selector::reads_all_keys)
+    pub fn check_reading_all(&self, command: &Command, argv: Argv<'_>, scope: DatabaseContext) -> bool {
+        self.allowing(&CommandToCheck::new(command, argv, scope)).any(Selector::reads_all_keys)
     }
 
     /// Returns the patterns of the keys that a command without key arguments may read, or `None` for all keys.
-    pub fn readable_patterns(&self, call: &Call<'_>) -> Option<Vec<Box<[u8]>>> {
+    pub fn readable_patterns(&self, call: &CommandToCheck<'_>) -> Option<Vec<Box<[u8]>>> {
         let patterns = self.allowing(call).flat_map(Selector::readable_patterns);
         (!self.allowing(call).any(Selector::reads_all_keys)).then(|| patterns.map(Box::from).collect())
     }
 
     /// Whether a command without key arguments may access all keys that begin with `prefix` as described by `flags`.
-    pub fn allows_prefix(&self, call: &Call<'_>, prefix: &[u8], flags: KeyFlags) -> bool {
+    pub fn allows_prefix(&self, call: &CommandToCheck<'_>, prefix: &[u8], flags: KeyFlags) -> bool {
         self.allowing(call).any(|selector| selector.allows_prefix(prefix, flags))
     }
 
-    fn allowing(&self, call: &Call<'_>) -> impl Iterator<Item = &Selector> {
+    fn allowing(&self, call: &CommandToCheck<'_>) -> impl Iterator<Item = &Selector> {
         self.selectors().filter(move |selector| selector.check(call).is_ok())
     }
 

@@ -4,20 +4,20 @@
 //! elsewhere.
 
 use crate::{Cluster, Routing, endpoint};
-use cluster_bus::{Action, Event};
+use cluster_bus::{BusAction, BusEvent};
 use parking_lot::{Condvar, Mutex};
 use protocol::Slot;
-use replication::Master;
-use session::{ExclusiveAccess, HoldOwner, Mail, PauseScope};
+use replication::MasterEndpoint;
+use session::{ExclusiveAccess, IoThreadMessage, PauseOwner, PauseScope};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use store::encode_syncslots;
 use threads::ExclusiveProof;
 
 /// Work that the cluster bus thread hands off because the work is slow or needs exclusive access.
-pub(crate) enum Decision {
+pub(crate) enum DeferredAction {
     /// A change to the dataset or the node's role, requested by the state machine.
-    Action(Action),
+    Action(BusAction),
     /// Tells the state machine that writes are paused, and at which replication offset.
     TellPaused,
     /// Precedes the deletion of these slots' keys. If there are any, keeps a copy of the RDB or AOF files where
@@ -28,10 +28,13 @@ pub(crate) enum Decision {
     TellLeaving(Vec<Slot>),
 }
 
-impl Decision {
+impl DeferredAction {
     /// Whether clients can run commands while this decision is applied.
     fn is_in_background(&self) -> bool {
-        matches!(self, Decision::Action(Action::DeleteSlotKeys { .. }) | Decision::TellLeaving(_))
+        matches!(
+            self,
+            DeferredAction::Action(BusAction::DeleteSlotKeys { .. }) | DeferredAction::TellLeaving(_)
+        )
     }
 }
 
@@ -41,18 +44,19 @@ impl Decision {
 /// therefore applied one at a time and in order, either by the `cluster` thread or by a CLUSTER command, which must not
 /// reply before its changes take effect.
 #[derive(Default)]
-pub(crate) struct DecisionQueue {
-    queue: Mutex<VecDeque<Decision>>,
+pub(crate) struct DeferredActionQueue {
+    queue: Mutex<VecDeque<DeferredAction>>,
     arrived: Condvar,
     /// Whether a command is about to call [`settle`], in which case the `cluster` thread need not be woken.
     will_be_settled: AtomicBool,
 }
 
-impl DecisionQueue {
-    pub(crate) fn add(&self, decision: Decision) {
+impl DeferredActionQueue {
+    pub(crate) fn add(&self, decision: DeferredAction) {
         let mut queue = self.queue.lock();
         // Coalesce consecutive routing changes: the routing table is not read until the decision is applied.
-        let is_routing = |decision: &Decision| matches!(decision, Decision::Action(Action::RoutingChanged));
+        let is_routing =
+            |decision: &DeferredAction| matches!(decision, DeferredAction::Action(BusAction::RoutingChanged));
         if !(is_routing(&decision) && queue.back().is_some_and(is_routing)) {
             queue.push_back(decision);
             if !self.will_be_settled.load(Relaxed) {
@@ -70,21 +74,21 @@ impl DecisionQueue {
 
     /// Whether no queued decision needs exclusive access. Background decisions are ignored.
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.lock().iter().all(Decision::is_in_background)
+        self.queue.lock().iter().all(DeferredAction::is_in_background)
     }
 
     /// Returns the slots whose keys will be deleted.
     pub(crate) fn slots_to_delete(&self) -> BTreeSet<Slot> {
         let mut slots = BTreeSet::new();
         for decision in self.queue.lock().iter() {
-            if let Decision::Action(Action::DeleteSlotKeys { slots: lost, .. }) = decision {
+            if let DeferredAction::Action(BusAction::DeleteSlotKeys { slots: lost, .. }) = decision {
                 slots.extend(lost);
             }
         }
         slots
     }
 
-    fn take_if(&self, wanted: impl FnOnce(&Decision) -> bool) -> Option<Decision> {
+    fn take_if(&self, wanted: impl FnOnce(&DeferredAction) -> bool) -> Option<DeferredAction> {
         let mut queue = self.queue.lock();
         if queue.front().is_some_and(wanted) { queue.pop_front() } else { None }
     }
@@ -95,7 +99,7 @@ pub fn run(cluster: &Cluster) {
     loop {
         if cluster.decisions.wait() {
             let _background = cluster.gate.enter_background();
-            while let Some(decision) = cluster.decisions.take_if(Decision::is_in_background) {
+            while let Some(decision) = cluster.decisions.take_if(DeferredAction::is_in_background) {
                 execute_in_background(cluster, decision);
             }
         } else {
@@ -126,7 +130,7 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     let mut deferred = Vec::new();
     while let Some(decision) = cluster.decisions.take_if(|_| true) {
         let is_deferred = in_transaction
-            && (matches!(decision, Decision::TellPaused | Decision::KeepFiles { .. })
+            && (matches!(decision, DeferredAction::TellPaused | DeferredAction::KeepFiles { .. })
                 || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
@@ -135,24 +139,26 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     }
 }
 
-fn execute_in_background(cluster: &Cluster, decision: Decision) {
+fn execute_in_background(cluster: &Cluster, decision: DeferredAction) {
     match decision {
-        Decision::Action(Action::DeleteSlotKeys { slots, .. }) => {
+        DeferredAction::Action(BusAction::DeleteSlotKeys { slots, .. }) => {
             slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot))
         }
-        Decision::TellLeaving(slots) => slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot)),
+        DeferredAction::TellLeaving(slots) => {
+            slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot))
+        }
         _ => {}
     }
 }
 
-fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Decision) {
+fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: DeferredAction) {
     if decision.is_in_background() {
         return execute_in_background(cluster, decision);
     }
     let proof = ExclusiveProof::of(&exclusive);
     let action = match decision {
-        Decision::Action(action) => action,
-        Decision::KeepFiles { slots, was_postponed } => {
+        DeferredAction::Action(action) => action,
+        DeferredAction::KeepFiles { slots, was_postponed } => {
             if slots.iter().any(|slot| cluster.data.keys_in_slot(*slot) > 0) {
                 cluster.keep_files(proof, was_postponed);
             }
@@ -161,7 +167,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
         _ => return tell_paused(proof, cluster),
     };
     match action {
-        Action::RoutingChanged => {
+        BusAction::RoutingChanged => {
             let before = cluster.routing();
             cluster.refresh_routing(proof);
             let routing = cluster.routing();
@@ -174,33 +180,37 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
             redirect_blocked(cluster, exclusive);
             let left = if cluster.data.is_replica() { routing.left_my_shard(&before) } else { Vec::new() };
             if !left.is_empty() {
-                cluster.decisions.add(Decision::TellLeaving(left));
+                cluster.decisions.add(DeferredAction::TellLeaving(left));
             }
         }
-        Action::ReplicateFrom { node, ip, port, is_successor } => {
+        BusAction::ReplicateFrom { node, ip, port, is_successor } => {
             if !is_successor {
                 // This node may be turning into a replica because its last slots have moved to another shard. Update
                 // the routing before the role, so that clients blocked on those slots are redirected, as for any other
                 // slot that moves.
-                execute(cluster, exclusive, Decision::Action(Action::RoutingChanged));
+                execute(cluster, exclusive, DeferredAction::Action(BusAction::RoutingChanged));
             }
             let own_node_id = Some(cluster.routing().myself().id.to_string());
-            let master =
-                Master { host: ip.as_str().to_owned(), port, node_id: Some(node.to_string()), own_node_id };
+            let master = MasterEndpoint {
+                host: ip.as_str().to_owned(),
+                port,
+                node_id: Some(node.to_string()),
+                own_node_id,
+            };
             cluster.replication.follow(exclusive, master, is_successor);
             // Redirect blocked clients now, so that writes replicated from the new master cannot wake a blocked write
             // command.
-            execute(cluster, exclusive, Decision::Action(Action::RoutingChanged));
+            execute(cluster, exclusive, DeferredAction::Action(BusAction::RoutingChanged));
         }
-        Action::BecomeMaster | Action::ResumeAsMaster => {
+        BusAction::BecomeMaster | BusAction::ResumeAsMaster => {
             match action {
-                Action::BecomeMaster => cluster.replication.promote(proof),
+                BusAction::BecomeMaster => cluster.replication.promote(proof),
                 _ => cluster.replication.resume_as_master(proof),
             }
             finish_valkey_imports(cluster);
             cluster.account_for_inherited_keys();
         }
-        Action::FlushData => {
+        BusAction::FlushData => {
             cluster.data.empty(&proof.into());
             // Write a FLUSHALL to the AOF. Without it, a restart would restore the keys, and the node would claim their
             // slots.
@@ -209,11 +219,11 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Dec
             // A new replication ID keeps the nodes of the old shard from getting a partial resync.
             cluster.data.history().begin(os::random::hex(40));
         }
-        Action::PauseWrites { until_ms } => {
-            cluster.data.holds().hold(HoldOwner::Failover, PauseScope::Writes, until_ms);
-            cluster.decisions.add(Decision::TellPaused);
+        BusAction::PauseWrites { until_ms } => {
+            cluster.data.holds().hold(PauseOwner::Failover, PauseScope::Writes, until_ms);
+            cluster.decisions.add(DeferredAction::TellPaused);
         }
-        Action::ResumeWrites => cluster.data.holds().release(HoldOwner::Failover),
+        BusAction::ResumeWrites => cluster.data.holds().release(PauseOwner::Failover),
         // The remaining actions are handled by `Cluster::perform` and the bus thread.
         _ => {}
     }
@@ -238,17 +248,17 @@ fn finish_valkey_imports(cluster: &Cluster) {
 /// is running.
 fn tell_paused(_: ExclusiveProof<'_>, cluster: &Cluster) {
     // Do nothing if writes have since resumed: the state machine is no longer waiting for this event.
-    if cluster.data.holds().has(HoldOwner::Failover) {
+    if cluster.data.holds().has(PauseOwner::Failover) {
         if !cluster.data.is_replica() && cluster.replication.has_unasked_writes() {
             // With synchronous replication, replies to the latest writes are still waiting for the replicas'
             // acknowledgments. Request those now, so that the replies can be sent before the role changes. The request,
             // REPLCONF GETACK, is part of the replication stream, so sending it later would advance the offset past the
             // one reported below.
             cluster.replication.request_acks();
-            cluster.mailboxes.post_all(|| Mail::LogMoved);
+            cluster.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         }
-        cluster.event(Event::Replication(cluster.facts()));
-        cluster.event(Event::WritesPaused { repl_offset: cluster.data.log().end() });
+        cluster.event(BusEvent::Replication(cluster.facts()));
+        cluster.event(BusEvent::WritesPaused { repl_offset: cluster.data.log().end() });
     }
 }
 

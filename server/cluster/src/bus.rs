@@ -6,12 +6,12 @@ use crate::identity::HandshakeError;
 use crate::link_states::UnsentBytes;
 use crate::queues::{OutgoingMessage, QueuedMessage, ReceivedMessage, send_limit_bytes};
 use crate::renewal::LinkSecurity;
-use crate::secure::{FailedAddresses, LinkError, LinkOpener, LinkResult};
+use crate::secure::{LinkError, LinkOpener, LinkResult, TlsFailedAddresses};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::wire::{raw_sender, raw_type};
-use cluster_bus::{Action, Event, LinkId, NodeId, NodeIp};
+use cluster_bus::{BusAction, BusEvent, LinkId, NodeId, NodeIp};
 use config::Settings;
-use lock_order::{HeldLock, Level};
+use lock_order::{HeldLock, LockLevel};
 use os::{clock, log};
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -38,13 +38,13 @@ const SAVES_PER_TICK: u32 = 2;
 const OPENING_MAX: usize = 256;
 
 /// The memory overhead of a link in bytes, excluding its unsent messages.
-pub(crate) const LINK_BYTES: usize = BUFFER_BYTES + size_of::<Link>();
+pub(crate) const LINK_BYTES: usize = BUFFER_BYTES + size_of::<BusLink>();
 
 /// A request from the state machine to the bus thread.
 pub(crate) enum BusRequest {
     Send(LinkId, QueuedMessage),
     /// Any other action. Boxed to keep queue entries small, since most are `Send`.
-    Other(Box<Action>),
+    Other(Box<BusAction>),
 }
 
 /// A message from the task of a link to the bus thread.
@@ -59,11 +59,11 @@ enum LinkMessage {
     Probed(NodeId, LinkSecurity),
     Frame(ReceivedMessage),
     /// The link has closed. The event reports the reason to the state machine.
-    Ended(Event<'static>),
+    Ended(BusEvent<'static>),
 }
 
 /// A link that is open or being opened.
-struct Link {
+struct BusLink {
     frames: mpsc::UnboundedSender<QueuedMessage>,
     unsent: Arc<UnsentBytes>,
     task: JoinHandle<()>,
@@ -71,7 +71,7 @@ struct Link {
     opening: Option<(NodeIp, NodeIp)>,
 }
 
-impl Drop for Link {
+impl Drop for BusLink {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -94,23 +94,24 @@ pub fn run(
     // The bus thread must never wait for the gate (the IO threads' locks), or a slow command would delay its
     // heartbeats. Pretend that this thread already holds the gate, so that the lock order check catches any attempt to
     // acquire it.
-    let _no_gate = HeldLock::new(Level::Gate);
+    let _no_gate = HeldLock::new(LockLevel::Gate);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // Run the loop as a spawned task. If it ran directly in `block_on`, tokio would poll the sockets before every
     // wakeup.
-    runtime.block_on(runtime.spawn(async move { Bus::new(&cluster)?.serve(listeners, hold).await }))?
+    runtime
+        .block_on(runtime.spawn(async move { BusEventLoop::new(&cluster)?.serve(listeners, hold).await }))?
 }
 
-struct Bus<'s> {
+struct BusEventLoop<'s> {
     cluster: &'s Arc<Cluster>,
     tasks: mpsc::UnboundedReceiver<BusRequest>,
-    links: HashMap<LinkId, Link>,
+    links: HashMap<LinkId, BusLink>,
     /// The authenticated links, with each peer's verified ID.
     proved_links: HashMap<LinkId, NodeId>,
     from_links: mpsc::UnboundedReceiver<(LinkId, LinkMessage)>,
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
     accepted: u64,
-    failed_addresses: Arc<FailedAddresses>,
+    failed_addresses: Arc<TlsFailedAddresses>,
     /// The DNS lookups in progress, by hostname and bus port.
     lookups: HashMap<(String, u16), JoinHandle<()>>,
     /// The most recent background save of nodes.conf, which may still be running.
@@ -119,11 +120,11 @@ struct Bus<'s> {
     saves: u32,
 }
 
-impl<'s> Bus<'s> {
-    fn new(cluster: &'s Arc<Cluster>) -> io::Result<Bus<'s>> {
+impl<'s> BusEventLoop<'s> {
+    fn new(cluster: &'s Arc<Cluster>) -> io::Result<BusEventLoop<'s>> {
         let tasks = cluster.bus_end.lock().take().ok_or(io::ErrorKind::AlreadyExists)?;
         let (to_thread, from_links) = mpsc::unbounded_channel();
-        Ok(Bus {
+        Ok(BusEventLoop {
             cluster,
             tasks,
             links: HashMap::new(),
@@ -168,8 +169,8 @@ impl<'s> Bus<'s> {
                     self.saves = 0;
                     self.save_conf();
                     self.renew_links();
-                    self.cluster.event(Event::Replication(self.cluster.facts()));
-                    self.cluster.event(Event::Tick);
+                    self.cluster.event(BusEvent::Replication(self.cluster.facts()));
+                    self.cluster.event(BusEvent::Tick);
                 }
                 Some(task) = self.tasks.recv() => match task {
                     BusRequest::Send(link, queued) => self.send(link, queued.message),
@@ -181,7 +182,7 @@ impl<'s> Bus<'s> {
             }
             wants_polling = self.cluster.decide_polling();
             if wants_polling {
-                self.cluster.event(Event::Replication(self.cluster.facts()));
+                self.cluster.event(BusEvent::Replication(self.cluster.facts()));
             }
         }
     }
@@ -201,12 +202,12 @@ impl<'s> Bus<'s> {
         }
     }
 
-    fn perform(&mut self, action: Action) {
+    fn perform(&mut self, action: BusAction) {
         match action {
-            Action::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
-            Action::Resolve { host, bus_port } => self.resolve(host, bus_port),
-            Action::Close { link } => self.remove(link),
-            Action::SaveConfig { .. } if self.saves < SAVES_PER_TICK || self.cluster.is_save_awaited() => {
+            BusAction::Connect { link, ip, bus_port } => self.connect(link, ip, bus_port),
+            BusAction::Resolve { host, bus_port } => self.resolve(host, bus_port),
+            BusAction::Close { link } => self.remove(link),
+            BusAction::SaveConfig { .. } if self.saves < SAVES_PER_TICK || self.cluster.is_save_awaited() => {
                 self.save_conf()
             }
             _ => {}
@@ -220,7 +221,7 @@ impl<'s> Bus<'s> {
         };
         let before = open.unsent.bytes().saturating_sub(message.queued_bytes());
         if before > 0 && before > send_limit_bytes(&self.cluster.config, &self.cluster.data) {
-            self.end(link, Event::LinkOverflowed { link });
+            self.end(link, BusEvent::LinkOverflowed { link });
         } else {
             // Ignore send errors: they mean that the link's task has exited, which the task reports itself.
             let _ = open.frames.send(QueuedMessage::new(message, size_of::<QueuedMessage>()));
@@ -233,12 +234,12 @@ impl<'s> Bus<'s> {
         if let Some(sender) = raw_sender(frame) {
             self.cluster.renewal.lock().note_sender(link, sender);
         }
-        let published: Vec<Action> = self.cluster.with(|machine, cx| {
-            machine.step(cx, Event::Packet { link, frame });
-            cx.out.extract_if(.., |action| matches!(action, Action::DeliverPublish { .. })).collect()
+        let published: Vec<BusAction> = self.cluster.with(|machine, cx| {
+            machine.step(cx, BusEvent::Packet { link, frame });
+            cx.out.extract_if(.., |action| matches!(action, BusAction::DeliverPublish { .. })).collect()
         });
         for action in published {
-            if let Action::DeliverPublish { channel, message, sharded } = action {
+            if let BusAction::DeliverPublish { channel, message, sharded } = action {
                 self.cluster.data.publish(sharded, &channel, &message);
             }
         }
@@ -256,13 +257,13 @@ impl<'s> Bus<'s> {
                     self.close_outdated(peer, proof);
                 }
                 self.cluster.event(match opening {
-                    Some((peer_ip, local_ip)) => Event::IncomingOpened {
+                    Some((peer_ip, local_ip)) => BusEvent::IncomingOpened {
                         link,
                         peer_ip,
                         local_ip,
                         endpoints: os::link_endpoints(ends.peer, ends.local),
                     },
-                    None => Event::LinkUp { link, endpoints: os::link_endpoints(ends.local, ends.peer) },
+                    None => BusEvent::LinkUp { link, endpoints: os::link_endpoints(ends.local, ends.peer) },
                 });
             }
             LinkMessage::Probed(peer, proof) => self.close_outdated(peer, proof),
@@ -270,7 +271,7 @@ impl<'s> Bus<'s> {
                 self.drop_frame(link, &frame)
             }
             LinkMessage::Frame(ReceivedMessage { frame, .. }) if !self.is_from_its_sender(link, &frame) => {
-                self.end(link, Event::LinkAborted { link })
+                self.end(link, BusEvent::LinkAborted { link })
             }
             LinkMessage::Frame(received) => self.receive(link, &received.frame),
             LinkMessage::Ended(event) => self.end(link, event),
@@ -302,7 +303,7 @@ impl<'s> Bus<'s> {
     }
 
     /// Closes a link without a request from the state machine, and reports the reason to the state machine as `event`.
-    fn end(&mut self, link: LinkId, event: Event<'_>) {
+    fn end(&mut self, link: LinkId, event: BusEvent<'_>) {
         self.remove(link);
         self.cluster.event(event);
     }
@@ -338,7 +339,7 @@ impl<'s> Bus<'s> {
             log::notice(&format!("Closing {} outdated cluster links: {reason}.", links.len()));
         }
         for link in links {
-            self.end(link, Event::LinkAborted { link });
+            self.end(link, BusEvent::LinkAborted { link });
         }
     }
 
@@ -352,7 +353,7 @@ impl<'s> Bus<'s> {
     fn drop_frame(&mut self, link: LinkId, frame: &[u8]) {
         self.cluster.with(|machine, _| machine.count_dropped(frame));
         if self.cluster.config.switches.closes_link_on_drop.load(Ordering::Relaxed) {
-            self.end(link, Event::LinkAborted { link });
+            self.end(link, BusEvent::LinkAborted { link });
         }
     }
 
@@ -376,7 +377,7 @@ impl<'s> Bus<'s> {
             tokio::spawn(async move {
                 match lookup_host((host.as_str(), bus_port)).await {
                     Ok(found) => found.for_each(|address| {
-                        cluster.event(Event::Resolved { ip: address.ip().into(), bus_port })
+                        cluster.event(BusEvent::Resolved { ip: address.ip().into(), bus_port })
                     }),
                     Err(error) => {
                         log::verbose(&format!("Can't resolve {host} to find missing nodes: {error}"))
@@ -418,21 +419,21 @@ impl<'s> Bus<'s> {
             // Ignore send errors: they only occur when the process is exiting.
             let send = |message| drop(to_thread.send((link, message)));
             let end = |event| send(LinkMessage::Ended(event));
-            let Ok(opened) = open.await else { return end(Event::LinkDown { link }) };
+            let Ok(opened) = open.await else { return end(BusEvent::LinkDown { link }) };
             let peer = opened.peer.as_ref().map(|peer| peer.node);
             send(LinkMessage::Open { peer, proof: opened.proof(), ends: opened.ends });
             let receive = |received| send(LinkMessage::Frame(received));
             let Err(error) = transfer(opened, to_send, &counter, receive).await else {
-                return end(Event::LinkDown { link });
+                return end(BusEvent::LinkDown { link });
             };
             log::debug(&format!("I/O error on a cluster link: {error}"));
             end(match error.kind() {
-                io::ErrorKind::UnexpectedEof => Event::LinkClosed { link },
-                _ if error.raw_os_error().is_some() => Event::LinkDown { link },
-                _ => Event::LinkAborted { link },
+                io::ErrorKind::UnexpectedEof => BusEvent::LinkClosed { link },
+                _ if error.raw_os_error().is_some() => BusEvent::LinkDown { link },
+                _ => BusEvent::LinkAborted { link },
             });
         });
-        self.links.insert(link, Link { frames, unsent, task, opening });
+        self.links.insert(link, BusLink { frames, unsent, task, opening });
     }
 }
 

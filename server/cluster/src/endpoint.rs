@@ -5,14 +5,14 @@ use cluster_bus::{ClientConnectionKind, RouteNode};
 use command_table::Flags;
 use config::{Endpoint, Settings};
 use protocol::{ReplyError, Slot};
-use session::{Session, SessionFlags, Waiter};
+use session::{BlockedCommand, Session, SessionFlags};
 
 /// Returns the error to unblock a client with, if it can no longer wait on this node. Blocked clients wait for a write,
 /// so they are unblocked when the cluster is down, even if reads are still allowed.
 pub(crate) fn refusal_of_waiter(
     routing: &Routing,
     settings: &Settings,
-    waiter: &Waiter,
+    waiter: &BlockedCommand,
 ) -> Option<ReplyError> {
     if !routing.state_ok {
         return Some(ReplyError::CLUSTER_DOWN);

@@ -6,8 +6,8 @@
 //! keys.
 
 use crate::Cluster;
-use crate::apply::Decision;
-use cluster_bus::{Action, Cx, Machine};
+use crate::apply::DeferredAction;
+use cluster_bus::{BusAction, BusStateMachine, Cx};
 use os::log;
 use protocol::Slot;
 use std::sync::atomic::Ordering::Relaxed;
@@ -22,7 +22,7 @@ impl Cluster {
             self.replication.keep_files_with_foreign_keys(self.gate.enter_exclusive().proof());
         }
         leftovers.into_iter().for_each(|slot| self.data.delete_slot(slot));
-        self.report_keys("loaded", Machine::account_for_keys);
+        self.report_keys("loaded", BusStateMachine::account_for_keys);
     }
 
     /// After a promotion: arranges to delete the keys in other masters' slots.
@@ -31,15 +31,16 @@ impl Cluster {
         if !slots.is_empty() {
             // Preserve the files first. If this node started as a master and has not synced with another node since,
             // they are still the files that it loaded, and may hold the only copy of these keys.
-            self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed: true });
-            self.decisions.add(Decision::Action(Action::DeleteSlotKeys { slots, was_postponed: true }));
+            self.decisions.add(DeferredAction::KeepFiles { slots: slots.clone(), was_postponed: true });
+            self.decisions
+                .add(DeferredAction::Action(BusAction::DeleteSlotKeys { slots, was_postponed: true }));
         }
-        self.report_keys("replicated", Machine::account_for_inherited_keys);
+        self.report_keys("replicated", BusStateMachine::account_for_inherited_keys);
     }
 
     /// Passes the non-empty slots to `report`, which returns those that other masters own, and logs a warning if there
     /// are any. `origin` describes the keys in that warning: "loaded" or "replicated".
-    fn report_keys(&self, origin: &str, report: fn(&mut Machine, &mut Cx<'_>, &[Slot]) -> Vec<Slot>) {
+    fn report_keys(&self, origin: &str, report: fn(&mut BusStateMachine, &mut Cx<'_>, &[Slot]) -> Vec<Slot>) {
         let mut held = Vec::from_iter(Slot::all().filter(|&slot| self.data.keys_in_slot(slot) > 0));
         let foreign = self.with(|machine, cx| {
             let lost = self.decisions.slots_to_delete();

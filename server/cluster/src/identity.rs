@@ -17,7 +17,7 @@
 
 use base16ct::lower::encode_string as hex;
 use cluster_bus::NodeId;
-use config::text_file::{self, Syntax};
+use config::text_file::{self, ConfigFileKind};
 use parking_lot::Mutex;
 use persistence::storage::{parent_dir, write_atomically};
 use sha2::{Digest, Sha256};
@@ -40,15 +40,15 @@ const HANDSHAKE_BYTES_MAX: usize = 256;
 const PIECE_BYTES_MAX: usize = 65_535;
 const TAG_BYTES: usize = 16;
 
-type Key = [u8; KEY_BYTES];
+type NoiseKey = [u8; KEY_BYTES];
 
 /// The Noise pre-shared key, derived from `cluster-secret`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Secret(Key);
+pub struct PresharedKey(NoiseKey);
 
-impl Secret {
-    pub fn new(text: &str) -> Secret {
-        Secret(Sha256::new().chain_update("balas cluster-secret ").chain_update(text).finalize().into())
+impl PresharedKey {
+    pub fn new(text: &str) -> PresharedKey {
+        PresharedKey(Sha256::new().chain_update("balas cluster-secret ").chain_update(text).finalize().into())
     }
 }
 
@@ -77,9 +77,9 @@ pub(crate) struct IdentityStore {
 }
 
 struct IdentityKeys {
-    private: Key,
-    public: Key,
-    others: BTreeMap<NodeId, Key>,
+    private: NoiseKey,
+    public: NoiseKey,
+    others: BTreeMap<NodeId, NoiseKey>,
     is_changed: bool,
     has_file: bool,
 }
@@ -88,7 +88,7 @@ impl IdentityStore {
     /// Loads the keys. If there is no file, generates a key pair, which is saved before the first handshake.
     pub(crate) fn open(conf: &Path) -> io::Result<IdentityStore> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
-        let keys = match text_file::read(&path, Syntax::Nodes) {
+        let keys = match text_file::read(&path, ConfigFileKind::Nodes) {
             Ok(text) => parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
                 let text = format!(
                     "Unrecoverable error: corrupted file {} with the cluster's authentication keys",
@@ -152,7 +152,7 @@ impl IdentityStore {
 
     /// Checks a peer's public key against the one on record for `id`. The key is accepted and recorded if there is none
     /// on record, or if `id` is derived from it.
-    fn check(&self, id: NodeId, key: &Key) -> Result<(), HandshakeError> {
+    fn check(&self, id: NodeId, key: &NoiseKey) -> Result<(), HandshakeError> {
         let mut keys = self.keys.lock();
         match keys.others.get(&id) {
             Some(known) if known == key => return Ok(()),
@@ -167,21 +167,22 @@ impl IdentityStore {
 
 fn new_keys() -> io::Result<IdentityKeys> {
     let pair = builder(&[0; KEY_BYTES]).generate_keypair().map_err(io::Error::other)?;
-    let key = |bytes: Vec<u8>| Key::try_from(bytes).map_err(|_| io::Error::other("a key of another length"));
+    let key =
+        |bytes: Vec<u8>| NoiseKey::try_from(bytes).map_err(|_| io::Error::other("a key of another length"));
     let (private, public) = (key(pair.private)?, key(pair.public)?);
     Ok(IdentityKeys { private, public, others: BTreeMap::new(), is_changed: false, has_file: false })
 }
 
-fn builder(secret: &Key) -> Builder<'_> {
+fn builder(secret: &NoiseKey) -> Builder<'_> {
     let builder = Builder::new(PATTERN.parse().expect("a supported pattern"));
     builder.psk(0, secret).expect("it is set once")
 }
 
-fn id_of(key: &Key) -> NodeId {
+fn id_of(key: &NoiseKey) -> NodeId {
     NodeId::parse(hex(&Sha256::digest(key)[..20]).as_bytes()).expect("40 hexadecimal digits")
 }
 
-fn parse_key(text: &str) -> Option<Key> {
+fn parse_key(text: &str) -> Option<NoiseKey> {
     base16ct::mixed::decode_vec(text).ok()?.try_into().ok()
 }
 
@@ -206,14 +207,14 @@ fn parse(text: &str) -> Option<IdentityKeys> {
 pub(crate) struct AuthenticatedPeer {
     pub node: NodeId,
     /// The secret that both nodes know.
-    pub secret: Secret,
+    pub secret: PresharedKey,
     pub cipher: StatelessTransportState,
 }
 
 /// Performs the connecting side of the handshake, after [`GREETING`] has been sent.
 pub(crate) async fn connect(
     identities: &IdentityStore,
-    secret: Secret,
+    secret: PresharedKey,
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<AuthenticatedPeer, HandshakeError> {
@@ -229,7 +230,7 @@ pub(crate) async fn connect(
 /// Performs the accepting side of the handshake, after [`GREETING`] has been read. The peer must know one of `secrets`.
 pub(crate) async fn accept(
     identities: &IdentityStore,
-    secrets: &[Secret],
+    secrets: &[PresharedKey],
     own_id: NodeId,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<AuthenticatedPeer, HandshakeError> {
@@ -251,8 +252,10 @@ pub(crate) async fn accept(
 
 fn checked(identities: &IdentityStore, noise: &HandshakeState, id: &[u8]) -> Result<NodeId, HandshakeError> {
     let id = NodeId::parse(id).ok_or(HandshakeError::NodeId)?;
-    let key =
-        noise.get_remote_static().and_then(|key| Key::try_from(key).ok()).ok_or(HandshakeError::NodeId)?;
+    let key = noise
+        .get_remote_static()
+        .and_then(|key| NoiseKey::try_from(key).ok())
+        .ok_or(HandshakeError::NodeId)?;
     identities.check(id, &key)?;
     Ok(id)
 }
@@ -332,12 +335,12 @@ mod tests {
         let (mut to_b, mut to_a) = tokio::io::duplex(1 << 16);
         runtime.block_on(async {
             let connecting = async move {
-                let result = connect(a.0, Secret::new(a.2), a.1, &mut to_b).await;
+                let result = connect(a.0, PresharedKey::new(a.2), a.1, &mut to_b).await;
                 drop(to_b);
                 result
             };
             let accepting = async move {
-                let result = accept(b.0, &[Secret::new(b.2)], b.1, &mut to_a).await;
+                let result = accept(b.0, &[PresharedKey::new(b.2)], b.1, &mut to_a).await;
                 drop(to_a);
                 result
             };

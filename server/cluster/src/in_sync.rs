@@ -1,17 +1,17 @@
 //! Applies the state machine's synchronous replication rules to this node's replies and Pub/Sub messages.
 
-use crate::{Cluster, MachineState};
+use crate::{Cluster, LockedClusterState};
 use cluster_bus::NodeId;
 use replication::CommitRule;
-use session::{CommitTicket, HoldOwner};
+use session::{CommitTicket, PauseOwner};
 use std::sync::atomic::Ordering::Relaxed;
-use store::{CommitStatus, Publication};
+use store::{CommitStatus, PublishedMessage};
 
 impl Cluster {
     /// Copies the state machine's rules to the server: which replicas must acknowledge a write, and until when this
     /// node may serve keys. Must run before a change to these rules is announced on the bus.
-    pub(crate) fn follow_commit_rule(&self, core: &mut MachineState) {
-        let MachineState { machine, rule, .. } = core;
+    pub(crate) fn follow_commit_rule(&self, core: &mut LockedClusterState) {
+        let LockedClusterState { machine, rule, .. } = core;
         self.is_synchronous.store(machine.is_synchronous(), Relaxed);
         self.replication.set_standing_in_shard(machine);
         if machine.commit_rule() != rule.as_ref() {
@@ -24,7 +24,7 @@ impl Cluster {
         let must_wait = rule.is_some() && self.replication.record_overstates_durability();
         self.data
             .holds()
-            .defer(HoldOwner::Members, if must_wait { i64::MIN } else { machine.serves_until_ms() });
+            .defer(PauseOwner::Members, if must_wait { i64::MIN } else { machine.serves_until_ms() });
     }
 
     /// Asks the state machine to reevaluate which replicas are in sync. Used on masters with synchronous replication.
@@ -44,7 +44,7 @@ impl Cluster {
     /// Queues Pub/Sub messages for the other nodes. They are sent in order, once the writes up to `ticket` are
     /// committed (acknowledged by the in-sync replicas), so that subscribers never hear of a write that a failover
     /// could undo.
-    pub fn publish_after(&self, ticket: CommitTicket, messages: impl Iterator<Item = Publication>) {
+    pub fn publish_after(&self, ticket: CommitTicket, messages: impl Iterator<Item = PublishedMessage>) {
         self.held_messages.lock().extend(messages.map(|message| (ticket, message)));
         self.publish_committed();
     }
@@ -52,7 +52,7 @@ impl Cluster {
     /// Sends the queued messages whose writes are committed, and discards those whose writes may be lost.
     pub fn publish_committed(&self) {
         let mut held = self.held_messages.lock();
-        while let Some((ticket, Publication { channel, message, is_shard })) = held.front() {
+        while let Some((ticket, PublishedMessage { channel, message, is_shard })) = held.front() {
             match self.data.commits().commit_status(*ticket) {
                 CommitStatus::Committed => {
                     self.with(|machine, cx| machine.publish(cx, channel, message, *is_shard))

@@ -37,32 +37,32 @@ pub use bus::{bind as bind_bus, run as run_bus};
 pub use cluster_bus::{HandoverProgress, RoutingTable as Routing};
 pub use endpoint::{client_kind, endpoint, preferred_endpoint, redirect_target};
 
-use apply::{Decision, DecisionQueue};
+use apply::{DeferredAction, DeferredActionQueue};
 use arc_swap::ArcSwap;
 use bus::BusRequest;
 use cluster_bus::{
-    Action, ClientFacingInfo, Config as BusConfig, Cx as BusCx, Event, LinkId, LogLevel, Machine, NodeId,
-    NodeIp, NodesConf, Seed,
+    BusAction, BusConfig, BusEvent, BusStateMachine, ClientFacingInfo, Cx as BusCx, LinkId, LogLevel, NodeId,
+    NodeIp, NodesConf, SeedHost,
 };
 use conf_file::ConfFile;
 use config::{Config, Identity, NoFailoverMode, ReplicationMode, Settings};
 use identity::IdentityStore;
 use link_states::UnsentBytesByLink;
 use os::work_memory::BUS;
-use os::{Tls, clock, log};
+use os::{ReloadableTlsContext, clock, log};
 use parking_lot::Mutex;
 use queues::{HeaderDeduplicator, OutgoingMessage, QueuedMessage};
-use renewal::{LinkRenewal, LinkSecurity};
+use renewal::{LinkRenewalTracker, LinkSecurity};
 use replication::Replication;
-use saves::SaveState;
-use session::{CommitTicket, Gate, HoldOwner, Mailboxes, PauseScope, SharedHandles, UNTIL_RELEASED};
+use saves::ConfSaveState;
+use session::{CommitTicket, IoThreadGate, Mailboxes, PauseOwner, PauseScope, SharedHandles, UNTIL_RELEASED};
 use stats::Stats;
 use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use store::{Dataset, Publication};
+use store::{Dataset, PublishedMessage};
 use threads::{ComponentMutex, ExclusiveProof};
 use tokio::sync::mpsc as tokio_mpsc;
 
@@ -78,24 +78,24 @@ pub struct Cluster {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     mailboxes: Arc<Mailboxes>,
-    tls: Arc<Tls>,
+    tls: Arc<ReloadableTlsContext>,
     replication: Arc<Replication>,
-    core: ComponentMutex<MachineState>,
+    core: ComponentMutex<LockedClusterState>,
     routing: ArcSwap<Routing>,
     /// Sends socket-related actions to the bus thread.
     to_bus: tokio_mpsc::UnboundedSender<BusRequest>,
     bus_end: Mutex<Option<tokio_mpsc::UnboundedReceiver<BusRequest>>>,
     links: UnsentBytesByLink,
     identities: Arc<IdentityStore>,
-    renewal: Mutex<LinkRenewal>,
+    renewal: Mutex<LinkRenewalTracker>,
     /// The state machine's decisions about the dataset or this node's role, queued until they are applied.
-    decisions: DecisionQueue,
+    decisions: DeferredActionQueue,
     conf: ConfFile,
     /// With synchronous replication, the Pub/Sub messages that are held back from other nodes until the replicas have
     /// acknowledged the preceding writes.
-    held_messages: Mutex<VecDeque<(CommitTicket, Publication)>>,
+    held_messages: Mutex<VecDeque<(CommitTicket, PublishedMessage)>>,
     /// The bus port, fixed at startup. `CONFIG SET port` does not change it.
     bus_port: u16,
     /// The server is still loading its files at startup.
@@ -108,10 +108,10 @@ pub struct Cluster {
 }
 
 /// The state machine, and other state protected by the same lock.
-struct MachineState {
-    machine: Machine,
+struct LockedClusterState {
+    machine: BusStateMachine,
     rng: fastrand::Rng,
-    saves: SaveState,
+    saves: ConfSaveState,
     compactor: HeaderDeduplicator,
     /// The commit rule most recently passed to the server. It names the replicas that must acknowledge a write before
     /// the client gets its reply.
@@ -123,7 +123,7 @@ impl Cluster {
     pub fn open(
         shared: &SharedHandles,
         data: Arc<Dataset>,
-        tls: Arc<Tls>,
+        tls: Arc<ReloadableTlsContext>,
         replication: Arc<Replication>,
     ) -> io::Result<Cluster> {
         let settings = &*shared.config.settings_shared();
@@ -137,19 +137,19 @@ impl Cluster {
         let mut cx = BusCx { now_ms, steady_ms: clock::steady_ms(), rng: &mut rng, out: &mut actions };
         let identities = Arc::new(IdentityStore::open(&conf.path)?);
         let machine = if bytes.is_empty() {
-            Machine::with_id(&mut cx, bus_config(settings, bus_port), identities.own_id())
+            BusStateMachine::with_id(&mut cx, bus_config(settings, bus_port), identities.own_id())
         } else {
             let conf = NodesConf::parse(&bytes, settings.tls.cluster)
                 .map_err(|error| conf_file::corrupted(&conf.path, error))?;
-            Machine::restore(&mut cx, bus_config(settings, bus_port), &conf)
+            BusStateMachine::restore(&mut cx, bus_config(settings, bus_port), &conf)
         };
         let (to_bus, bus_end) = tokio_mpsc::unbounded_channel();
         let routing = machine.routing();
         let has_transfers = machine.transfers().count() > 0;
-        let core = MachineState {
+        let core = LockedClusterState {
             machine,
             rng,
-            saves: SaveState::default(),
+            saves: ConfSaveState::default(),
             compactor: HeaderDeduplicator::default(),
             rule: None,
         };
@@ -169,8 +169,8 @@ impl Cluster {
             bus_end: Mutex::new(Some(bus_end)),
             links: UnsentBytesByLink::default(),
             identities,
-            renewal: Mutex::new(LinkRenewal::new(settings)),
-            decisions: DecisionQueue::default(),
+            renewal: Mutex::new(LinkRenewalTracker::new(settings)),
+            decisions: DeferredActionQueue::default(),
             conf,
             held_messages: Mutex::default(),
             bus_port,
@@ -184,7 +184,7 @@ impl Cluster {
             cluster.conf.save(&core.draft())?;
             cluster.perform(&mut core, actions);
         }
-        cluster.event(Event::Replication(cluster.facts()));
+        cluster.event(BusEvent::Replication(cluster.facts()));
         Ok(cluster)
     }
 
@@ -226,35 +226,39 @@ impl Cluster {
     }
 
     /// Calls `f` with read-only access to the state machine.
-    pub fn view<R>(&self, f: impl FnOnce(&Machine) -> R) -> R {
+    pub fn view<R>(&self, f: impl FnOnce(&BusStateMachine) -> R) -> R {
         f(&self.core.lock().machine)
     }
 
     /// Calls `f` with mutable access to the state machine, then dispatches the resulting actions.
-    pub fn with<R>(&self, f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R) -> R {
+    pub fn with<R>(&self, f: impl FnOnce(&mut BusStateMachine, &mut BusCx<'_>) -> R) -> R {
         let mut core = self.core.lock();
         let result = self.call(&mut core, f);
         while core.saves.set_changes > core.machine.saved_set_changes() {
             let set_changes = core.saves.set_changes;
-            self.call(&mut core, |machine, cx| machine.step(cx, Event::Saved { set_changes }));
+            self.call(&mut core, |machine, cx| machine.step(cx, BusEvent::Saved { set_changes }));
         }
         result
     }
 
-    fn call<R>(&self, core: &mut MachineState, f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R) -> R {
-        let MachineState { machine, rng, .. } = core;
+    fn call<R>(
+        &self,
+        core: &mut LockedClusterState,
+        f: impl FnOnce(&mut BusStateMachine, &mut BusCx<'_>) -> R,
+    ) -> R {
+        let LockedClusterState { machine, rng, .. } = core;
         let mut actions = Vec::new();
         let now_ms = clock::stable_wall_ms();
         let steady_ms = clock::steady_ms();
         let result = f(machine, &mut BusCx { now_ms, steady_ms, rng, out: &mut actions });
-        self.data.holds().defer(HoldOwner::Lease, machine.writes_until_ms());
+        self.data.holds().defer(PauseOwner::Lease, machine.writes_until_ms());
         self.has_transfers.store(machine.transfers().next().is_some(), Ordering::Relaxed);
         self.follow_commit_rule(core);
         self.perform(core, actions);
         result
     }
 
-    pub fn event(&self, event: Event<'_>) {
+    pub fn event(&self, event: BusEvent<'_>) {
         self.with(|machine, cx| machine.step(cx, event));
     }
 
@@ -268,12 +272,12 @@ impl Cluster {
         let table = self.core.lock().machine.routing();
         // If this master needs a lease (a time-limited permission to write), writes wait whenever the lease has
         // expired. Do not make them wait while the cluster is down: they should fail with CLUSTERDOWN instead.
-        self.data.holds().set_writes_held(HoldOwner::Lease, table.needs_lease && table.state_ok);
+        self.data.holds().set_writes_held(PauseOwner::Lease, table.needs_lease && table.state_ok);
         if table.myself().is_master && table.state_ok {
             self.replication.note_serving(proof);
-            self.data.holds().hold(HoldOwner::Members, PauseScope::Keys, UNTIL_RELEASED);
+            self.data.holds().hold(PauseOwner::Members, PauseScope::Keys, UNTIL_RELEASED);
         } else {
-            self.data.holds().release(HoldOwner::Members);
+            self.data.holds().release(PauseOwner::Members);
         }
         let before = self.routing.load();
         self.stats.reset_slots(|slot| before.is_in_my_shard(slot) != table.is_in_my_shard(slot));
@@ -290,7 +294,7 @@ impl Cluster {
     pub fn note_loaded(&self) {
         self.is_starting.store(false, Ordering::Release);
         // Notify the state machine now, because a replica can ask to take over before the next tick.
-        self.event(Event::Replication(self.facts()));
+        self.event(BusEvent::Replication(self.facts()));
     }
 
     pub fn reconfigure(&self, settings: &Settings) {
@@ -303,12 +307,12 @@ impl Cluster {
         }
     }
 
-    fn perform(&self, core: &mut MachineState, actions: Vec<Action>) {
+    fn perform(&self, core: &mut LockedClusterState, actions: Vec<BusAction>) {
         // Caches the last frame and its queued form, because one frame is often sent on several links.
         let mut last = None;
         for action in actions {
             match action {
-                Action::SaveConfig { fsync } => self.request_save(core, fsync),
+                BusAction::SaveConfig { fsync } => self.request_save(core, fsync),
                 _ if core.saves.holds(&action) => self.hold(core, action),
                 _ => self.carry_out(core, action, &mut last),
             }
@@ -319,14 +323,14 @@ impl Cluster {
     /// sending to the bus thread are ignored, because they only occur when the process is exiting.
     fn carry_out(
         &self,
-        core: &mut MachineState,
-        action: Action,
+        core: &mut LockedClusterState,
+        action: BusAction,
         last: &mut Option<(Arc<[u8]>, Arc<OutgoingMessage>)>,
     ) {
         match action {
-            Action::Send { .. } if core.saves.forbids_messages() => {}
-            Action::Log { level, text } => log::line(level_of(level), &text),
-            Action::Send { link, frame } => {
+            BusAction::Send { .. } if core.saves.forbids_messages() => {}
+            BusAction::Log { level, text } => log::line(level_of(level), &text),
+            BusAction::Send { link, frame } => {
                 last.take_if(|(last_frame, _)| !Arc::ptr_eq(last_frame, &frame));
                 let (_, message) =
                     last.get_or_insert_with(|| (frame.clone(), core.compactor.compact(&frame)));
@@ -336,18 +340,18 @@ impl Cluster {
                     QueuedMessage::new(message.clone(), size_of::<BusRequest>()),
                 ));
             }
-            Action::Connect { .. }
-            | Action::Close { .. }
-            | Action::Resolve { .. }
-            | Action::SaveConfig { .. } => {
+            BusAction::Connect { .. }
+            | BusAction::Close { .. }
+            | BusAction::Resolve { .. }
+            | BusAction::SaveConfig { .. } => {
                 let _ = self.to_bus.send(BusRequest::Other(Box::new(action)));
             }
-            Action::DeleteSlotKeys { ref slots, was_postponed } => {
-                self.decisions.add(Decision::KeepFiles { slots: slots.clone(), was_postponed });
-                self.decisions.add(Decision::Action(action));
+            BusAction::DeleteSlotKeys { ref slots, was_postponed } => {
+                self.decisions.add(DeferredAction::KeepFiles { slots: slots.clone(), was_postponed });
+                self.decisions.add(DeferredAction::Action(action));
             }
             // `DeliverPublish` never reaches this arm, because `Bus::receive` removes it from the action list first.
-            other => self.decisions.add(Decision::Action(other)),
+            other => self.decisions.add(DeferredAction::Action(other)),
         }
     }
 }
@@ -422,7 +426,7 @@ fn bus_config(settings: &Settings, bus_port: u16) -> BusConfig {
         blacklist_ttl_ms: settings.cluster_blacklist_ttl_seconds.saturating_mul(1000).min(TIME_MAX_MS),
         manual_failover_timeout_ms: settings.cluster_manual_failover_timeout_ms,
         shows_open_slots_of_master: settings.identity == Identity::Valkey,
-        seeds: settings.cluster_seeds.split_ascii_whitespace().filter_map(Seed::parse).collect(),
+        seeds: settings.cluster_seeds.split_ascii_whitespace().filter_map(SeedHost::parse).collect(),
         speaks_like_redis: false,
     }
 }

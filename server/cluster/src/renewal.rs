@@ -10,7 +10,7 @@
 //! A *probe* is a trial handshake that checks whether the peer has the new settings too. The state machine reopens
 //! closed links on its next tick.
 
-use crate::identity::Secret;
+use crate::identity::PresharedKey;
 use cluster_bus::{LinkId, NodeId};
 use config::{ClusterAuth, Settings};
 use std::collections::HashMap;
@@ -26,7 +26,7 @@ const PROBE_PAUSE_MS: (i64, i64) = (2000, 60 * 60 * 1000);
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct LinkSecurity {
     /// The secret that both nodes know. `None` without authentication.
-    pub secret: Option<Secret>,
+    pub secret: Option<PresharedKey>,
     pub has_tls: bool,
 }
 
@@ -34,7 +34,7 @@ pub struct LinkSecurity {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct SecurityPolicy {
     /// The accepted secrets, the preferred one first.
-    pub secrets: Vec<Secret>,
+    pub secrets: Vec<PresharedKey>,
     pub has_tls: bool,
     pub is_auth_required: bool,
 }
@@ -48,10 +48,10 @@ impl SecurityPolicy {
         // Enable authentication only with a secret or TLS certificates. With neither, anyone could authenticate under
         // any number of node IDs.
         if has_tls || !secret.is_empty() {
-            secrets.push(Secret::new(secret));
+            secrets.push(PresharedKey::new(secret));
         }
         if !old.is_empty() {
-            secrets.push(Secret::new(old));
+            secrets.push(PresharedKey::new(old));
         }
         let is_auth_required = match settings.cluster_auth {
             ClusterAuth::Auto => !secret.is_empty(),
@@ -62,7 +62,7 @@ impl SecurityPolicy {
     }
 
     /// Returns the secrets to try, followed by `None` if unauthenticated links are allowed.
-    pub(crate) fn auth_methods(&self) -> impl Iterator<Item = Option<Secret>> {
+    pub(crate) fn auth_methods(&self) -> impl Iterator<Item = Option<PresharedKey>> {
         self.secrets.iter().copied().map(Some).chain((!self.is_auth_required).then_some(None))
     }
 
@@ -102,7 +102,7 @@ pub(crate) struct RenewalActions {
 }
 
 /// Tracks the open links, and finds those that do not match the current security settings.
-pub(crate) struct LinkRenewal {
+pub(crate) struct LinkRenewalTracker {
     policy: SecurityPolicy,
     auth: ClusterAuth,
     /// Links that the policy forbids are kept until this time.
@@ -112,11 +112,11 @@ pub(crate) struct LinkRenewal {
     is_settled: bool,
 }
 
-impl LinkRenewal {
-    pub(crate) fn new(settings: &Settings) -> LinkRenewal {
+impl LinkRenewalTracker {
+    pub(crate) fn new(settings: &Settings) -> LinkRenewalTracker {
         let policy = SecurityPolicy::new(settings);
         let auth = settings.cluster_auth;
-        LinkRenewal { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
+        LinkRenewalTracker { policy, auth, grace_until_ms: i64::MIN, links: HashMap::new(), is_settled: true }
     }
 
     /// Applies the settings after CONFIG SET. A new secret or TLS mode starts the grace period, and any other security
@@ -237,13 +237,14 @@ mod tests {
     }
 
     fn proof(secret: &str) -> LinkSecurity {
-        LinkSecurity { secret: Some(Secret::new(secret)), has_tls: false }
+        LinkSecurity { secret: Some(PresharedKey::new(secret)), has_tls: false }
     }
 
     /// Returns a node with both links to another one, whose secret has changed from `a` to `b` at the time 0.
-    fn after_change(auth: ClusterAuth) -> (LinkRenewal, NodeId, [LinkId; 2]) {
+    fn after_change(auth: ClusterAuth) -> (LinkRenewalTracker, NodeId, [LinkId; 2]) {
         let node = NodeId::random(&mut fastrand::Rng::with_seed(1));
-        let (mut renewal, links) = (LinkRenewal::new(&settings("a", auth)), [1, 2].map(LinkId::incoming));
+        let (mut renewal, links) =
+            (LinkRenewalTracker::new(&settings("a", auth)), [1, 2].map(LinkId::incoming));
         renewal.add(links[0], Some(node), proof("a"), Some(ADDRESS), 0);
         renewal.add(links[1], Some(node), proof("a"), None, 0);
         assert_eq!(renewal.tick(GRACE_MS), RenewalActions::default());

@@ -8,9 +8,9 @@
 //! until the save finishes. Messages about leases (a master's time-limited permission to serve) are still sent.
 
 use crate::conf_file::ConfDraft;
-use crate::{Cluster, MachineState};
+use crate::{Cluster, LockedClusterState};
 use cluster_bus::wire::ShortMessage;
-use cluster_bus::{Action, Cx as BusCx, Machine};
+use cluster_bus::{BusAction, BusStateMachine, Cx as BusCx};
 use os::log;
 use session::{ClientMode, Session};
 use std::collections::VecDeque;
@@ -22,7 +22,7 @@ const HELD_MAX_BYTES: usize = 8 << 20;
 
 /// The progress of saving nodes.conf. Each version of the file is a *draft*, identified by a serial number.
 #[derive(Default)]
-pub(crate) struct SaveState {
+pub(crate) struct ConfSaveState {
     drafted: u64,
     /// The serial number of the latest draft whose save has finished, successfully or not.
     ended: u64,
@@ -30,7 +30,7 @@ pub(crate) struct SaveState {
     /// saved.
     awaited: u64,
     /// The actions being held back, each with the serial number of the draft that must be saved first.
-    held: VecDeque<(u64, Action)>,
+    held: VecDeque<(u64, BusAction)>,
     held_bytes: usize,
     /// Another save is needed: the state has changed since the last draft, or that draft was left without an fsync.
     is_behind: bool,
@@ -46,7 +46,7 @@ pub(crate) struct SaveState {
     is_bus_polling: bool,
 }
 
-impl SaveState {
+impl ConfSaveState {
     pub(crate) fn is_awaited(&self) -> bool {
         self.ended < self.awaited
     }
@@ -56,26 +56,26 @@ impl SaveState {
     }
 
     /// Whether an action must wait for a save.
-    pub(crate) fn holds(&self, action: &Action) -> bool {
+    pub(crate) fn holds(&self, action: &BusAction) -> bool {
         self.is_awaited()
             && match action {
-                Action::Send { frame, .. } => ShortMessage::decode(frame).is_none_or(|message| {
+                BusAction::Send { frame, .. } => ShortMessage::decode(frame).is_none_or(|message| {
                     matches!(message, ShortMessage::Offset { .. } | ShortMessage::HandOver { .. })
                 }),
-                Action::Log { .. }
-                | Action::Connect { .. }
-                | Action::Close { .. }
-                | Action::Resolve { .. } => false,
+                BusAction::Log { .. }
+                | BusAction::Connect { .. }
+                | BusAction::Close { .. }
+                | BusAction::Resolve { .. } => false,
                 _ => true,
             }
     }
 }
 
-fn bytes_of(action: &Action) -> usize {
-    size_of::<Action>() + if let Action::Send { frame, .. } = action { frame.len() } else { 0 }
+fn bytes_of(action: &BusAction) -> usize {
+    size_of::<BusAction>() + if let BusAction::Send { frame, .. } = action { frame.len() } else { 0 }
 }
 
-impl MachineState {
+impl LockedClusterState {
     fn is_save_awaited(&self) -> bool {
         self.saves.is_awaited() || self.machine.set_changes() > self.saves.set_changes
     }
@@ -108,11 +108,11 @@ impl Cluster {
     pub fn change_for<R>(
         &self,
         session: &mut Session,
-        f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R,
+        f: impl FnOnce(&mut BusStateMachine, &mut BusCx<'_>) -> R,
     ) -> R {
         self.with(|machine, cx| {
             let result = f(machine, cx);
-            if cx.out.iter().any(|action| matches!(action, Action::SaveConfig { .. })) {
+            if cx.out.iter().any(|action| matches!(action, BusAction::SaveConfig { .. })) {
                 session.switch(ClientMode::ChangedCluster, true);
             }
             result
@@ -162,8 +162,8 @@ impl Cluster {
         }
     }
 
-    /// Handles [`Action::SaveConfig`].
-    pub(crate) fn request_save(&self, core: &mut MachineState, fsync: bool) {
+    /// Handles [`BusAction::SaveConfig`].
+    pub(crate) fn request_save(&self, core: &mut LockedClusterState, fsync: bool) {
         if fsync {
             core.saves.awaited = core.saves.drafted + 1;
         }
@@ -174,11 +174,11 @@ impl Cluster {
         // waiting for the save. This keeps every CLUSTER SETSLOT in a pipeline from waking the thread.
         let is_known = std::mem::replace(&mut core.saves.is_behind, true) && core.saves.is_bus_polling;
         if !is_known || core.is_save_awaited() {
-            self.carry_out(core, Action::SaveConfig { fsync }, &mut None);
+            self.carry_out(core, BusAction::SaveConfig { fsync }, &mut None);
         }
     }
 
-    pub(crate) fn hold(&self, core: &mut MachineState, action: Action) {
+    pub(crate) fn hold(&self, core: &mut LockedClusterState, action: BusAction) {
         let saves = &mut core.saves;
         saves.held_bytes += bytes_of(&action);
         saves.held.push_back((saves.awaited, action));
@@ -187,12 +187,12 @@ impl Cluster {
         }
     }
 
-    fn save_locked(&self, core: &mut MachineState) {
+    fn save_locked(&self, core: &mut LockedClusterState) {
         let draft = core.draft();
         self.note_saved(core, &draft, &self.conf.save(&draft));
     }
 
-    fn note_saved(&self, core: &mut MachineState, draft: &ConfDraft, result: &io::Result<()>) {
+    fn note_saved(&self, core: &mut LockedClusterState, draft: &ConfDraft, result: &io::Result<()>) {
         let saves = &mut core.saves;
         match result {
             Ok(()) => {

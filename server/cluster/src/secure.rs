@@ -13,7 +13,7 @@
 //! authentication method that its [`SecurityPolicy`] allows.
 
 use crate::Cluster;
-use crate::identity::{self, AuthenticatedPeer, GREETING, HandshakeError, IdentityStore, Secret};
+use crate::identity::{self, AuthenticatedPeer, GREETING, HandshakeError, IdentityStore, PresharedKey};
 use crate::renewal::{LinkSecurity, SecurityPolicy};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::{NodeId, NodeIp};
@@ -35,13 +35,13 @@ use transport::context::BUS_PROTOCOLS;
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// A connected socket, with or without TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> LinkStream for T {}
 
 /// A link that is ready for messages.
 pub(crate) struct EstablishedLink {
-    pub stream: Box<dyn Stream>,
+    pub stream: Box<dyn LinkStream>,
     pub ends: SocketAddrs,
     /// `None` for an unauthenticated peer, such as Redis or Valkey.
     pub peer: Option<AuthenticatedPeer>,
@@ -81,9 +81,9 @@ pub(crate) enum LinkError {
 /// themselves. If authentication is optional, this node therefore selects no ALPN protocol on such a peer's next
 /// connection. The peer then takes this node for Redis, and skips authentication.
 #[derive(Default)]
-pub(crate) struct FailedAddresses(Mutex<HashSet<IpAddr>>);
+pub(crate) struct TlsFailedAddresses(Mutex<HashSet<IpAddr>>);
 
-impl FailedAddresses {
+impl TlsFailedAddresses {
     const MOST: usize = 1024;
 
     fn add(&self, ip: IpAddr) {
@@ -133,17 +133,17 @@ impl LinkOpener {
         result
     }
 
-    async fn connect_with(&self, stream: BusSocket, secret: Option<Secret>) -> LinkResult {
+    async fn connect_with(&self, stream: BusSocket, secret: Option<PresharedKey>) -> LinkResult {
         let ends = stream.ends;
         let (mut stream, secret) = match &self.tls {
             None if self.policy.has_tls => return Err(LinkError::NoTls),
-            None => (Box::new(stream) as Box<dyn Stream>, secret),
+            None => (Box::new(stream) as Box<dyn LinkStream>, secret),
             Some((client, _)) => {
                 let name = ends.peer.ip().into();
                 let stream = TlsConnector::from(client.clone()).connect(name, stream).await;
                 let stream = stream.map_err(transport::explained)?;
                 let is_balas = stream.get_ref().1.alpn_protocol().is_some();
-                (Box::new(stream) as Box<dyn Stream>, secret.filter(|_| is_balas))
+                (Box::new(stream) as Box<dyn LinkStream>, secret.filter(|_| is_balas))
             }
         };
         let mut peer = None;
@@ -158,7 +158,7 @@ impl LinkOpener {
     }
 
     /// Opens a link on a socket that this node has accepted.
-    pub(crate) async fn accept(&self, stream: BusSocket, failed: &FailedAddresses) -> LinkResult {
+    pub(crate) async fn accept(&self, stream: BusSocket, failed: &TlsFailedAddresses) -> LinkResult {
         let ends = stream.ends;
         match &self.tls {
             None if self.policy.has_tls => Err(LinkError::NoTls),
@@ -171,7 +171,7 @@ impl LinkOpener {
         &self,
         stream: BusSocket,
         mut config: Arc<ServerConfig>,
-        failed: &FailedAddresses,
+        failed: &TlsFailedAddresses,
     ) -> LinkResult {
         let ends = stream.ends;
         let ip = ends.peer.ip();
@@ -192,7 +192,7 @@ impl LinkOpener {
     }
 
     /// Detects whether the connecting node wants to authenticate, and if so performs the handshake.
-    async fn identify(&self, mut stream: Box<dyn Stream>, ends: SocketAddrs) -> LinkResult {
+    async fn identify(&self, mut stream: Box<dyn LinkStream>, ends: SocketAddrs) -> LinkResult {
         let SecurityPolicy { secrets, has_tls, is_auth_required } = &self.policy;
         let mut first = vec![0; GREETING.len()];
         stream.read_exact(&mut first).await?;

@@ -1,22 +1,22 @@
 //! Command documentation for COMMAND and COMMAND DOCS. It does not affect execution.
 
 /// The documentation of a command.
-pub struct Docs {
+pub struct CommandDocs {
     pub summary: &'static str,
     pub since: &'static str,
     /// `None` if the command has no meaningful time complexity.
     pub complexity: Option<&'static str>,
     /// The argument syntax. Empty if the command takes no arguments.
     pub syntax: &'static str,
-    pub tips: &'static [Tip],
+    pub tips: &'static [CommandTip],
     pub deprecated: Option<Deprecation>,
     /// Whether the command is for internal use. Reported as the `syscmd` doc flag.
     pub is_internal: bool,
 }
 
-impl Docs {
+impl CommandDocs {
     /// The documentation that a new `Row` starts with. The required fields are empty and must be filled in.
-    pub(crate) const BLANK: Docs = Docs {
+    pub(crate) const BLANK: CommandDocs = CommandDocs {
         summary: "",
         since: "",
         complexity: Some(""),
@@ -36,7 +36,7 @@ pub struct Deprecation {
 /// A command tip: how clients and proxies can spread a command over a cluster and combine its replies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str)]
-pub enum Tip {
+pub enum CommandTip {
     #[strum(serialize = "nondeterministic_output")]
     NondeterministicOutput,
     #[strum(serialize = "nondeterministic_output_order")]

@@ -8,20 +8,20 @@ pub type DbSlot = (usize, Slot);
 
 /// The slots of a command's keys.
 #[derive(Clone, Copy)]
-pub enum SlotTarget {
+pub enum CommandSlots {
     None,
     One(Slot),
     /// The slots must be determined key by key.
     Keys,
 }
 
-impl SlotTarget {
+impl CommandSlots {
     /// Returns the slot that all of the command's keys share, if it is known.
     #[inline]
     pub fn slot(self) -> Option<Slot> {
         match self {
-            SlotTarget::One(slot) => Some(slot),
-            SlotTarget::None | SlotTarget::Keys => None,
+            CommandSlots::One(slot) => Some(slot),
+            CommandSlots::None | CommandSlots::Keys => None,
         }
     }
 }

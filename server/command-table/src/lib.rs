@@ -1,6 +1,6 @@
 //! Command metadata: names, arity, flags, keys and documentation. The handlers are in the `commands` crate.
 //!
-//! Start with [`Row`], which declares one command, and its [`Spec`], which drives checks and routing. At startup, the
+//! Start with [`CommandRow`], which declares one command, and its [`CommandDefinition`], which drives checks and routing. At startup, the
 //! server passes all rows to [`register`]. After that, [`table()`] returns the [`CommandTable`], which looks up a
 //! [`Command`] by name.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -27,11 +27,12 @@ pub mod secrets;
 mod spec;
 mod table;
 
-pub use docs::Tip;
-pub use key_slots::{DbSlot, SlotTarget, collect_slots};
-pub use row::Row;
+pub use docs::CommandTip;
+pub use key_slots::{CommandSlots, DbSlot, collect_slots};
+pub use row::CommandRow;
 pub use spec::{
-    Acl, BeginSearch, ChannelSpec, DatabaseSpec, FindKeys, Flags, Group, KeyFlags, KeySpec, Spec,
+    Acl, BeginSearch, ChannelSpec, CommandDefinition, CommandGroup, DatabaseSpec, FindKeys, Flags, KeyFlags,
+    KeySpec,
 };
 pub use table::{
     Command, CommandTable, ProcessMode, SHORT_NAME_MAX, check_renames, is_command, prepare, register, table,

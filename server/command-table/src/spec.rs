@@ -146,7 +146,7 @@ impl KeyFlags {
 /// The group in COMMAND DOCS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum Group {
+pub enum CommandGroup {
     Generic,
     String,
     List,
@@ -168,9 +168,9 @@ pub enum Group {
     Module(Module),
 }
 
-impl Group {
+impl CommandGroup {
     pub fn module(self) -> Option<Module> {
-        if let Group::Module(module) = self { Some(module) } else { None }
+        if let CommandGroup::Module(module) = self { Some(module) } else { None }
     }
 }
 
@@ -340,7 +340,7 @@ pub enum DatabaseSpec {
 pub struct KeySpecMismatch;
 
 /// The definition of a command, without its handler and its documentation.
-pub struct Spec {
+pub struct CommandDefinition {
     /// The lowercase name. A subcommand's name does not include its container.
     pub name: &'static str,
     /// The number of arguments, including the command name. `-N` means at least `N`.
@@ -360,11 +360,11 @@ pub struct Spec {
     pub channels: Option<ChannelSpec>,
     pub databases: DatabaseSpec,
     pub acl: Acl,
-    pub group: Group,
+    pub group: CommandGroup,
     pub secrets: SecretArgs,
 }
 
-impl Spec {
+impl CommandDefinition {
     #[inline]
     pub fn arity_fits(&self, argv: Argv<'_>) -> bool {
         let count = self.arity.unsigned_abs() as usize;
@@ -396,7 +396,7 @@ impl Spec {
         Ok(())
     }
 
-    /// Like [`Spec::each_key`], including shard channels, which are routed like keys.
+    /// Like [`CommandDefinition::each_key`], including shard channels, which are routed like keys.
     pub fn each_routed(&self, argv: Argv<'_>, mut f: impl FnMut(usize)) -> Result<(), KeySpecMismatch> {
         for spec in self.keys.iter().filter(|spec| spec.flags.contains(KeyFlags::NOT_KEY)) {
             spec.each(argv, &mut |pos| f(pos))?;

@@ -1,17 +1,17 @@
 //! The table of all commands.
 
-use crate::docs::Docs;
-use crate::row::Row;
-use crate::spec::{Flags, Spec};
+use crate::docs::CommandDocs;
+use crate::row::CommandRow;
+use crate::spec::{CommandDefinition, Flags};
 use foldhash::HashMap;
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
 use std::sync::OnceLock;
 
-/// A command or subcommand, with the data derived from its `Row` declaration.
+/// A command or subcommand, with the data derived from its `CommandRow` declaration.
 pub struct Command {
-    pub spec: &'static Spec,
-    pub docs: &'static Docs,
+    pub spec: &'static CommandDefinition,
+    pub docs: &'static CommandDocs,
     /// The name that clients use, after applying `rename-command`.
     pub name: Box<str>,
     /// The original name. A subcommand includes its container, as in `config|get`.
@@ -22,7 +22,7 @@ pub struct Command {
     /// The only key is argument 1. This is the case for most commands.
     pub one_key_first: bool,
     /// The parent command, if this is a subcommand.
-    pub container: Option<&'static Spec>,
+    pub container: Option<&'static CommandDefinition>,
     /// The name packed into an integer by [`fold`], if it consists of at most eight letters.
     folded: Option<u64>,
 }
@@ -36,7 +36,11 @@ fn fold(name: &[u8]) -> Option<u64> {
 }
 
 impl Command {
-    fn new(entry: &RowMetadata, container: Option<&'static Spec>, next_id: &mut usize) -> Command {
+    fn new(
+        entry: &RowMetadata,
+        container: Option<&'static CommandDefinition>,
+        next_id: &mut usize,
+    ) -> Command {
         use super::spec::{BeginSearch, FindKeys, KeyFlags};
         let spec = entry.spec;
         let full_name =
@@ -127,7 +131,7 @@ impl ProcessMode {
 }
 
 impl CommandTable {
-    pub fn new(mode: ProcessMode, renames: &[Rename]) -> CommandTable {
+    pub fn new(mode: ProcessMode, renames: &[CommandRename]) -> CommandTable {
         let mut count = 0;
         let mut commands: Vec<Command> =
             registered().iter().map(|entry| Command::new(entry, None, &mut count)).collect();
@@ -229,13 +233,13 @@ impl CommandTable {
 
 /// A row of a command table without its handler.
 struct RowMetadata {
-    spec: &'static Spec,
-    docs: &'static Docs,
+    spec: &'static CommandDefinition,
+    docs: &'static CommandDocs,
     subcommands: Vec<RowMetadata>,
 }
 
 impl RowMetadata {
-    fn of<H: Copy>(row: &'static Row<H>) -> RowMetadata {
+    fn of<H: Copy>(row: &'static CommandRow<H>) -> RowMetadata {
         RowMetadata {
             spec: &row.spec,
             docs: &row.docs,
@@ -254,16 +258,16 @@ fn registered() -> &'static [RowMetadata] {
 /// container.
 ///
 /// Requires: called before [`table`].
-pub fn register<H: Copy>(families: &[&'static [Row<H>]]) {
+pub fn register<H: Copy>(families: &[&'static [CommandRow<H>]]) {
     REGISTERED
         .get_or_init(|| families.iter().flat_map(|family| family.iter()).map(RowMetadata::of).collect());
 }
 
 /// A `rename-command` directive: the old and new names, in lowercase. An empty new name disables the command.
-type Rename = (String, String);
+type CommandRename = (String, String);
 
 /// The mode and the `rename-command` entries, stored by [`prepare`] until the table is built.
-static CHANGES: OnceLock<(ProcessMode, Vec<Rename>)> = OnceLock::new();
+static CHANGES: OnceLock<(ProcessMode, Vec<CommandRename>)> = OnceLock::new();
 
 /// Returns the command table.
 pub fn table() -> &'static CommandTable {
@@ -277,7 +281,7 @@ pub fn table() -> &'static CommandTable {
 /// Sets the mode and the renames that the command table will be built with.
 ///
 /// Requires: [`check_renames`] has accepted the names. Called once, before [`table`].
-pub fn prepare(mode: ProcessMode, renames: &[Rename]) -> Result<(), String> {
+pub fn prepare(mode: ProcessMode, renames: &[CommandRename]) -> Result<(), String> {
     CHANGES.set((mode, renames.to_vec())).map_err(|_| "rename-command comes too late".to_owned())
 }
 
@@ -287,7 +291,7 @@ pub fn is_command(name: &str) -> bool {
 }
 
 /// Checks that `renames` can be applied in order. All names must be lowercase.
-pub fn check_renames(renames: &[Rename]) -> Result<(), String> {
+pub fn check_renames(renames: &[CommandRename]) -> Result<(), String> {
     for (i, (old, new)) in renames.iter().enumerate() {
         if !is_command(old) || renames[..i].iter().any(|(other, _)| other == old) {
             return Err("No such command in rename-command".into());

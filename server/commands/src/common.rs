@@ -14,7 +14,7 @@ pub(crate) mod prelude {
     pub(crate) use super::row;
     pub(crate) use crate::exec::Cx;
     pub(crate) use crate::exec::handlers::{CommandSpec, HandlerResult};
-    pub(crate) use command_table::Tip;
+    pub(crate) use command_table::CommandTip;
     pub(crate) use command_table::{DatabaseSpec, KeySpec};
     pub(crate) use config::{EventClasses, Identity};
     pub(crate) use keyspace::{Entry, NewValue, Object, Type, ValueRef};
@@ -28,17 +28,17 @@ use keyspace::listpack::Element;
 use keyspace::types::number::{append_double, parse_double};
 use os::clock;
 use protocol::number::parse_i64;
-use protocol::{Module, Reply, Resp, glob};
+use protocol::{Module, ReplyWriter, RespVersion, glob};
 
 /// Replies with an element of a collection as a bulk string.
 #[inline]
-pub(crate) fn element(reply: &mut Reply<'_>, element: Element<'_>) {
+pub(crate) fn element(reply: &mut ReplyWriter<'_>, element: Element<'_>) {
     reply.bulk(element.text(&mut itoa::Buffer::new()));
 }
 
 /// Replies with the score of a sorted set's member.
 #[inline]
-pub(crate) fn score(reply: &mut Reply<'_>, score: f64) {
+pub(crate) fn score(reply: &mut ReplyWriter<'_>, score: f64) {
     let mut text = Vec::with_capacity(24);
     append_double(&mut text, score);
     reply.double_text(&text);
@@ -124,16 +124,16 @@ pub(crate) fn deadline(timeout_ms: i64, now_ms: i64) -> Result<Option<i64>, Repl
 }
 
 /// The options of HRANDFIELD and ZRANDMEMBER.
-pub(crate) struct RandomOptions {
+pub(crate) struct RandomMemberOptions {
     pub count: i64,
     /// WITHVALUES or WITHSCORES.
     pub pairs: bool,
 }
 
-impl RandomOptions {
+impl RandomMemberOptions {
     /// Reads the options; `word` is WITHVALUES or WITHSCORES. Returns `None` if there is no count: the reply
     /// is then a single element, not an array.
-    pub(crate) fn parse(args: &mut Args<'_>, word: &str) -> Result<Option<RandomOptions>, ReplyError> {
+    pub(crate) fn parse(args: &mut Args<'_>, word: &str) -> Result<Option<RandomMemberOptions>, ReplyError> {
         if args.is_empty() {
             return Ok(None);
         }
@@ -143,17 +143,17 @@ impl RandomOptions {
         if pairs && !(-i64::MAX / 2..=i64::MAX / 2).contains(&count) {
             return Err(ReplyError::OUT_OF_RANGE);
         }
-        Ok(Some(RandomOptions { count, pairs }))
+        Ok(Some(RandomMemberOptions { count, pairs }))
     }
 
     /// Writes the array header for `len` elements. In RESP2 a pair is two elements of that array.
-    pub(crate) fn head(&self, reply: &mut Reply<'_>, len: usize) {
-        reply.array(if self.pairs && reply.resp == Resp::V2 { 2 * len } else { len });
+    pub(crate) fn head(&self, reply: &mut ReplyWriter<'_>, len: usize) {
+        reply.array(if self.pairs && reply.resp == RespVersion::V2 { 2 * len } else { len });
     }
 
     /// Writes the array header of one pair, which only RESP3 has.
-    pub(crate) fn pair(&self, reply: &mut Reply<'_>) {
-        if self.pairs && reply.resp == Resp::V3 {
+    pub(crate) fn pair(&self, reply: &mut ReplyWriter<'_>) {
+        if self.pairs && reply.resp == RespVersion::V3 {
             reply.array(2);
         }
     }
@@ -162,9 +162,9 @@ impl RandomOptions {
 /// Calls `write` in batches to reply with `count` random elements. Stops early if the reply would exceed its size
 /// limit.
 pub(crate) fn random_rounds(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     count: usize,
-    mut write: impl FnMut(&mut Reply<'_>, usize),
+    mut write: impl FnMut(&mut ReplyWriter<'_>, usize),
 ) {
     const ROUND: usize = 1024;
     let mut left = count;
@@ -177,7 +177,11 @@ pub(crate) fn random_rounds(
 /// Returns the patterns of the keys that the client may read with this command, or `None` for all keys.
 pub(crate) fn readable_patterns(cx: &Cx<'_>, args: &Args<'_>) -> Option<Vec<Box<[u8]>>> {
     let scope = database_scope(&cx.server.config, cx.session);
-    restricted_user(cx.session)?.rules().readable_patterns(&acl::Call::new(cx.command, args.argv(), scope))
+    restricted_user(cx.session)?.rules().readable_patterns(&acl::CommandToCheck::new(
+        cx.command,
+        args.argv(),
+        scope,
+    ))
 }
 
 /// Reads the cursor of a SCAN command. The syntax is that of C's `strtoul`, but leading whitespace is rejected.
@@ -201,7 +205,7 @@ pub(crate) fn scan_cursor(args: &mut Args<'_>) -> Result<u64, ReplyError> {
 
 /// The kind of elements that a SCAN command iterates over. It determines the available options.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ScanTarget {
+pub(crate) enum ScanElementKind {
     Keys,
     /// The fields of a hash.
     Fields,
@@ -224,13 +228,13 @@ pub(crate) struct ScanOptions<'a> {
 impl<'a> ScanOptions<'a> {
     pub(crate) fn parse(
         args: &mut Args<'a>,
-        scanned: ScanTarget,
+        scanned: ScanElementKind,
         identity: Identity,
     ) -> Result<ScanOptions<'a>, ReplyError> {
         let mut options = ScanOptions { count: 10, pattern: None, type_name: None, only_names: false };
         while !args.is_empty() {
             if args.flag("NOVALUES") {
-                if scanned != ScanTarget::Fields {
+                if scanned != ScanElementKind::Fields {
                     return Err(ReplyError::fixed("ERR NOVALUES option can only be used in HSCAN"));
                 }
                 options.only_names = true;
@@ -238,7 +242,7 @@ impl<'a> ScanOptions<'a> {
             }
             if args.flag("NOSCORES") {
                 match (scanned, identity) {
-                    (ScanTarget::Scored, _) => options.only_names = true,
+                    (ScanElementKind::Scored, _) => options.only_names = true,
                     (_, Identity::Redis) => return Err(ReplyError::SYNTAX),
                     _ => return Err(ReplyError::fixed("ERR NOSCORES option can only be used in ZSCAN")),
                 }
@@ -252,7 +256,7 @@ impl<'a> ScanOptions<'a> {
                 options.count = usize::try_from(count).ok().filter(|&n| n > 0).ok_or(ReplyError::SYNTAX)?;
             } else if args.flag("MATCH") {
                 options.pattern = Some(args.bytes()?);
-            } else if scanned == ScanTarget::Keys && args.flag("TYPE") {
+            } else if scanned == ScanElementKind::Keys && args.flag("TYPE") {
                 options.type_name = Some(type_name(args, identity)?);
             } else {
                 return Err(ReplyError::SYNTAX);
@@ -299,7 +303,7 @@ impl ScanPage<'_> {
     }
 
     pub(crate) fn push(&mut self, item: Element<'_>) {
-        element(&mut Reply::new(&mut self.encoded, Resp::V2), item);
+        element(&mut ReplyWriter::new(&mut self.encoded, RespVersion::V2), item);
         self.items += 1;
     }
 }
@@ -307,7 +311,7 @@ impl ScanPage<'_> {
 /// Replies to HSCAN, SSCAN or ZSCAN. `visit` passes the elements at a cursor to [`ScanPage::offer`], and returns the
 /// next cursor.
 pub(crate) fn reply_scan(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     options: &ScanOptions<'_>,
     mut cursor: u64,
     mut visit: impl FnMut(u64, &mut ScanPage<'_>) -> u64,
@@ -325,7 +329,7 @@ pub(crate) fn reply_scan(
 
 /// Writes the reply to a SCAN command: the next cursor and an array. `found` holds the array's RESP-encoded elements,
 /// and `items` is their count.
-pub(crate) fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, found: &[u8]) {
+pub(crate) fn reply_cursor(reply: &mut ReplyWriter<'_>, cursor: u64, items: usize, found: &[u8]) {
     reply.array(2);
     reply.bulk(cursor.to_string().as_bytes());
     reply.array(items);
@@ -333,7 +337,7 @@ pub(crate) fn reply_cursor(reply: &mut Reply<'_>, cursor: u64, items: usize, fou
 }
 
 /// Replies to HSCAN, SSCAN or ZSCAN of a key that does not exist.
-pub(crate) fn reply_empty_scan(reply: &mut Reply<'_>) {
+pub(crate) fn reply_empty_scan(reply: &mut ReplyWriter<'_>) {
     reply_cursor(reply, 0, 0, b"");
 }
 

@@ -1,7 +1,7 @@
 //! Command handlers, and the executor that checks and runs them.
 //!
 //! Start with [`Executor::execute`]. Each IO thread has an [`Executor`], which takes an [`Invocation`], runs it against
-//! the server state captured in a [`Batch`], and returns an [`Outcome`]. [`Loader`] loads the AOF or RDB file at
+//! the server state captured in a [`BatchContext`], and returns an [`ExecutionOutcome`]. [`DataDirLoader`] loads the AOF or RDB file at
 //! startup, and [`Metrics`] holds the values reported by INFO and to Prometheus. Call [`register`] before using any of
 //! them.
 //!
@@ -22,17 +22,20 @@ mod metrics;
 mod admin;
 
 pub use admin::introspection::all_docs;
-pub use admin::introspection::syntax::{Argument, ArgumentKind, arguments_of};
+pub use admin::introspection::syntax::{ArgumentDoc, ArgumentKind, arguments_of};
 pub use exec::cx::BusyScriptResponder;
-pub use exec::permissions::{WrongPassword, check_password, check_permission_now};
-pub use exec::replay::Loader;
+pub use exec::permissions::{WrongPasswordError, check_password, check_permission_now};
+pub use exec::replay::DataDirLoader;
 pub use exec::reply_limit::note_disconnection;
 pub use exec::usage::CommandSizes;
 pub use exec::writes::{WriteRefusal, check_now as check_writes};
-pub use exec::{Batch, Executor, Invocation, Outcome, Replies, ServerConditions, SpecialAccess};
+pub use exec::{
+    BatchContext, ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ServerConditions,
+    ThreadCapabilities,
+};
 pub use metrics::Metrics;
 pub use metrics::declare::{
-    InfoExposure, Metric, MetricGroup, MetricKind, MetricVisitor, PrometheusExposure, Value,
+    InfoExposure, MetricDescriptor, MetricGroup, MetricKind, MetricValue, MetricVisitor, PrometheusExposure,
 };
 pub use metrics::values::CallTotals;
 

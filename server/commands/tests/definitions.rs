@@ -7,26 +7,26 @@ fn register() {
 
 mod users {
     use acl::DenialReason;
-    use acl::{RuleError, Rules, merge_selectors};
+    use acl::{AclRules, RuleError, merge_selectors};
     use command_table::table;
     use protocol::ArgVec;
 
-    fn rules(text: &str) -> Rules {
+    fn rules(text: &str) -> AclRules {
         let words: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();
-        let mut rules = Rules::new(false);
+        let mut rules = AclRules::new(false);
         for rule in merge_selectors(&words).unwrap() {
             rules.apply(&rule, false).unwrap_or_else(|error| panic!("{text}: {error}"));
         }
         rules
     }
 
-    fn check(rules: &Rules, line: &str) -> Result<(), DenialReason> {
+    fn check(rules: &AclRules, line: &str) -> Result<(), DenialReason> {
         let argv: ArgVec = line.split(' ').map(str::as_bytes).collect();
         let argv = argv.as_argv();
         let command = table().find(argv.name()).unwrap();
         let command =
             if command.subcommands.is_empty() { command } else { command.subcommand(argv.get(1)).unwrap() };
-        rules.check(command, argv, acl::DatabaseScope::FIRST)
+        rules.check(command, argv, acl::DatabaseContext::FIRST)
     }
 
     #[test]
@@ -81,7 +81,7 @@ mod users {
     fn invalid_rules_are_refused() {
         super::register();
         let error = |text: &str| {
-            let mut rules = Rules::new(false);
+            let mut rules = AclRules::new(false);
             let words: Vec<&[u8]> = text.split(' ').map(str::as_bytes).collect();
             words.iter().find_map(|rule| rules.apply(rule, false).err())
         };
@@ -226,7 +226,7 @@ mod rows {
 }
 
 mod queues {
-    use command_table::SlotTarget;
+    use command_table::CommandSlots;
     use command_table::table;
     use protocol::Argv;
     use session::CommandQueue;
@@ -237,9 +237,9 @@ mod queues {
         let command = table().find(args[0]).unwrap();
         let args: ArgVec = args.iter().copied().collect();
         let target = if command.one_key_first {
-            SlotTarget::One(Slot::of(args.as_argv().get(1)))
+            CommandSlots::One(Slot::of(args.as_argv().get(1)))
         } else {
-            SlotTarget::Keys
+            CommandSlots::Keys
         };
         queue.push(command, args.as_argv(), target, None);
     }
@@ -274,7 +274,7 @@ mod queues {
         let mut queue = CommandQueue::default();
         for ranges in [[(8, 11), (17, 18)], [(28, 31), (37, 39)]] {
             let argv = Argv::new(buf, &ranges);
-            queue.push(get, argv, SlotTarget::One(Slot::of(argv.get(1))), None);
+            queue.push(get, argv, CommandSlots::One(Slot::of(argv.get(1))), None);
         }
         let words = |args: [&str; 2]| args.map(|arg| arg.as_bytes().to_vec()).to_vec();
         assert_eq!(commands(&queue), [words(["GET", "a"]), words(["GET", "bc"])]);
@@ -295,11 +295,11 @@ mod queues {
 mod scripts {
     use command_table::{Flags, table};
     use scripting::KeyAccessScope::{self, DeclaredKeys, Everything, NamedKeys};
-    use scripting::{LibrarySet, Retention, ScriptingState, UNBOUNDED};
+    use scripting::{LibrarySet, ScriptRetention, ScriptingState, UNBOUNDED};
 
     fn reach(code: &str) -> KeyAccessScope {
         super::register();
-        let script = ScriptingState::default().load(code.as_bytes(), Retention::Pinned);
+        let script = ScriptingState::default().load(code.as_bytes(), ScriptRetention::Pinned);
         script.unwrap_or_else(|error| panic!("{code}: {}", error.escape_ascii())).reach()
     }
 
@@ -427,7 +427,7 @@ mod scripts {
 mod log_entries {
     use protocol::Slot;
     use protocol::reply::write_command;
-    use replication::{EntryKind, all_entries};
+    use replication::{LogEntryScope, all_entries};
 
     fn stream(lines: &[&str]) -> Vec<u8> {
         let mut stream = Vec::new();
@@ -440,20 +440,20 @@ mod log_entries {
     #[test]
     fn an_entry_tells_its_kind_and_its_slot() {
         super::register();
-        let slot = EntryKind::Slot(Slot::of(b"a"));
+        let slot = LogEntryScope::Slot(Slot::of(b"a"));
         let expected = [
-            ("ping", EntryKind::WithoutData, false),
-            ("MULTI", EntryKind::WithoutData, true),
+            ("ping", LogEntryScope::WithoutData, false),
+            ("MULTI", LogEntryScope::WithoutData, true),
             ("SET a 1", slot, true),
-            ("EXEC", EntryKind::WithoutData, false),
-            ("SPUBLISH a message", EntryKind::WithoutData, false),
+            ("EXEC", LogEntryScope::WithoutData, false),
+            ("SPUBLISH a message", LogEntryScope::WithoutData, false),
             ("XGROUP CREATE a group 0", slot, false),
             ("EVAL script 1 a", slot, false),
             ("DEL a {a}b", slot, false),
-            ("DEL a b a", EntryKind::Global, false),
-            ("FLUSHALL", EntryKind::Global, false),
-            ("SET", EntryKind::Global, false),
-            ("UNKNOWN a", EntryKind::Global, false),
+            ("DEL a b a", LogEntryScope::Global, false),
+            ("FLUSHALL", LogEntryScope::Global, false),
+            ("SET", LogEntryScope::Global, false),
+            ("UNKNOWN a", LogEntryScope::Global, false),
         ];
         let mut found = Vec::new();
         assert!(all_entries(&stream(&expected.map(|(line, ..)| line)), |entry| {
@@ -466,7 +466,8 @@ mod log_entries {
     #[test]
     fn a_part_of_an_entry_does_not_pass() {
         super::register();
-        let is_quiet = |stream: &[u8]| all_entries(stream, |entry| entry.kind() == EntryKind::WithoutData);
+        let is_quiet =
+            |stream: &[u8]| all_entries(stream, |entry| entry.kind() == LogEntryScope::WithoutData);
         let quiet = stream(&["PING", "PUBLISH channel message"]);
         assert!(is_quiet(&quiet) && !is_quiet(&quiet[1..]) && !is_quiet(&quiet[..quiet.len() - 1]));
     }

@@ -11,7 +11,7 @@ use std::sync::{LazyLock, OnceLock};
 
 /// The control groups of a process.
 pub struct ProcessCgroups {
-    version: &'static CgroupVersion,
+    version: &'static CgroupFileLayout,
     /// The directories of the process's cgroup and its ancestors, innermost first.
     groups: Vec<PathBuf>,
     machine_bytes: u64,
@@ -28,7 +28,7 @@ pub struct CgroupUsage {
 }
 
 /// The file and field names for one cgroup version.
-struct CgroupVersion {
+struct CgroupFileLayout {
     /// The files that hold memory limits. The kernel kills or throttles processes that exceed one.
     limit_files: &'static [&'static str],
     usage_file: &'static str,
@@ -42,7 +42,7 @@ struct CgroupVersion {
     kernel_file: Option<&'static str>,
 }
 
-const V1: CgroupVersion = CgroupVersion {
+const V1: CgroupFileLayout = CgroupFileLayout {
     limit_files: &["memory.limit_in_bytes"],
     usage_file: "memory.usage_in_bytes",
     inherited_limit: Some("hierarchical_memory_limit"),
@@ -50,7 +50,7 @@ const V1: CgroupVersion = CgroupVersion {
     kernel_file: Some("memory.kmem.usage_in_bytes"),
 };
 
-const V2: CgroupVersion = CgroupVersion {
+const V2: CgroupFileLayout = CgroupFileLayout {
     limit_files: &["memory.max", "memory.high"],
     usage_file: "memory.current",
     inherited_limit: None,

@@ -259,7 +259,7 @@ pub(crate) fn memory_or_unlimited(words: &[String], _old: &str) -> ParseResult {
 /// Parses a list of seed nodes, each in the form `host[:port[@bus-port]]`.
 pub(crate) fn seeds(words: &[String], _old: &str) -> ParseResult {
     let words = split(words);
-    if words.iter().any(|word| protocol::Seed::parse(word).is_none()) {
+    if words.iter().any(|word| protocol::SeedHost::parse(word).is_none()) {
         return Err("each seed must be HOST, HOST:PORT or HOST:PORT@BUS-PORT".into());
     }
     Ok(words.join(" "))

@@ -7,12 +7,12 @@ pub struct Directive {
     pub param: &'static Param,
     /// The description, in Markdown.
     pub description: &'static str,
-    pub effect: Effect,
+    pub effect: DirectiveSupport,
 }
 
 /// How the server treats a non-default value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Effect {
+pub enum DirectiveSupport {
     Applied,
     Ignored,
     IgnoredWithWarning,
@@ -23,13 +23,13 @@ pub enum Effect {
 pub fn directives() -> impl Iterator<Item = Directive> {
     PARAMS.iter().enumerate().map(|(row, param)| {
         let effect = if !FIELDS[row].is_empty() {
-            Effect::Applied
+            DirectiveSupport::Applied
         } else if param.refusal.is_some() {
-            Effect::Refused
+            DirectiveSupport::Refused
         } else if param.flags.harmless {
-            Effect::Ignored
+            DirectiveSupport::Ignored
         } else {
-            Effect::IgnoredWithWarning
+            DirectiveSupport::IgnoredWithWarning
         };
         Directive { param, description: DESCRIPTIONS[row].trim_start(), effect }
     })

@@ -1,7 +1,7 @@
 //! The `io-threads` directive, whose value is a thread count or `auto`.
 
 use crate::field::SettingType;
-use crate::value::{Param, Value};
+use crate::value::{Param, ParamValue};
 use std::num::NonZero;
 use std::sync::LazyLock;
 use threads::MAX_IO_THREADS;
@@ -28,7 +28,7 @@ impl IoThreadsSetting {
 }
 
 impl SettingType for IoThreadsSetting {
-    fn of(value: &Value) -> IoThreadsSetting {
+    fn of(value: &ParamValue) -> IoThreadsSetting {
         match value.text() {
             AUTO => IoThreadsSetting { max: (*CORES).min(MAX_IO_THREADS), is_auto: true },
             number => {
@@ -43,6 +43,6 @@ pub(crate) fn parse(words: &[String], _old: &str) -> Result<String, String> {
     if matches!(words, [word] if word.eq_ignore_ascii_case(AUTO)) {
         return Ok(AUTO.to_owned());
     }
-    let number = Param::int("io-threads", 1, 1..=256).parse(words, &Value::Int(1))?;
+    let number = Param::int("io-threads", 1, 1..=256).parse(words, &ParamValue::Int(1))?;
     Ok(number.int().min(MAX_IO_THREADS as i128).to_string())
 }

@@ -36,7 +36,7 @@ pub mod test_clock;
 pub use apply_action::ApplyAction;
 pub use bytes::{bytes_of, path_of, quoted, text_of};
 pub use custom::strerror;
-pub use directive::{Directive, Effect, directives};
+pub use directive::{Directive, DirectiveSupport, directives};
 pub use events::EventClasses;
 pub use io_threads::IoThreadsSetting;
 pub use no_failover::NoFailoverMode;
@@ -49,7 +49,7 @@ pub use types::{
     Access, AppendFsync, BufferLimit, ClusterAuth, DisklessLoad, Endpoint, Identity, LogFormat,
     LogTimestamps, OnPropagationError, OomScore, ReplicationMode, Sanitize, VersionCheck,
 };
-pub use value::{Compatibility, Param, ParamKind, memory as memory_bytes};
+pub use value::{Param, ParamCompatibility, ParamKind, memory as memory_bytes};
 
 use arc_swap::{ArcSwap, Guard};
 use field::{KeywordEnum, SettingType};
@@ -59,14 +59,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use threads::ExclusiveProof;
-use value::Value;
+use value::ParamValue;
 
 /// One value per row of [`PARAMS`], in the table's order.
 #[derive(Clone)]
 pub struct ParamValues {
-    rows: Vec<Value>,
+    rows: Vec<ParamValue>,
     /// Initial values that override the defaults for this process, by row.
-    presets: HashMap<usize, Value>,
+    presets: HashMap<usize, ParamValue>,
     /// The `server-identity` selected by the program name or the command line. CONFIG REWRITE does not save it, because
     /// Redis and Valkey would reject the directive.
     given_identity: Identity,
@@ -89,7 +89,7 @@ pub struct CommandLineDirectives {
 #[derive(Clone, Default)]
 pub struct IncludedDirectives {
     /// The value of each row after the last included line that sets it.
-    pub rows: HashMap<usize, Value>,
+    pub rows: HashMap<usize, ParamValue>,
     /// The words of the `user` and `role` lines.
     pub acl_lines: Vec<Vec<String>>,
 }
@@ -109,7 +109,7 @@ impl Default for ParamValues {
 }
 
 impl ParamValues {
-    pub fn get(&self, row: usize) -> &Value {
+    pub fn get(&self, row: usize) -> &ParamValue {
         &self.rows[row]
     }
 
@@ -135,7 +135,7 @@ impl ParamValues {
     /// Sets the identity selected by the program name or the command line.
     pub fn start_as(&mut self, identity: Identity) {
         self.given_identity = identity;
-        self.rows[identity_row()] = Value::Text(identity.name().into());
+        self.rows[identity_row()] = ParamValue::Text(identity.name().into());
     }
 
     /// Applies the Redis or Valkey defaults, depending on `server-identity`, to all rows that were not set explicitly.
@@ -148,9 +148,9 @@ impl ParamValues {
     }
 
     /// Returns the value that a row would have after a restart if the file did not set it.
-    fn default_of(&self, row: usize) -> Value {
+    fn default_of(&self, row: usize) -> ParamValue {
         if row == identity_row() {
-            return Value::Text(self.given_identity.name().into());
+            return ParamValue::Text(self.given_identity.name().into());
         }
         PARAMS[row].default_of(self.identity())
     }
@@ -176,7 +176,7 @@ impl ParamValues {
     /// Clamps integer values to their supported range, which can be narrower than the range that the parser accepts.
     pub fn normalise(&mut self) {
         for (param, value) in PARAMS.iter().zip(&mut self.rows) {
-            if let (Some((min, max)), Value::Int(n)) = (param.supported, value) {
+            if let (Some((min, max)), ParamValue::Int(n)) = (param.supported, value) {
                 *n = (*n).clamp(min, max);
             }
         }
@@ -220,7 +220,7 @@ pub struct Config {
     settings: ArcSwap<Settings>,
     values: Mutex<ParamValues>,
     /// The value that each row will have after a restart, unless the file is edited.
-    saved: Mutex<Vec<Value>>,
+    saved: Mutex<Vec<ParamValue>>,
     /// The file the server was started with, for CONFIG REWRITE.
     pub file: Option<PathBuf>,
     pub is_sentinel: bool,
@@ -334,7 +334,7 @@ impl Config {
     /// Returns `maxmemory` as a percentage, if it was configured that way.
     pub fn maxmemory_percent(&self) -> Option<u8> {
         match *self.values.lock().get(row_of("maxmemory").expect("in the table")) {
-            Value::Share { percent, .. } => Some(percent),
+            ParamValue::Share { percent, .. } => Some(percent),
             _ => None,
         }
     }
@@ -343,8 +343,8 @@ impl Config {
     pub fn note_usable_memory(&self, proof: ExclusiveProof<'_>, whole_bytes: u64) {
         let mut values = self.values();
         for value in &mut values.rows {
-            if let Value::Share { percent, .. } = *value {
-                *value = Value::share_of(percent, whole_bytes);
+            if let ParamValue::Share { percent, .. } = *value {
+                *value = ParamValue::share_of(percent, whole_bytes);
             }
         }
         self.replace(proof, values);

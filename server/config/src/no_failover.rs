@@ -1,7 +1,7 @@
 //! The value of the `cluster-replica-no-failover` directive.
 
 use crate::field::SettingType;
-use crate::value::Value;
+use crate::value::ParamValue;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoFailoverMode {
@@ -11,10 +11,10 @@ pub enum NoFailoverMode {
 }
 
 impl SettingType for NoFailoverMode {
-    fn of(value: &Value) -> NoFailoverMode {
+    fn of(value: &ParamValue) -> NoFailoverMode {
         match value {
-            Value::Bool(false) => NoFailoverMode::No,
-            Value::Bool(true) => NoFailoverMode::Yes,
+            ParamValue::Bool(false) => NoFailoverMode::No,
+            ParamValue::Bool(true) => NoFailoverMode::Yes,
             _ => NoFailoverMode::IfEmpty,
         }
     }

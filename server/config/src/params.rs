@@ -30,12 +30,12 @@ use crate::subnet::{self, Subnet};
 use crate::tls::TlsSettings;
 use crate::types::*;
 use crate::value::{Param, RewriteFormat};
-use keyspace::evict::Policy;
+use keyspace::evict::EvictionPolicy;
 use keyspace::types::bloom;
 use persistence::Dialect;
 use protocol::json_rules::JsonSemantics;
 use std::path::PathBuf;
-use transport::{CertificateName, ClientAuth};
+use transport::{CertificateUserField, ClientAuth};
 
 const I32_MIN: i64 = i32::MIN as i64;
 const I32_MAX: i64 = i32::MAX as i64;
@@ -48,7 +48,7 @@ const BUFFER_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 335
 table! {
     shared {
         tls: TlsSettings,
-        limits: keyspace::types::Limits,
+        limits: keyspace::types::EncodingLimits,
         /// The memory that all clients together may use; 0 for no limit.
         client_memory_limit_bytes: u64,
         /// The memory limit for scripts cached by EVAL; 0 for no limit.
@@ -260,7 +260,7 @@ table! {
         .on_change(&[ConfigureLog]) =>
         loglevel: String;
     /// Which keys are evicted at `maxmemory`. With `noeviction`, writes that need memory fail instead.
-    Param::choice("maxmemory-policy", Policy::NAMES, "noeviction") => maxmemory_policy: Policy;
+    Param::choice("maxmemory-policy", EvictionPolicy::NAMES, "noeviction") => maxmemory_policy: EvictionPolicy;
     /// When the AOF is synced to disk: every second, before each reply to a write, or when the operating system chooses. See
     /// [durability](../concepts/durability.md).
     Param::choice("appendfsync", AppendFsync::NAMES, "everysec").on_change(&[ChangeFsync, ReviewCommits]) =>
@@ -779,7 +779,7 @@ table! {
     Param::choice("tls-auth-clients", ClientAuth::NAMES, "yes").on_change(&[ReloadTls]) =>
         .tls.options.client_auth;
     /// The client certificate field that identifies the ACL user to authenticate as.
-    Param::choice("tls-auth-clients-user", Option::<CertificateName>::NAMES, "off").on_change(&[ReloadTls]) =>
+    Param::choice("tls-auth-clients-user", Option::<CertificateUserField>::NAMES, "off").on_change(&[ReloadTls]) =>
         .tls.user_name;
     /// The interval in seconds between checks for [renewed certificates](../tasks/tls.md#renew-certificates). 0 disables the
     /// checks. Unlike in Valkey, this is on by default.

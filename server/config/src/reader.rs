@@ -1,6 +1,6 @@
 //! Parses redis.conf and its included files into directives. Used by both the server and the command-line tools.
 
-use crate::text_file::{self, Syntax, SyntaxMistake};
+use crate::text_file::{self, ConfigFileKind, SyntaxMistake};
 use crate::{PARAMS, ParamValues, REWRITE_MARKER, bytes_of, path_of, strerror, text_of};
 use glob::MatchOptions;
 use protocol::request::split_quoted;
@@ -11,7 +11,7 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 
 /// Where a directive came from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum DirectiveOrigin {
     File,
     /// The section that CONFIG REWRITE appended to the file.
     Generated,
@@ -21,18 +21,19 @@ pub enum Origin {
     Arguments,
 }
 
-impl Origin {
+impl DirectiveOrigin {
     /// Whether a `user` or `role` definition from this origin overrides a definition of the same name from `other`.
-    pub fn replaces(self, other: Origin) -> bool {
+    pub fn replaces(self, other: DirectiveOrigin) -> bool {
         matches!(
             (self, other),
-            (Origin::Generated, Origin::Included(_)) | (Origin::Arguments, Origin::Generated)
+            (DirectiveOrigin::Generated, DirectiveOrigin::Included(_))
+                | (DirectiveOrigin::Arguments, DirectiveOrigin::Generated)
         )
     }
 }
 
 #[derive(Clone)]
-pub enum Location {
+pub enum ErrorLocation {
     /// A source that could not be read.
     Source(String),
     Line {
@@ -47,10 +48,10 @@ pub enum Location {
     Whole,
 }
 
-impl Location {
+impl ErrorLocation {
     /// Returns a warning if the line is valid but probably a mistake, for example because of typographic quotes.
     pub fn warning(&self) -> Option<String> {
-        let Location::Line { source, number, line } = self else { return None };
+        let ErrorLocation::Line { source, number, line } = self else { return None };
         let pitfall = SyntaxMistake::of(line)
             .filter(|pitfall| *pitfall != SyntaxMistake::Comment && !line.contains(&b'"'))?;
         Some(format!("{source}, line {number}: {pitfall}"))
@@ -59,7 +60,7 @@ impl Location {
 
 /// An unreadable source or an invalid directive.
 pub struct DirectiveError {
-    pub place: Location,
+    pub place: ErrorLocation,
     pub reason: String,
 }
 
@@ -69,7 +70,12 @@ pub trait DirectiveVisitor {
     fn dir(&self) -> &str;
 
     /// Handles a directive other than `include`. `words` is never empty.
-    fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String>;
+    fn accept(
+        &mut self,
+        words: &[String],
+        place: &ErrorLocation,
+        origin: DirectiveOrigin,
+    ) -> Result<(), String>;
 
     /// Resolves `path` against the latest `dir` directive. Redis changes its working directory as soon as it parses
     /// `dir`, so relative paths on later lines refer to that directory.
@@ -78,10 +84,10 @@ pub trait DirectiveVisitor {
         if dir == "." || path.starts_with('/') { path.to_owned() } else { format!("{dir}/{path}") }
     }
 
-    fn read_path(&mut self, path: &Path, origin: Origin) -> Result<(), DirectiveError> {
+    fn read_path(&mut self, path: &Path, origin: DirectiveOrigin) -> Result<(), DirectiveError> {
         let source = path.display().to_string();
-        let fault = |reason| DirectiveError { place: Location::Source(source.clone()), reason };
-        if matches!(origin, Origin::Included(depth) if depth > INCLUDE_DEPTH_MAX) {
+        let fault = |reason| DirectiveError { place: ErrorLocation::Source(source.clone()), reason };
+        if matches!(origin, DirectiveOrigin::Included(depth) if depth > INCLUDE_DEPTH_MAX) {
             return Err(fault("include nests too deep".into()));
         }
         let text = std::fs::read(path).map_err(|error| fault(strerror(&error)))?;
@@ -89,20 +95,26 @@ pub trait DirectiveVisitor {
     }
 
     /// Parses a file's contents. `source` names the file in error messages.
-    fn read_lines(&mut self, text: &[u8], source: &str, mut origin: Origin) -> Result<(), DirectiveError> {
-        let text = text_file::decode(text, Syntax::Directives).map_err(|error| DirectiveError {
-            place: Location::Source(source.to_owned()),
+    fn read_lines(
+        &mut self,
+        text: &[u8],
+        source: &str,
+        mut origin: DirectiveOrigin,
+    ) -> Result<(), DirectiveError> {
+        let text = text_file::decode(text, ConfigFileKind::Directives).map_err(|error| DirectiveError {
+            place: ErrorLocation::Source(source.to_owned()),
             reason: error.to_string(),
         })?;
         for (i, line) in text.split(|&byte| byte == b'\n').enumerate() {
             let line = line.trim_ascii();
-            if origin == Origin::File && line == REWRITE_MARKER.as_bytes() {
-                origin = Origin::Generated;
+            if origin == DirectiveOrigin::File && line == REWRITE_MARKER.as_bytes() {
+                origin = DirectiveOrigin::Generated;
             }
             if line.is_empty() || line.starts_with(b"#") {
                 continue;
             }
-            let place = Location::Line { source: source.to_owned(), number: i + 1, line: line.to_owned() };
+            let place =
+                ErrorLocation::Line { source: source.to_owned(), number: i + 1, line: line.to_owned() };
             let Some(words) = split_quoted(line) else {
                 return Err(DirectiveError {
                     place,
@@ -119,16 +131,16 @@ pub trait DirectiveVisitor {
     fn read_directive(
         &mut self,
         words: &[String],
-        place: &Location,
-        origin: Origin,
+        place: &ErrorLocation,
+        origin: DirectiveOrigin,
     ) -> Result<(), DirectiveError> {
         let fault = |reason| DirectiveError { place: place.clone(), reason };
         match words {
             [] => Ok(()),
             [name, pattern] if name.eq_ignore_ascii_case("include") => {
-                let depth = if let Origin::Included(depth) = origin { depth + 1 } else { 1 };
+                let depth = if let DirectiveOrigin::Included(depth) = origin { depth + 1 } else { 1 };
                 let paths = include_paths(&self.in_dir(pattern)).map_err(fault)?;
-                paths.iter().try_for_each(|path| self.read_path(path, Origin::Included(depth)))
+                paths.iter().try_for_each(|path| self.read_path(path, DirectiveOrigin::Included(depth)))
             }
             _ => self.accept(words, place, origin).map_err(fault),
         }

@@ -1,9 +1,9 @@
 //! CONFIG REWRITE: updates the values in the config file while preserving its comments and line order.
 
 use crate::bytes::{bytes_of, quoted, text_of};
-use crate::text_file::{self, Syntax};
+use crate::text_file::{self, ConfigFileKind};
 use crate::value::RewriteFormat;
-use crate::{PARAMS, ParamValues, Value, io_threads, row_of};
+use crate::{PARAMS, ParamValue, ParamValues, io_threads, row_of};
 use persistence::storage::{parent_dir, write_atomically};
 use protocol::request::split_quoted;
 use std::collections::HashSet;
@@ -23,7 +23,7 @@ pub fn rewrite(path: &Path, values: &ParamValues, extra: &[String]) -> io::Resul
 
 /// Returns the rewritten contents of the config file at `path`. A missing file is treated as empty.
 pub fn rewritten_file(path: &Path, values: &ParamValues, extra: &[String]) -> io::Result<String> {
-    match text_file::read(path, Syntax::Directives) {
+    match text_file::read(path, ConfigFileKind::Directives) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         old => Ok(rewritten(&text_of(&old.unwrap_or_default()), values, extra)),
     }
@@ -67,10 +67,10 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
         }
     }
     let is_needed = |row: usize| {
-        let differs_from = |start: &Value| values.get(row) != start;
+        let differs_from = |start: &ParamValue| values.get(row) != start;
         // A preset is an initial value that this process uses in place of the default. If `io-threads auto` comes from
         // a preset, do not save it: Redis and Valkey reject that value, so they could no longer use the file.
-        let is_preset_auto = values.presets.get(&row) == Some(&Value::Text(io_threads::AUTO.into()));
+        let is_preset_auto = values.presets.get(&row) == Some(&ParamValue::Text(io_threads::AUTO.into()));
         differs_from(&values.default_of(row)) && !is_preset_auto
             || values.presets.get(&row).is_some_and(differs_from)
             || overrides_include(row, values)

@@ -42,7 +42,7 @@ macro_rules! table {
 
         impl Settings {
             /// Builds the settings from one value per table row.
-            pub(crate) fn from_rows(rows: &[super::Value]) -> Settings {
+            pub(crate) fn from_rows(rows: &[super::ParamValue]) -> Settings {
                 let mut rows = rows.iter();
                 $(#[allow(unused_mut)] let mut $shared = <$shared_type>::default();)*
                 $(

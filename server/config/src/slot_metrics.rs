@@ -1,7 +1,7 @@
 //! The value of `cluster-slot-stats-enabled`.
 
 use crate::field::SettingType;
-use crate::value::Value;
+use crate::value::ParamValue;
 
 bitflags::bitflags! {
     /// What CLUSTER SLOT-STATS shows besides the number of keys.
@@ -40,7 +40,7 @@ impl SlotMetrics {
 }
 
 impl SettingType for SlotMetrics {
-    fn of(value: &Value) -> SlotMetrics {
+    fn of(value: &ParamValue) -> SlotMetrics {
         SlotMetrics::named(value.text()).expect("checked by the parameter")
     }
 }

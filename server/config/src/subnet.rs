@@ -1,7 +1,7 @@
 //! `priority-subnets`: ranges of IP addresses.
 
 use crate::field::SettingType;
-use crate::value::Value;
+use crate::value::ParamValue;
 use std::net::IpAddr;
 
 /// An address, or a range such as `10.0.0.0/8`.
@@ -41,7 +41,7 @@ pub(crate) fn parse_list(words: &[String], _old: &str) -> Result<String, String>
 }
 
 impl SettingType for Vec<Subnet> {
-    fn of(value: &Value) -> Vec<Subnet> {
+    fn of(value: &ParamValue) -> Vec<Subnet> {
         list(value.text()).expect("checked when it was set")
     }
 }

@@ -29,7 +29,7 @@ fn settings_follow_values() {
     let mut values = config.values();
     values.set(row_of("SLAVE-PRIORITY").unwrap(), &["7".into()]).unwrap();
     values.set(row_of("maxmemory").unwrap(), &["2mb".into()]).unwrap();
-    config.replace(threads::Gate::<()>::new(1).enter_exclusive().proof(), values);
+    config.replace(threads::IoThreadGate::<()>::new(1).enter_exclusive().proof(), values);
     assert_eq!(config.settings().replica_priority, 7);
     assert_eq!(config.settings().maxmemory_bytes, 2 << 20);
 }
@@ -41,10 +41,10 @@ fn every_accepted_number_and_choice_fits_its_field() {
             ParamKind::Int(min, max)
             | ParamKind::Memory(min, max)
             | ParamKind::MemoryOrPercent(min, max)
-            | ParamKind::Octal(min, max) => vec![Value::Int(min), Value::Int(max)],
-            ParamKind::Bytes | ParamKind::BytesOrShare => vec![Value::Unsigned(u64::MAX)],
+            | ParamKind::Octal(min, max) => vec![ParamValue::Int(min), ParamValue::Int(max)],
+            ParamKind::Bytes | ParamKind::BytesOrShare => vec![ParamValue::Unsigned(u64::MAX)],
             ParamKind::Choice(names) | ParamKind::Bool(names) => {
-                names.iter().map(|&name| Value::Text(name.into())).collect()
+                names.iter().map(|&name| ParamValue::Text(name.into())).collect()
             }
             ParamKind::Text | ParamKind::Custom(_) => Vec::new(),
         };
@@ -97,7 +97,7 @@ fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
                 && new.set(row, &[value.into()]).is_ok()
                 && new.warning_of_ignored(&old).is_some_and(|warning| warning.contains(name))
         });
-        assert_eq!(warns, effect == Effect::IgnoredWithWarning, "{name}");
+        assert_eq!(warns, effect == DirectiveSupport::IgnoredWithWarning, "{name}");
         let kinds = [!field.is_empty(), param.flags.harmless, warns, param.refusal.is_some()];
         assert_eq!(kinds.iter().filter(|&&applies| applies).count(), 1, "{name}: {kinds:?}");
     }

@@ -14,7 +14,7 @@ const END_OF_FILE: &[u8] = b"\x1a";
 
 /// The kind of file, which determines whether a carriage return ends a line or is part of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Syntax {
+pub enum ConfigFileKind {
     /// redis.conf and sentinel.conf.
     Directives,
     /// The ACL file.
@@ -40,7 +40,7 @@ impl From<DecodeError> for io::Error {
 }
 
 /// Reads and [decodes](decode) a file.
-pub fn read(path: &Path, syntax: Syntax) -> io::Result<Vec<u8>> {
+pub fn read(path: &Path, syntax: ConfigFileKind) -> io::Result<Vec<u8>> {
     Ok(decode(&std::fs::read(path)?, syntax)?)
 }
 
@@ -52,7 +52,7 @@ pub fn content(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
 }
 
 /// Like [`content`], but also normalizes line endings to `\n`.
-pub fn decode(file: &[u8], syntax: Syntax) -> Result<Vec<u8>, DecodeError> {
+pub fn decode(file: &[u8], syntax: ConfigFileKind) -> Result<Vec<u8>, DecodeError> {
     let file = content(file)?;
     let mut lines = Vec::new();
     let has_line_feeds = file.trim_ascii().contains(&b'\n');
@@ -94,7 +94,12 @@ fn from_wide(file: &[u8]) -> Option<Result<String, DecodeError>> {
 }
 
 /// Splits an LF-delimited line at other line endings, such as a lone CR.
-fn split_further<'a>(text: &'a [u8], syntax: Syntax, has_line_feeds: bool, lines: &mut Vec<&'a [u8]>) {
+fn split_further<'a>(
+    text: &'a [u8],
+    syntax: ConfigFileKind,
+    has_line_feeds: bool,
+    lines: &mut Vec<&'a [u8]>,
+) {
     const LINE_ENDS: [&str; 4] = ["\r", "\u{85}", "\u{2028}", "\u{2029}"];
     let line_ends = &LINE_ENDS[..if has_line_feeds { 1 } else { LINE_ENDS.len() }];
     let returns = text.iter().rev().take_while(|&&byte| byte == b'\r').count();
@@ -124,10 +129,12 @@ fn without_marks(mut line: &[u8]) -> &[u8] {
     line
 }
 
-impl Syntax {
+impl ConfigFileKind {
     /// Whether `line` can be a complete line. A directive cannot end inside quotes.
     fn may_end(self, line: &[u8]) -> bool {
-        self != Syntax::Directives || line.trim_ascii().starts_with(b"#") || split_quoted(line).is_some()
+        self != ConfigFileKind::Directives
+            || line.trim_ascii().starts_with(b"#")
+            || split_quoted(line).is_some()
     }
 
     fn begins_line(self, text: &[u8]) -> bool {
@@ -140,9 +147,9 @@ impl Syntax {
         word.is_empty()
             || word.starts_with('#')
             || match self {
-                Syntax::Directives => is_directive(),
-                Syntax::Users => word == "user",
-                Syntax::Nodes => true,
+                ConfigFileKind::Directives => is_directive(),
+                ConfigFileKind::Users => word == "user",
+                ConfigFileKind::Nodes => true,
             }
     }
 }
@@ -191,7 +198,7 @@ pub fn begins_comment(word: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn lines(file: &[u8], syntax: Syntax) -> Result<String, DecodeError> {
+    fn lines(file: &[u8], syntax: ConfigFileKind) -> Result<String, DecodeError> {
         decode(file, syntax).map(|text| text_of(text.trim_ascii_end()))
     }
 
@@ -209,13 +216,13 @@ mod tests {
                 for file in
                     [utf16(&text, u16::to_le_bytes), utf16(&text, u16::to_be_bytes), utf32, text.into()]
                 {
-                    assert_eq!(lines(&file, Syntax::Directives).as_deref(), Ok(clean), "{file:?}");
+                    assert_eq!(lines(&file, ConfigFileKind::Directives).as_deref(), Ok(clean), "{file:?}");
                 }
             }
         }
         let mixed = b"# a\rport 1\r\n\xef\xbb\xbfport 2\r# b\r\rport 3\n\x1a";
-        assert_eq!(lines(mixed, Syntax::Directives).unwrap(), "# a\nport 1\nport 2\n# b\n\nport 3");
-        assert_eq!(lines(b"user a ~it's\ruser b\n", Syntax::Users).unwrap(), "user a ~it's\nuser b");
+        assert_eq!(lines(mixed, ConfigFileKind::Directives).unwrap(), "# a\nport 1\nport 2\n# b\n\nport 3");
+        assert_eq!(lines(b"user a ~it's\ruser b\n", ConfigFileKind::Users).unwrap(), "user a ~it's\nuser b");
     }
 
     #[test]
@@ -223,17 +230,20 @@ mod tests {
         for file in
             ["requirepass \"a\rport 1\"", "# one\rtwo \nport\r1", "requirepass a\u{2028}\nport 1\0\0\0"]
         {
-            assert_eq!(lines(file.as_bytes(), Syntax::Directives).unwrap(), file);
+            assert_eq!(lines(file.as_bytes(), ConfigFileKind::Directives).unwrap(), file);
         }
     }
 
     #[test]
     fn a_file_with_two_encodings_is_refused() {
         let wide = utf16("# note\r\nrequirepass a\r\n", u16::to_le_bytes);
-        assert_eq!(lines(&[b"port 1\n", &wide[..]].concat(), Syntax::Directives), Err(DecodeError::Mixed(3)));
+        assert_eq!(
+            lines(&[b"port 1\n", &wide[..]].concat(), ConfigFileKind::Directives),
+            Err(DecodeError::Mixed(3))
+        );
         for appended in ["port 1\n", "port 12\n"] {
             assert_eq!(
-                lines(&[&wide, appended.as_bytes()].concat(), Syntax::Directives),
+                lines(&[&wide, appended.as_bytes()].concat(), ConfigFileKind::Directives),
                 Err(DecodeError::Damaged)
             );
         }

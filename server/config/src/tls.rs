@@ -1,7 +1,7 @@
 //! The `tls-*` directives.
 
 use crate::field::choices;
-use transport::{CertificateName, ClientAuth, TlsOptions};
+use transport::{CertificateUserField, ClientAuth, TlsOptions};
 
 /// Where TLS is used, and with which certificates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -14,7 +14,7 @@ pub struct TlsSettings {
     pub http: Option<bool>,
     pub options: TlsOptions,
     /// `tls-auth-clients-user`: the client certificate field that holds the ACL username.
-    pub user_name: Option<CertificateName>,
+    pub user_name: Option<CertificateUserField>,
     /// `tls-auto-reload-interval`: how often the certificate and key files are checked for changes; 0 for never.
     pub reload_seconds: u64,
 }
@@ -22,10 +22,10 @@ pub struct TlsSettings {
 choices!(ClientAuth { "no" => Self::No, "yes" => Self::Required, "optional" => Self::Optional });
 choices!(Option<ClientAuth> { "auto" => None, "no" => Some(ClientAuth::No), "yes" => Some(ClientAuth::Required) });
 choices!(Option<bool> { "auto" => None, "no" => Some(false), "yes" => Some(true) });
-choices!(Option<CertificateName> {
+choices!(Option<CertificateUserField> {
     "off" => None,
-    "CN" => Some(CertificateName::CommonName),
-    "URI" => Some(CertificateName::Uri),
+    "CN" => Some(CertificateUserField::CommonName),
+    "URI" => Some(CertificateUserField::Uri),
 });
 
 impl TlsSettings {

@@ -1,8 +1,8 @@
 //! Structured and enumerated setting types, and their keywords.
 
 use crate::field::{KeywordEnum, SettingType, choice_enums, choices, numbers};
-use crate::value::Value;
-use keyspace::evict::Policy;
+use crate::value::ParamValue;
+use keyspace::evict::EvictionPolicy;
 use persistence::Dialect;
 use protocol::json_rules::JsonSemantics;
 
@@ -14,7 +14,7 @@ pub struct SavePoint {
 }
 
 impl SettingType for Vec<SavePoint> {
-    fn of(value: &Value) -> Vec<SavePoint> {
+    fn of(value: &ParamValue) -> Vec<SavePoint> {
         let point = |pair: &[u64]| SavePoint { seconds: pair[0] as i64, changes: pair[1] };
         numbers(value).chunks_exact(2).map(point).collect()
     }
@@ -58,7 +58,7 @@ pub struct BufferLimits {
 }
 
 impl SettingType for BufferLimits {
-    fn of(value: &Value) -> BufferLimits {
+    fn of(value: &ParamValue) -> BufferLimits {
         let n = numbers(value);
         let limit = |at| BufferLimit { hard_bytes: n[at], soft_bytes: n[at + 1], soft_seconds: n[at + 2] };
         BufferLimits { normal: limit(0), replica: limit(3), pubsub: limit(6) }
@@ -208,15 +208,15 @@ impl Identity {
     }
 }
 
-impl KeywordEnum for Policy {
+impl KeywordEnum for EvictionPolicy {
     const NAMES: &[&str] = &{
-        let mut names = [""; Policy::ALL.len()];
+        let mut names = [""; EvictionPolicy::ALL.len()];
         let mut at = 0;
         while at < names.len() {
-            names[at] = Policy::ALL[at].name();
+            names[at] = EvictionPolicy::ALL[at].name();
             at += 1;
         }
         names
     };
-    const VALUES: &[Policy] = &Policy::ALL;
+    const VALUES: &[EvictionPolicy] = &EvictionPolicy::ALL;
 }

@@ -7,13 +7,13 @@ use protocol::number::parse_bytes;
 use std::borrow::Cow;
 use std::ops::RangeInclusive;
 
-type Bounds = RangeInclusive<i64>;
-type Keywords = &'static [&'static str];
+type IntRange = RangeInclusive<i64>;
+type AllowedKeywords = &'static [&'static str];
 type ParseFn = fn(words: &[String], old: &str) -> Result<String, String>;
 
 /// A parameter's value.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Value {
+pub enum ParamValue {
     Bool(bool),
     Int(i64),
     /// A [`ParamKind::Bytes`] value.
@@ -30,7 +30,7 @@ pub enum Value {
 #[derive(Clone, Copy)]
 pub enum ParamKind {
     /// `yes`, `no`, or one of these words.
-    Bool(Keywords),
+    Bool(AllowedKeywords),
     Int(i64, i64),
     /// Bytes, with units: `1k` is 1000, `1kb` is 1024, and so on up to `g`.
     Memory(i64, i64),
@@ -42,14 +42,14 @@ pub enum ParamKind {
     MemoryOrPercent(i64, i64),
     Octal(i64, i64),
     Text,
-    Choice(Keywords),
+    Choice(AllowedKeywords),
     /// A value with its own syntax. The parser takes the arguments and the old value, and returns the new value in
     /// canonical form.
     Custom(ParseFn),
 }
 
 #[derive(Clone, Copy)]
-pub struct Flags {
+pub struct ParamFlags {
     pub immutable: bool,
     /// CONFIG SET accepts the current value as a no-op, although the parameter is immutable. See [`Param::constant`].
     pub accepts_own_value: bool,
@@ -83,7 +83,7 @@ pub enum RewriteFormat {
 
 /// How a parameter compares with Redis and Valkey.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Compatibility {
+pub enum ParamCompatibility {
     Stock,
     /// The default or the behavior differs in Balas.
     Changed,
@@ -96,11 +96,11 @@ pub struct Param {
     /// An alternative name, used by other Redis or Valkey versions.
     pub alias: Option<&'static str>,
     pub kind: ParamKind,
-    default: Value,
+    default: ParamValue,
     /// The default under `server-identity valkey`, if it differs from `default`.
     valkey_default: Option<&'static str>,
-    pub flags: Flags,
-    pub relation: Compatibility,
+    pub flags: ParamFlags,
+    pub relation: ParamCompatibility,
     pub layout: RewriteFormat,
     pub on_change: &'static [ApplyAction],
     /// The inclusive range to which accepted values are clamped.
@@ -109,7 +109,7 @@ pub struct Param {
     pub(crate) refusal: Option<&'static str>,
 }
 
-const NO_FLAGS: Flags = Flags {
+const NO_FLAGS: ParamFlags = ParamFlags {
     immutable: false,
     accepts_own_value: false,
     hidden: false,
@@ -123,7 +123,7 @@ const NO_FLAGS: Flags = Flags {
 };
 
 impl Param {
-    const fn new(name: &'static str, kind: ParamKind, default: Value) -> Param {
+    const fn new(name: &'static str, kind: ParamKind, default: ParamValue) -> Param {
         Param {
             name,
             alias: None,
@@ -131,7 +131,7 @@ impl Param {
             default,
             valkey_default: None,
             flags: NO_FLAGS,
-            relation: Compatibility::Stock,
+            relation: ParamCompatibility::Stock,
             layout: RewriteFormat::OneLine,
             on_change: &[],
             supported: None,
@@ -140,43 +140,43 @@ impl Param {
     }
 
     pub const fn bool(name: &'static str, default: bool) -> Param {
-        Param::new(name, ParamKind::Bool(&[]), Value::Bool(default))
+        Param::new(name, ParamKind::Bool(&[]), ParamValue::Bool(default))
     }
 
-    pub const fn int(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, ParamKind::Int(*range.start(), *range.end()), Value::Int(default))
+    pub const fn int(name: &'static str, default: i64, range: IntRange) -> Param {
+        Param::new(name, ParamKind::Int(*range.start(), *range.end()), ParamValue::Int(default))
     }
 
-    pub const fn memory(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, ParamKind::Memory(*range.start(), *range.end()), Value::Int(default))
+    pub const fn memory(name: &'static str, default: i64, range: IntRange) -> Param {
+        Param::new(name, ParamKind::Memory(*range.start(), *range.end()), ParamValue::Int(default))
     }
 
     pub const fn bytes(name: &'static str, default: u64) -> Param {
-        Param::new(name, ParamKind::Bytes, Value::Unsigned(default))
+        Param::new(name, ParamKind::Bytes, ParamValue::Unsigned(default))
     }
 
     pub(crate) const fn bytes_or_share(name: &'static str, default: u64) -> Param {
-        Param::new(name, ParamKind::BytesOrShare, Value::Unsigned(default))
+        Param::new(name, ParamKind::BytesOrShare, ParamValue::Unsigned(default))
     }
 
-    pub(crate) const fn memory_or_percent(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, ParamKind::MemoryOrPercent(*range.start(), *range.end()), Value::Int(default))
+    pub(crate) const fn memory_or_percent(name: &'static str, default: i64, range: IntRange) -> Param {
+        Param::new(name, ParamKind::MemoryOrPercent(*range.start(), *range.end()), ParamValue::Int(default))
     }
 
-    pub(crate) const fn octal(name: &'static str, default: i64, range: Bounds) -> Param {
-        Param::new(name, ParamKind::Octal(*range.start(), *range.end()), Value::Int(default))
+    pub(crate) const fn octal(name: &'static str, default: i64, range: IntRange) -> Param {
+        Param::new(name, ParamKind::Octal(*range.start(), *range.end()), ParamValue::Int(default))
     }
 
     pub const fn text(name: &'static str, default: &'static str) -> Param {
-        Param::new(name, ParamKind::Text, Value::Text(Cow::Borrowed(default)))
+        Param::new(name, ParamKind::Text, ParamValue::Text(Cow::Borrowed(default)))
     }
 
-    pub(crate) const fn choice(name: &'static str, choices: Keywords, default: &'static str) -> Param {
-        Param::new(name, ParamKind::Choice(choices), Value::Text(Cow::Borrowed(default)))
+    pub(crate) const fn choice(name: &'static str, choices: AllowedKeywords, default: &'static str) -> Param {
+        Param::new(name, ParamKind::Choice(choices), ParamValue::Text(Cow::Borrowed(default)))
     }
 
     pub const fn custom(name: &'static str, default: &'static str, parse: ParseFn) -> Param {
-        Param::new(name, ParamKind::Custom(parse), Value::Text(Cow::Borrowed(default)))
+        Param::new(name, ParamKind::Custom(parse), ParamValue::Text(Cow::Borrowed(default)))
     }
 
     pub const fn alias(mut self, alias: &'static str) -> Param {
@@ -234,19 +234,19 @@ impl Param {
 
     /// Lets a boolean parameter also accept `words`, the keywords that later Redis or Valkey versions added. A `bool`
     /// field treats them as `yes`.
-    pub(crate) const fn or_one_of(mut self, words: Keywords) -> Param {
+    pub(crate) const fn or_one_of(mut self, words: AllowedKeywords) -> Param {
         self.kind = ParamKind::Bool(words);
         self
     }
 
     pub(crate) const fn only_in_balas(mut self) -> Param {
-        self.relation = Compatibility::Balas;
+        self.relation = ParamCompatibility::Balas;
         self
     }
 
     /// Marks the parameter as differing from Redis or Valkey. Its description must say how.
     pub(crate) const fn differs(mut self) -> Param {
-        self.relation = Compatibility::Changed;
+        self.relation = ParamCompatibility::Changed;
         self
     }
 
@@ -288,16 +288,16 @@ impl Param {
     }
 
     /// Clamps values to `supported` instead of rejecting them.
-    pub(crate) const fn clamped(mut self, supported: Bounds) -> Param {
+    pub(crate) const fn clamped(mut self, supported: IntRange) -> Param {
         self.supported = Some((*supported.start(), *supported.end()));
         self
     }
 
-    pub fn default_value(&self) -> Value {
+    pub fn default_value(&self) -> ParamValue {
         self.default.clone()
     }
 
-    pub fn default_of(&self, identity: Identity) -> Value {
+    pub fn default_of(&self, identity: Identity) -> ParamValue {
         let usual = self.default_value();
         match self.valkey_default.filter(|_| identity == Identity::Valkey) {
             Some(word) => self.parse(&[word.to_owned()], &usual).expect("a valid default"),
@@ -306,7 +306,7 @@ impl Param {
     }
 
     /// Parses `words` as a value for this parameter. Some custom parsers merge the result with the `old` value.
-    pub fn parse(&self, words: &[String], old: &Value) -> Result<Value, String> {
+    pub fn parse(&self, words: &[String], old: &ParamValue) -> Result<ParamValue, String> {
         let value = self.parse_kind(words, old)?;
         match self.refusal {
             Some(refusal) if value != self.default => Err(refusal.into()),
@@ -314,16 +314,16 @@ impl Param {
         }
     }
 
-    fn parse_kind(&self, words: &[String], old: &Value) -> Result<Value, String> {
+    fn parse_kind(&self, words: &[String], old: &ParamValue) -> Result<ParamValue, String> {
         if let ParamKind::Custom(parse) = self.kind {
-            return parse(words, old.text()).map(|text| Value::Text(text.into()));
+            return parse(words, old.text()).map(|text| ParamValue::Text(text.into()));
         }
         let [word] = words else { return Err("wrong number of arguments".into()) };
         match self.kind {
             ParamKind::Bool(others) => match word.to_ascii_lowercase().as_str() {
-                "yes" => Ok(Value::Bool(true)),
-                "no" => Ok(Value::Bool(false)),
-                other if others.contains(&other) => Ok(Value::Text(other.to_owned().into())),
+                "yes" => Ok(ParamValue::Bool(true)),
+                "no" => Ok(ParamValue::Bool(false)),
+                other if others.contains(&other) => Ok(ParamValue::Text(other.to_owned().into())),
                 _ => Err("argument must be 'yes' or 'no'".into()),
             },
             ParamKind::Int(min, max) => {
@@ -335,11 +335,11 @@ impl Param {
             }
             ParamKind::BytesOrShare if word.ends_with('%') => share(word),
             ParamKind::Bytes | ParamKind::BytesOrShare => {
-                Ok(Value::Unsigned(parse_bytes(word).ok_or("argument must be a memory value")?))
+                Ok(ParamValue::Unsigned(parse_bytes(word).ok_or("argument must be a memory value")?))
             }
             ParamKind::MemoryOrPercent(_, max) => match word.strip_suffix('%') {
                 Some(percent) => match percent.parse::<i64>() {
-                    Ok(percent @ 0..=100) => Ok(Value::Int(-percent)),
+                    Ok(percent @ 0..=100) => Ok(ParamValue::Int(-percent)),
                     Ok(101..) => Err("percentage argument must be less or equal to 100".into()),
                     _ => Err("argument must be a memory or percent value".into()),
                 },
@@ -349,10 +349,10 @@ impl Param {
                 let n = i64::from_str_radix(word, 8);
                 within(n.map_err(|_| "argument couldn't be parsed as an octal number")?, min, max)
             }
-            ParamKind::Text => Ok(Value::Text(word.clone().into())),
+            ParamKind::Text => Ok(ParamValue::Text(word.clone().into())),
             ParamKind::Choice(choices) => {
                 match choices.iter().find(|choice| choice.eq_ignore_ascii_case(word)) {
-                    Some(choice) => Ok(Value::Text((*choice).into())),
+                    Some(choice) => Ok(ParamValue::Text((*choice).into())),
                     None => Err(format!("argument(s) must be one of the following: {}", choices.join(", "))),
                 }
             }
@@ -361,63 +361,63 @@ impl Param {
     }
 }
 
-impl Value {
+impl ParamValue {
     /// Returns the value as an integer. Panics if the parameter is not numeric.
     pub(crate) fn int(&self) -> i128 {
         match *self {
-            Value::Int(n) => n.into(),
-            Value::Unsigned(n) | Value::Share { bytes: n, .. } => n.into(),
-            Value::Bool(_) | Value::Text(_) => unreachable!("the parameter is no number"),
+            ParamValue::Int(n) => n.into(),
+            ParamValue::Unsigned(n) | ParamValue::Share { bytes: n, .. } => n.into(),
+            ParamValue::Bool(_) | ParamValue::Text(_) => unreachable!("the parameter is no number"),
         }
     }
 
     /// Returns the value of a text, choice or custom parameter. Panics if the value is not text.
     pub(crate) fn text(&self) -> &str {
-        let Value::Text(text) = self else { unreachable!("the parameter is no text") };
+        let ParamValue::Text(text) = self else { unreachable!("the parameter is no text") };
         text
     }
 
     /// Returns the text that CONFIG GET shows.
     pub fn to_text(&self, param: &Param) -> String {
         match (self, param.kind) {
-            (Value::Bool(true), _) => "yes".into(),
-            (Value::Bool(false), _) => "no".into(),
-            (Value::Int(n), ParamKind::Octal(..)) => format!("{n:o}"),
-            (Value::Unsigned(n) | Value::Share { bytes: n, .. }, _) => n.to_string(),
-            (Value::Int(n), ParamKind::MemoryOrPercent(..)) if *n < 0 => format!("{}%", -n),
-            (Value::Int(n), _) => n.to_string(),
-            (Value::Text(text), _) => text.to_string(),
+            (ParamValue::Bool(true), _) => "yes".into(),
+            (ParamValue::Bool(false), _) => "no".into(),
+            (ParamValue::Int(n), ParamKind::Octal(..)) => format!("{n:o}"),
+            (ParamValue::Unsigned(n) | ParamValue::Share { bytes: n, .. }, _) => n.to_string(),
+            (ParamValue::Int(n), ParamKind::MemoryOrPercent(..)) if *n < 0 => format!("{}%", -n),
+            (ParamValue::Int(n), _) => n.to_string(),
+            (ParamValue::Text(text), _) => text.to_string(),
         }
     }
 
     /// Returns the text that CONFIG REWRITE writes.
     pub(crate) fn to_saved_text(&self, param: &Param) -> String {
         match self {
-            Value::Share { percent, .. } => format!("{percent}%"),
+            ParamValue::Share { percent, .. } => format!("{percent}%"),
             _ => self.to_text(param),
         }
     }
 
-    pub(crate) fn share_of(percent: u8, whole_bytes: u64) -> Value {
-        Value::Share { percent, bytes: (u128::from(whole_bytes) * u128::from(percent) / 100) as u64 }
+    pub(crate) fn share_of(percent: u8, whole_bytes: u64) -> ParamValue {
+        ParamValue::Share { percent, bytes: (u128::from(whole_bytes) * u128::from(percent) / 100) as u64 }
     }
 }
 
 /// Parses a percentage of the memory that the process may use, such as `75%`.
-fn share(word: &str) -> Result<Value, String> {
+fn share(word: &str) -> Result<ParamValue, String> {
     let digits = word.strip_suffix('%').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
     let percent: u64 =
         digits.and_then(|digits| digits.parse().ok()).ok_or("argument must be a memory value")?;
     match (percent, crate::container::usable_memory_bytes()) {
         (101.., _) => Err("percentage argument must be less or equal to 100".into()),
         (_, 0) => Err("the memory size is unknown, because /proc cannot be read".into()),
-        (_, whole_bytes) => Ok(Value::share_of(percent as u8, whole_bytes)),
+        (_, whole_bytes) => Ok(ParamValue::share_of(percent as u8, whole_bytes)),
     }
 }
 
-fn within(n: i64, min: i64, max: i64) -> Result<Value, String> {
+fn within(n: i64, min: i64, max: i64) -> Result<ParamValue, String> {
     if (min..=max).contains(&n) {
-        Ok(Value::Int(n))
+        Ok(ParamValue::Int(n))
     } else {
         Err(format!("argument must be between {min} and {max} inclusive"))
     }

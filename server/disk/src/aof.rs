@@ -31,25 +31,25 @@ mod seal;
 mod writing;
 
 pub use mark::SyncMark;
-pub use rewrite::RewriteStatus;
-pub use seal::Seal;
+pub use rewrite::RewriteRequestOutcome;
+pub use seal::ParsedSeal;
 
 use crate::saves::SaveState;
 use crate::snapshot::SnapshotService;
 use config::{Config, Settings};
 use os::clock;
 use parking_lot::{Condvar, Mutex};
-use persistence::aof::AofNames;
+use persistence::aof::AofFileNames;
 use persistence::storage::{self, Storage};
-use rewrite_state::{RewritePhase, RewriteState};
-use session::{Gate, Mailboxes, SharedHandles};
+use rewrite_state::{RewritePhase, RewriteTracker};
+use session::{IoThreadGate, Mailboxes, SharedHandles};
 use stats::Stats;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use store::Dataset;
 use threads::{ComponentMutex, ExclusiveProof, OrderedGuard, WakeSignal};
-use write_log::ReplyGate;
+use write_log::AofReplyGate;
 use writing::OpenAof;
 
 /// The AOF of this server.
@@ -57,11 +57,11 @@ pub struct Aof {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     mailboxes: Arc<Mailboxes>,
     saves: Arc<SaveState>,
     snapshots: Arc<SnapshotService>,
-    replies: ReplyGate,
+    replies: AofReplyGate,
     core: ComponentMutex<Option<OpenAof>>,
     /// Held during an fsync. The `aof-sync` thread syncs without holding `core`; any other thread that syncs holds both
     /// locks.
@@ -82,7 +82,7 @@ pub struct Aof {
     /// Number of times a sync was still running two seconds after a write (`aof_delayed_fsync` in INFO).
     pub delayed_syncs: AtomicU64,
     pub mark: SyncMark,
-    rewrite: RewriteState,
+    rewrite: RewriteTracker,
     /// Set while the AOF is waiting for a rewrite to create its first base file.
     waits_for_base: AtomicBool,
     pub last_rewrite_failed: AtomicBool,
@@ -99,8 +99,8 @@ pub struct Aof {
     pub current_bytes: AtomicU64,
 }
 
-pub fn aof_names(settings: &Settings) -> AofNames {
-    AofNames {
+pub fn aof_names(settings: &Settings) -> AofFileNames {
+    AofFileNames {
         dir: settings.appenddirname.clone(),
         file: settings.appendfilename.clone(),
         rdb_base: settings.aof_use_rdb_preamble,
@@ -108,7 +108,7 @@ pub fn aof_names(settings: &Settings) -> AofNames {
 }
 
 /// Removes a temporary file of a rewrite, if it exists.
-fn remove_temporary(settings: &Settings, name: fn(&AofNames) -> String) {
+fn remove_temporary(settings: &Settings, name: fn(&AofFileNames) -> String) {
     let names = aof_names(settings);
     let _ = storage::DiskStorage::new(".").remove(&names.path(&name(&names)));
 }
@@ -153,7 +153,7 @@ impl Aof {
 
     /// Returns the gate that holds replies to writes until the writes are in the AOF.
     #[inline]
-    pub fn replies(&self) -> &ReplyGate {
+    pub fn replies(&self) -> &AofReplyGate {
         &self.replies
     }
 
@@ -244,9 +244,9 @@ impl Aof {
         let (_idle, mut core) = self.lock_idle();
         let Some(core) = core.take() else { return };
         let settings = self.config.settings_shared();
-        remove_temporary(&settings, AofNames::temporary_base);
+        remove_temporary(&settings, AofFileNames::temporary_base);
         if core.writer.is_waiting() {
-            remove_temporary(&settings, AofNames::temporary_incr);
+            remove_temporary(&settings, AofFileNames::temporary_incr);
         }
     }
 

@@ -71,7 +71,7 @@ pub enum LoadError {
     #[error("Unknown command '{name}' reading the append only file {file}")]
     UnknownCommand { file: String, name: String },
     #[error("Can't load the key '{}' from the append only file {file}: {what}", key.escape_ascii())]
-    Unsupported { file: String, key: Vec<u8>, what: rdb::Unsupported },
+    Unsupported { file: String, key: Vec<u8>, what: rdb::UnsupportedData },
     #[error(
         "Can't apply a command of the append only file {file}, at offset {offset}: {error} (in the command '{command}')"
     )]

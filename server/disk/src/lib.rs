@@ -18,7 +18,7 @@ mod snapshot;
 mod aof;
 mod old_files;
 
-pub use aof::{Aof, RewriteStatus, Seal, SyncMark, aof_names};
+pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark, aof_names};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
 pub use old_files::{
@@ -27,8 +27,8 @@ pub use old_files::{
 };
 pub use saves::has_data;
 pub use snapshot::{
-    DatasetLoader, Encoding, RdbMetadata, Recipient, SlotSnapshotter, SnapshotFormat, SnapshotPurpose,
-    StagedDataset,
+    DatasetLoader, KeyEncodingOptions, RdbMetadata, SlotSnapshotter, SnapshotFormat, SnapshotPurpose,
+    SnapshotRecipient, StagedDataset,
 };
 
 use config::Config;
@@ -48,7 +48,7 @@ pub struct Disk {
     aof: aof::Aof,
     snapshots: Arc<snapshot::SnapshotService>,
     saves: Arc<saves::SaveState>,
-    old_files: old_files::OldFiles,
+    old_files: old_files::OldFileArchive,
     /// A filter for the keys loaded from RDB files. Set only by `check-config`.
     pub key_filter: OnceLock<KeyFilter>,
 }

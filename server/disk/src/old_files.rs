@@ -62,7 +62,7 @@ pub struct OldFileTotals {
 }
 
 #[derive(Default)]
-pub(crate) struct OldFiles {
+pub(crate) struct OldFileArchive {
     /// Held while sets are created, renamed or deleted, because a new set takes the name of the previous one.
     changing: Mutex<()>,
     totals: Mutex<OldFileTotals>,

@@ -4,13 +4,13 @@ use crate::{DirDialect, Disk};
 use config::{AppendFsync, Settings, strerror};
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::rdb::{Event, ReadOptions, Reader};
+use persistence::rdb::{RdbReadEvent, ReadOptions, Reader};
 use protocol::ReplyError;
-use protocol::lineage::Term;
+use protocol::lineage::LineageTerm;
 use session::reader;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
-use store::History;
+use store::ReplicationHistory;
 
 #[derive(Default)]
 pub struct SaveState {
@@ -36,7 +36,7 @@ pub struct SaveState {
     pub(crate) dialect: DirDialect,
     last_try_ms: AtomicI64,
     /// The replication ID and offset of the RDB file that this process loaded at startup or last wrote.
-    dump_point: Mutex<Option<Term>>,
+    dump_point: Mutex<Option<LineageTerm>>,
 }
 
 /// The progress of loading a dataset.
@@ -100,16 +100,16 @@ impl SaveState {
     }
 
     /// Records the replication ID and offset of the RDB file that this process has just written.
-    pub fn note_own_dump(&self, settings: &Settings, history: &History) {
+    pub fn note_own_dump(&self, settings: &Settings, history: &ReplicationHistory) {
         let point = point_in(&settings.dbfilename);
         self.set_dump_point(point.unwrap_or_else(|| history.uncounted_point()));
     }
 
-    pub fn set_dump_point(&self, point: Term) {
+    pub fn set_dump_point(&self, point: LineageTerm) {
         *self.dump_point.lock() = Some(point);
     }
 
-    pub fn dump_point(&self) -> Option<Term> {
+    pub fn dump_point(&self) -> Option<LineageTerm> {
         self.dump_point.lock().clone()
     }
 
@@ -150,24 +150,24 @@ pub fn has_data(path: &str) -> bool {
     let Ok(file) = File::open(path) else { return false };
     let mut reader = Reader::new(file, ReadOptions::default());
     let mut events =
-        std::iter::from_fn(|| reader.next().ok()).take_while(|event| !matches!(event, Event::Eof(_)));
-    events.any(|event| matches!(event, Event::Entry(_) | Event::Function(_)))
+        std::iter::from_fn(|| reader.next().ok()).take_while(|event| !matches!(event, RdbReadEvent::Eof(_)));
+    events.any(|event| matches!(event, RdbReadEvent::Entry(_) | RdbReadEvent::Function(_)))
 }
 
 /// Returns the replication ID and the offset in the header of an RDB file.
-fn point_in(path: &str) -> Option<Term> {
+fn point_in(path: &str) -> Option<LineageTerm> {
     let mut reader = Reader::new(File::open(path).ok()?, ReadOptions::default());
     let mut replid = None;
     let mut offset = None;
     while replid.is_none() || offset.is_none() {
-        let Event::Aux { name, value } = reader.next().ok()? else { return None };
+        let RdbReadEvent::Aux { name, value } = reader.next().ok()? else { return None };
         match &name[..] {
             b"repl-id" => replid = String::from_utf8(value).ok(),
             b"repl-offset" => offset = protocol::number::parse_u64(&value),
             _ => {}
         }
     }
-    Some(Term::new(replid?, offset?))
+    Some(LineageTerm::new(replid?, offset?))
 }
 
 impl Disk {

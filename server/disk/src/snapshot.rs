@@ -22,9 +22,9 @@ mod progress;
 mod slots;
 mod writer;
 
-pub use format::{Encoding, Recipient, SnapshotFormat, SnapshotPurpose};
+pub use format::{KeyEncodingOptions, SnapshotFormat, SnapshotPurpose, SnapshotRecipient};
 pub use load::{DatasetLoader, RdbMetadata, StagedDataset};
-pub(crate) use progress::Progress;
+pub(crate) use progress::SnapshotProgressTracker;
 pub use slots::SlotSnapshotter;
 
 use crate::Disk;
@@ -37,32 +37,32 @@ use os::work_memory::{SNAPSHOT, UNMEASURED};
 use os::{clock, log};
 use pace::delay_keys;
 use parking_lot::Mutex;
-use persistence::index_catalog::{Catalog, GRAPH_FIELD};
+use persistence::index_catalog::{GRAPH_FIELD, IndexCatalog};
 use persistence::rdb::{Dialect, SaveMetadata};
 use scripting::{LibrarySet, ScriptingState};
-use session::{Exclusive, Gate, Mailboxes, SharedHandles};
+use session::{ExclusiveGuard, IoThreadGate, Mailboxes, SharedHandles};
 use stats::Stats;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use store::{Dataset, Throttle};
-use threads::SoleAccess;
+use store::{BackgroundThrottle, Dataset};
+use threads::SoleAccessProof;
 use writer::SnapshotWriter;
 
 /// A job for the `snapshot` thread, such as a BGSAVE, an AOF rewrite or a full sync.
-type Job = Box<dyn FnOnce(&Disk) + Send>;
+type SnapshotJob = Box<dyn FnOnce(&Disk) + Send>;
 
 /// Queues jobs for the `snapshot` thread and tracks their progress.
 pub struct SnapshotService {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     mailboxes: Arc<Mailboxes>,
     scripts: Arc<ScriptingState>,
     saves: Arc<SaveState>,
-    queue: Mutex<Option<mpsc::Sender<Job>>>,
+    queue: Mutex<Option<mpsc::Sender<SnapshotJob>>>,
     /// Set when the running BGSAVE is no longer needed and must not replace the RDB file.
     save_cancelled: AtomicBool,
     /// Set by BGSAVE CANCEL. Unlike `save_cancelled`, this also applies to a BGSAVE that is still queued.
@@ -77,7 +77,7 @@ pub struct SnapshotService {
     is_writing_alone: AtomicBool,
     /// The number of snapshots since startup.
     taken: AtomicU64,
-    pub progress: Arc<Progress>,
+    pub progress: Arc<SnapshotProgressTracker>,
 }
 
 impl SnapshotService {
@@ -211,7 +211,7 @@ struct SnapshotContext {
     dialect: Dialect,
     head: SaveMetadata,
     libraries: Arc<LibrarySet>,
-    indexes: Catalog,
+    indexes: IndexCatalog,
     restore_note: Option<Vec<u8>>,
     dictionary: Option<DictionaryContent>,
     collector: Arc<KeyCollector>,
@@ -243,7 +243,7 @@ impl SnapshotService {
         format: &SnapshotFormat,
         is_wanted: impl Fn() -> bool,
         create: impl FnOnce(T) -> io::Result<W>,
-        begin: impl FnOnce(&mut Exclusive<'_>) -> io::Result<T>,
+        begin: impl FnOnce(&mut ExclusiveGuard<'_>) -> io::Result<T>,
     ) -> io::Result<W> {
         let mut exclusive = self.gate.enter_exclusive();
         let paused_at = clock::monotonic();
@@ -276,9 +276,14 @@ impl SnapshotService {
     }
 
     /// Like [`SnapshotService::take`], but runs in the foreground, while no command can change the dataset.
-    fn take_alone(&self, sole: &SoleAccess<'_>, format: &SnapshotFormat, out: impl Write) -> io::Result<()> {
+    fn take_alone(
+        &self,
+        sole: &SoleAccessProof<'_>,
+        format: &SnapshotFormat,
+        out: impl Write,
+    ) -> io::Result<()> {
         self.is_writing_alone.store(true, Ordering::Relaxed);
-        // Use a separate `Progress`, because INFO may be reporting on a background snapshot.
+        // Use a separate `SnapshotProgressTracker`, because INFO may be reporting on a background snapshot.
         let result = self.write(
             &self.moment(sole, format, self.encoding_for(format), Arc::default()),
             &TraversalMode::Alone,
@@ -291,10 +296,10 @@ impl SnapshotService {
     /// Captures the server state that a snapshot needs besides the keys, and creates its key collector.
     fn moment(
         &self,
-        sole: &SoleAccess<'_>,
+        sole: &SoleAccessProof<'_>,
         format: &SnapshotFormat,
-        encoding: Encoding,
-        progress: Arc<Progress>,
+        encoding: KeyEncodingOptions,
+        progress: Arc<SnapshotProgressTracker>,
     ) -> SnapshotContext {
         let settings = self.config.settings_shared();
         let keys = self.data.keyspace().len();
@@ -344,7 +349,7 @@ impl SnapshotService {
         match *walk {
             TraversalMode::None => return writer.finish(),
             TraversalMode::BesideCommands { id, is_wanted } => {
-                let mut throttle = Throttle::new(self.gate.threads());
+                let mut throttle = BackgroundThrottle::new(self.gate.threads());
                 let mut result = Ok(());
                 // Capture the keys that commands have not already captured, writing out the queue after each step.
                 keyspace.walk_snapshot(id, || {
@@ -381,7 +386,7 @@ impl SnapshotService {
     }
 
     /// Writes the dataset as the base of a new AOF.
-    pub fn write_aof_base(&self, sole: &SoleAccess<'_>, file: impl Write) -> io::Result<()> {
+    pub fn write_aof_base(&self, sole: &SoleAccessProof<'_>, file: impl Write) -> io::Result<()> {
         let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let mut file = io::BufWriter::with_capacity(256 * 1024, file);
         self.take_alone(sole, &format, &mut file)?;

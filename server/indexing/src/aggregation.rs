@@ -1,23 +1,26 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
-use crate::shard_request::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
+use crate::shard_request::{KeyScope, PreparedQuery, ShardRequest, ShardScope, pattern_options};
 use crate::{Result, SearchError, SearchService};
 use config::Settings;
 use os::random;
 use search::{
-    Aggregation, Args, Definition, Hits, HybridSearch, NodeOptions, ResultTable, RoundPlan, RowQueue,
-    SourceValue,
+    AggregationPlan, Args, HybridSearch, IndexDefinition, NodeOptions, ResultTable, RoundPlan, RowQueue,
+    SearchHits, SourceValue,
 };
 use std::cell::Cell;
-use store::IndexAccess;
+use store::IndexerLockMode;
 
-impl ShardRequest for Aggregation {
+impl ShardRequest for AggregationPlan {
     const NAME: &str = "AGGREGATE";
     const HAS_DIALECT: bool = true;
     type Part = RowQueue;
 
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Aggregation, search::Error> {
-        Aggregation::parse(definition, args)
+    fn parse(
+        definition: &IndexDefinition,
+        args: Args<'_>,
+    ) -> std::result::Result<AggregationPlan, search::Error> {
+        AggregationPlan::parse(definition, args)
     }
 
     fn node_options(settings: &Settings) -> NodeOptions {
@@ -30,15 +33,15 @@ impl ShardRequest for Aggregation {
         self.request().timeout_ms()
     }
 
-    fn needs_only(&self, _: &Definition, count: usize) -> bool {
+    fn needs_only(&self, _: &IndexDefinition, count: usize) -> bool {
         self.needs_only(count)
     }
 
     fn answer(
         searches: &SearchService,
-        query: &Query<Self>,
+        query: &PreparedQuery<Self>,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
+        access: IndexerLockMode,
     ) -> Result<RowQueue> {
         let live = &query.index;
         let written = query.index.journal().follow();
@@ -75,7 +78,11 @@ impl ShardRequest for Aggregation {
 }
 
 impl SearchService {
-    pub fn aggregate(&self, query: &Query<Aggregation>, place: SearchTarget) -> Result<ResultTable> {
+    pub fn aggregate(
+        &self,
+        query: &PreparedQuery<AggregationPlan>,
+        place: ShardScope,
+    ) -> Result<ResultTable> {
         if let Some(rounds) = query.request.rounds {
             match self.aggregate_in(rounds, query, place) {
                 Ok(Some(table)) => return Ok(table),
@@ -91,8 +98,8 @@ impl SearchService {
     fn aggregate_in(
         &self,
         rounds: RoundPlan,
-        query: &Query<Aggregation>,
-        place: SearchTarget,
+        query: &PreparedQuery<AggregationPlan>,
+        place: ShardScope,
     ) -> Result<Option<ResultTable>> {
         let is_timed_out = &|| query.deadline.has_passed();
         let selected = self.aggregate(&query.other(rounds.select_args(&query.args))?, place)?;
@@ -102,12 +109,16 @@ impl SearchService {
     }
 
     /// Runs the SEARCH and VSIM clauses of FT.HYBRID, and returns their hits in that order.
-    pub fn search_both(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<[Hits; 2]> {
+    pub fn search_both(
+        &self,
+        query: &PreparedQuery<HybridSearch>,
+        place: ShardScope,
+    ) -> Result<[SearchHits; 2]> {
         let [text, vector] = query.request.searches.clone();
         Ok([self.search(&query.other(text)?, place)?, self.search(&query.other(vector)?, place)?])
     }
 
-    pub fn hybrid(&self, query: &Query<HybridSearch>, place: SearchTarget) -> Result<ResultTable> {
+    pub fn hybrid(&self, query: &PreparedQuery<HybridSearch>, place: ShardScope) -> Result<ResultTable> {
         let args = query.request.fuse(&self.search_both(query, place)?, &|| query.deadline.has_passed())?;
         self.aggregate(&query.other(args)?, place)
     }

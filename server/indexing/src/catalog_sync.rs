@@ -10,11 +10,11 @@ use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use parking_lot::Mutex;
 use persistence::aof::wrapped;
-use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};
+use persistence::index_catalog::{FIRST_CLUSTER_VERSION, IndexCatalog};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::IndexSet;
-use threads::SoleAccess;
+use threads::SoleAccessProof;
 
 const TICK: Duration = Duration::from_millis(200);
 const TICKS_PER_COMPARISON: usize = 5;
@@ -123,7 +123,7 @@ impl SearchService {
         true
     }
 
-    pub fn replace_catalog(&self, sole: &SoleAccess<'_>, catalog: Catalog) {
+    pub fn replace_catalog(&self, sole: &SoleAccessProof<'_>, catalog: IndexCatalog) {
         let encoded = catalog.encode();
         self.data.indexes().replace(catalog);
         self.data.log_own(sole, [&b""[..], &encoded].map(|bytes| (0, wrapped::merge_catalog(bytes))));

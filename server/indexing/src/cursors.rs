@@ -1,13 +1,13 @@
 //! Cursors for reading results page by page. A cursor exists only on the node that opened it.
 
 use crate::memory_limit::MemoryLimit;
-use crate::shard_request::{Query, SearchTarget};
+use crate::shard_request::{PreparedQuery, ShardScope};
 use crate::{Result, SearchError, SearchService};
 use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, random};
 use parking_lot::Mutex;
 use protocol::ArgVec;
-use search::{Aggregation, CursorOptions, ResultTable, RoundPlan};
+use search::{AggregationPlan, CursorOptions, ResultTable, RoundPlan};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::LiveIndex;
@@ -18,7 +18,7 @@ const KEYS_MIN: usize = 32;
 /// The largest cursor ID, chosen because some clients store the ID in a signed 32-bit integer.
 const ID_MAX: u64 = i32::MAX as u64;
 
-pub(crate) type CursorTable = Mutex<BTreeMap<u64, Cursor>>;
+pub(crate) type CursorTable = Mutex<BTreeMap<u64, AggregateCursor>>;
 
 /// The user that a cursor belongs to.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub struct CursorOwner {
     pub limit_bytes: u64,
 }
 
-pub struct Cursor {
+pub struct AggregateCursor {
     /// The cursor ID, or 0 until the cursor is first stored.
     id: u64,
     index: Vec<u8>,
@@ -71,10 +71,10 @@ impl PendingDocuments {
     fn load<Q>(
         &mut self,
         searches: &SearchService,
-        query: &Query<Q>,
+        query: &PreparedQuery<Q>,
         count: usize,
         is_opening: bool,
-        place: SearchTarget,
+        place: ShardScope,
     ) -> Result<ResultTable> {
         let is_timed_out = &|| query.deadline.has_passed();
         self.documents.fill(&mut self.next, count.max(self.batch), is_timed_out)?;
@@ -89,7 +89,7 @@ impl PendingDocuments {
         let mut rows = searches.aggregate(&query.other(args)?, place)?;
         let selected = std::mem::take(&mut self.next);
         if self.rounds.is_some_and(RoundPlan::has_sorted_pages) {
-            let whole = query.other::<Aggregation>(self.args.clone())?.request;
+            let whole = query.other::<AggregationPlan>(self.args.clone())?.request;
             rows = whole.finish_page([selected, rows], is_opening, is_timed_out)?;
         }
         // Every load parses the arguments again. To amortize that cost, size the next batch so that its rows take about
@@ -102,9 +102,14 @@ impl PendingDocuments {
     }
 }
 
-impl Cursor {
-    pub fn new<Q>(query: &Query<Q>, user: &CursorOwner, options: CursorOptions, rows: ResultTable) -> Cursor {
-        Cursor {
+impl AggregateCursor {
+    pub fn new<Q>(
+        query: &PreparedQuery<Q>,
+        user: &CursorOwner,
+        options: CursorOptions,
+        rows: ResultTable,
+    ) -> AggregateCursor {
+        AggregateCursor {
             id: 0,
             index: query.index.definition.name().to_vec(),
             user: user.clone(),
@@ -134,22 +139,22 @@ impl Cursor {
             .unread
             .as_mut()
             .map_or(0, |unread| unread.documents.shrink() + unread.next.shrink() + unread.args_bytes());
-        self.memory.set(size_of::<Cursor>() + self.rows.shrink() + unread_bytes);
+        self.memory.set(size_of::<AggregateCursor>() + self.rows.shrink() + unread_bytes);
     }
 }
 
 impl SearchService {
     pub fn open_cursor(
         &self,
-        query: &Query<Aggregation>,
+        query: &PreparedQuery<AggregationPlan>,
         user: &CursorOwner,
         options: CursorOptions,
-        place: SearchTarget,
-    ) -> Result<Cursor> {
-        let with_rows = || Ok(Cursor::new(query, user, options, self.aggregate(query, place)?));
+        place: ShardScope,
+    ) -> Result<AggregateCursor> {
+        let with_rows = || Ok(AggregateCursor::new(query, user, options, self.aggregate(query, place)?));
         let with_documents = |args, rounds| {
             let mut documents = self.aggregate(&query.other(args)?, place)?;
-            let cursor = Cursor::new(query, user, options, documents.start_page());
+            let cursor = AggregateCursor::new(query, user, options, documents.start_page());
             let unread = PendingDocuments {
                 documents,
                 next: ResultTable::default(),
@@ -157,7 +162,7 @@ impl SearchService {
                 args: query.args.clone(),
                 batch: KEYS_MIN,
             };
-            Ok(Cursor { unread: Some(unread), ..cursor })
+            Ok(AggregateCursor { unread: Some(unread), ..cursor })
         };
         let Some(rounds) = query.request.plan_pages() else { return with_rows() };
         match with_documents(rounds.select_args(&query.args), Some(rounds)) {
@@ -174,10 +179,10 @@ impl SearchService {
     /// also closes the cursor, unless it is a transient cluster error that clients retry.
     pub fn read_cursor<Q>(
         &self,
-        mut cursor: Cursor,
-        query: &Query<Q>,
+        mut cursor: AggregateCursor,
+        query: &PreparedQuery<Q>,
         count: Option<usize>,
-        place: SearchTarget,
+        place: ShardScope,
     ) -> Result<(ResultTable, u64)> {
         let count = count.unwrap_or(cursor.count);
         let is_timed_out = &|| query.deadline.has_passed();
@@ -202,7 +207,7 @@ impl SearchService {
     }
 
     /// Stores the cursor and returns its ID. Limits are checked only if the cursor is new or has grown.
-    pub fn keep_cursor(&self, mut cursor: Cursor) -> Result<u64> {
+    pub fn keep_cursor(&self, mut cursor: AggregateCursor) -> Result<u64> {
         let settings = self.config.settings_shared();
         let old_bytes = cursor.memory.bytes();
         cursor.shrink();
@@ -219,7 +224,7 @@ impl SearchService {
         }
         if cursor.memory.bytes() > old_bytes {
             let all = cursors.values().chain([&cursor]);
-            let bytes = |cursor: &Cursor| cursor.memory.bytes() as u64;
+            let bytes = |cursor: &AggregateCursor| cursor.memory.bytes() as u64;
             let own_bytes: u64 =
                 all.clone().filter(|other| other.user.name == cursor.user.name).map(bytes).sum();
             if all.map(bytes).sum::<u64>() > MemoryLimit::new(&settings, 0).all_bytes
@@ -240,12 +245,17 @@ impl SearchService {
 
     /// Removes and returns a cursor that belongs to this user and index. Discards it instead if it has expired or the
     /// user has lost key permissions.
-    pub fn take_cursor<Q>(&self, query: &Query<Q>, user: &CursorOwner, id: u64) -> Option<Cursor> {
+    pub fn take_cursor<Q>(
+        &self,
+        query: &PreparedQuery<Q>,
+        user: &CursorOwner,
+        id: u64,
+    ) -> Option<AggregateCursor> {
         let mut cursors = self.cursors.lock();
         cursors.get(&id).filter(|cursor| {
             cursor.user.name == user.name && cursor.index == query.index.definition.name()
         })?;
-        let is_valid = |cursor: &Cursor| {
+        let is_valid = |cursor: &AggregateCursor| {
             !cursor.has_expired(clock::steady_ms()) && cursor.is_readable_with(query.patterns.as_deref())
         };
         cursors.remove(&id).filter(is_valid)

@@ -5,14 +5,14 @@
 //! content.
 
 use crate::local::MAX_RETRIES;
-use crate::shard_request::{Query, SearchTarget};
+use crate::shard_request::{PreparedQuery, ShardScope};
 use crate::{Result, SearchError, SearchService, patterns};
-use search::{Hit, Hits};
+use search::{Hit, SearchHits};
 
-impl Query {
+impl PreparedQuery {
     /// Returns a copy of this query with extra options, which override the existing ones.
-    fn with(&self, options: &[&[u8]], patterns: Option<Vec<Box<[u8]>>>) -> Result<Query> {
-        Ok(Query {
+    fn with(&self, options: &[&[u8]], patterns: Option<Vec<Box<[u8]>>>) -> Result<PreparedQuery> {
+        Ok(PreparedQuery {
             patterns,
             ..self.other(self.args.as_argv().iter().chain(options.iter().copied()).collect())?
         })
@@ -21,11 +21,11 @@ impl Query {
 
 impl SearchService {
     /// Runs FT.SEARCH and returns the requested page of hits.
-    pub fn search(&self, query: &Query, place: SearchTarget) -> Result<Hits> {
-        if let SearchTarget::Here(access) = place {
+    pub fn search(&self, query: &PreparedQuery, place: ShardScope) -> Result<SearchHits> {
+        if let ShardScope::Here(access) = place {
             return self.search_here(query, None, access);
         }
-        let gather = |query: &Query| self.ask(query, place).map(|parts| query.request.page(parts));
+        let gather = |query: &PreparedQuery| self.ask(query, place).map(|parts| query.request.page(parts));
         if !query.request.wants_content() || !query.request.is_deep_page() {
             return gather(query);
         }
@@ -56,7 +56,7 @@ impl SearchService {
             query.request.sort(&mut hits);
             let gone = (page.hits.len() - hits.len()) as u64;
             if gone == 0 || repetitions.next().is_none() {
-                return Ok(Hits { total: page.total.saturating_sub(gone), hits, ..page });
+                return Ok(SearchHits { total: page.total.saturating_sub(gone), hits, ..page });
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Runs searches off the IO threads, on this node or across all shards, and distributes index definitions in a cluster.
 //!
-//! Start with [`SearchService`], which owns the thread pools and cursors. A [`Query`] is a parsed command together with its
+//! Start with [`SearchService`], which owns the thread pools and cursors. A [`PreparedQuery`] is a parsed command together with its
 //! index and deadline. Each kind of command implements [`ShardRequest`].
 //!
 //! ```text
@@ -36,28 +36,30 @@ mod aggregation;
 mod cursors;
 
 pub use cpu::with_cpu_nanos;
-pub use cursors::{Cursor, CursorOwner};
+pub use cursors::{AggregateCursor, CursorOwner};
 pub use deadline::Deadline;
 pub use error::SearchError;
 pub use memory_limit::MemoryLimit;
 pub use messages::write_info;
 pub use profile::ProfileRequest;
 pub use purge::is_quick_to_purge;
-pub use shard_request::{KeyScope, Query, SearchTarget, ShardRequest, pattern_options};
+pub use shard_request::{KeyScope, PreparedQuery, ShardRequest, ShardScope, pattern_options};
 
 use cluster::Cluster;
 use config::Config;
-use os::{Socket, Tls, clock, data_clock};
+use os::{ReloadableTlsContext, Socket, clock, data_clock};
 use peers::IdleConnections;
-use pool::Pool;
-use protocol::{Reply, Resp};
-use session::{CommitTicket, ConnRequest, Gate, Mail, Mailboxes, Session, SharedHandles};
+use pool::ThreadPool;
+use protocol::{ReplyWriter, RespVersion};
+use session::{
+    CommitTicket, DeferredConnAction, IoThreadGate, IoThreadMessage, Mailboxes, Session, SharedHandles,
+};
 use stats::Stats;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
-use store::{Dataset, IndexAccess, LiveIndex};
+use store::{Dataset, IndexerLockMode, LiveIndex};
 
 type Result<T> = std::result::Result<T, SearchError>;
 
@@ -77,14 +79,14 @@ pub struct SearchService {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     mailboxes: Arc<Mailboxes>,
     cluster: Option<Arc<Cluster>>,
-    searching: Pool,
-    gathering: Pool,
+    searching: ThreadPool,
+    gathering: ThreadPool,
     /// The pool that brings lagging indexes up to date while the clients that wrote to them are blocked.
-    helping: Pool,
-    tls: Arc<Tls>,
+    helping: ThreadPool,
+    tls: Arc<ReloadableTlsContext>,
     idle: IdleConnections<Socket>,
     claims: coverage::CoverageCache,
     cursors: cursors::CursorTable,
@@ -104,15 +106,15 @@ impl SearchService {
     pub fn new(
         shared: &SharedHandles,
         data: Arc<Dataset>,
-        tls: Arc<Tls>,
+        tls: Arc<ReloadableTlsContext>,
         cluster: Option<Arc<Cluster>>,
     ) -> SearchService {
         SearchService {
-            searching: Pool::new("search", || {
+            searching: ThreadPool::new("search", || {
                 std::thread::available_parallelism().map_or(1, usize::from).max(2)
             }),
-            gathering: Pool::new("gather", || GATHER_THREADS_MAX),
-            helping: Pool::new("indexer", || 1),
+            gathering: ThreadPool::new("gather", || GATHER_THREADS_MAX),
+            helping: ThreadPool::new("indexer", || 1),
             tls,
             idle: IdleConnections::new(calls::IDLE_MAX_MS),
             claims: Default::default(),
@@ -135,7 +137,7 @@ impl SearchService {
         if self.data.is_replica() {
             self.turns.follow_master();
         }
-        [&self.searching, &self.gathering].into_iter().for_each(Pool::cron);
+        [&self.searching, &self.gathering].into_iter().for_each(ThreadPool::cron);
         if self.started.is_completed()
             || self.data.indexes().current().catalog.is_empty() && !self.data.indexes().has_loaded_graphs()
         {
@@ -187,22 +189,27 @@ impl SearchService {
     fn work_on(&self, index: &LiveIndex) -> bool {
         self.data.merge_segments(index) | self.data.refresh_stale_keys(index) | index.apply_some(u64::MAX)
             || !self.data.lacks_memory_for(index)
-                && self.data.feed_index(index, IndexAccess::Background, data_clock::now_ms())
+                && self.data.feed_index(index, IndexerLockMode::Background, data_clock::now_ms())
             || !self.data.indexes().has_loaded_graphs() && index.update_graph()
     }
 
     /// Returns a request that blocks a writing client while another thread [updates](Dataset::help_indexes) the lagging
     /// indexes.
-    pub fn await_indexes(self: &Arc<Self>, lagging: Vec<Weak<LiveIndex>>, session: &Session) -> ConnRequest {
+    pub fn await_indexes(
+        self: &Arc<Self>,
+        lagging: Vec<Weak<LiveIndex>>,
+        session: &Session,
+    ) -> DeferredConnAction {
         let searches = self.clone();
         let client = session.id();
         let thread = session.thread();
         let ticket = session.ticket();
-        ConnRequest::AwaitIndexes(Box::new(move |reply| {
+        DeferredConnAction::AwaitIndexes(Box::new(move |reply| {
             let data = searches.data.clone();
             let mailboxes = searches.mailboxes.clone();
-            let resume =
-                move || mailboxes.post(thread, Mail::Unblock { client, reply, write_offset: None, ticket });
+            let resume = move || {
+                mailboxes.post(thread, IoThreadMessage::Unblock { client, reply, write_offset: None, ticket })
+            };
             let lane = lagging.first().map_or(0, |index| index.as_ptr().addr());
             let at_once = resume.clone();
             let started = searches.helping.run(lane, move || {
@@ -246,13 +253,13 @@ impl SearchService {
                 Err(error) => {
                     let error = error.into();
                     reply.clear();
-                    Reply::new(&mut reply, Resp::V2).error(&error);
+                    ReplyWriter::new(&mut reply, RespVersion::V2).error(&error);
                     searches.stats.count_error(error.code());
                     CommitTicket::default()
                 }
             };
             let write_offset = (writes && data.log().is_active()).then(|| data.log().end());
-            searches.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
+            searches.mailboxes.post(thread, IoThreadMessage::Unblock { client, reply, write_offset, ticket });
         })
         .map_err(SearchError::NoThread)
     }

@@ -1,17 +1,17 @@
 //! Searches this node's keys.
 
-use crate::shard_request::{KeyScope, Query, ShardRequest, pattern_options};
+use crate::shard_request::{KeyScope, PreparedQuery, ShardRequest, pattern_options};
 use crate::{Deadline, JobKind, Result, SearchError, SearchService, patterns};
 use config::Settings;
 use os::data_clock;
 use protocol::Slot;
 use search::{
-    Args, Definition, Document, Hit, Hits, Index, NodeOptions, Request, SourceValue, Stats, VisibilityFilter,
-    limits,
+    Args, Document, Hit, Index, IndexDefinition, IndexStats, NodeOptions, SearchHits, SearchRequest,
+    SourceValue, VisibilityFilter, limits,
 };
 use session::Session;
 use std::sync::Arc;
-use store::{IndexAccess, JournalReader, LiveIndex, RequiredFields, with_source};
+use store::{IndexerLockMode, LiveIndex, RequiredFields, WrittenKeysReader, with_source};
 
 /// The maximum number of retries when a hit stops matching before its content is read.
 pub(crate) const MAX_RETRIES: usize = 2;
@@ -20,13 +20,16 @@ const STEP_HITS: usize = 64;
 /// How long FT.INFO waits for pending changes to be indexed.
 const STATS_TIMEOUT_MS: u64 = 100;
 
-impl ShardRequest for Request {
+impl ShardRequest for SearchRequest {
     const NAME: &str = "SEARCH";
     const HAS_DIALECT: bool = true;
-    type Part = Hits;
+    type Part = SearchHits;
 
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Request, search::Error> {
-        Request::parse(definition, args)
+    fn parse(
+        definition: &IndexDefinition,
+        args: Args<'_>,
+    ) -> std::result::Result<SearchRequest, search::Error> {
+        SearchRequest::parse(definition, args)
     }
 
     fn node_options(settings: &Settings) -> NodeOptions {
@@ -41,25 +44,25 @@ impl ShardRequest for Request {
         self.timeout_ms()
     }
 
-    fn needs_only(&self, definition: &Definition, count: usize) -> bool {
+    fn needs_only(&self, definition: &IndexDefinition, count: usize) -> bool {
         self.needs_only(definition, count)
     }
 
     fn answer(
         searches: &SearchService,
-        query: &Query,
+        query: &PreparedQuery,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
-    ) -> Result<Hits> {
+        access: IndexerLockMode,
+    ) -> Result<SearchHits> {
         searches.search_here(query, scope, access)
     }
 
-    fn encode(&self, hits: &Hits) -> Vec<u8> {
+    fn encode(&self, hits: &SearchHits) -> Vec<u8> {
         hits.encode()
     }
 
-    fn decode(&self, bytes: &[u8]) -> Option<Hits> {
-        Hits::decode(bytes)
+    fn decode(&self, bytes: &[u8]) -> Option<SearchHits> {
+        SearchHits::decode(bytes)
     }
 }
 
@@ -70,10 +73,10 @@ impl SearchService {
     /// the merged page. Without a `scope`, returns the final page.
     pub(crate) fn search_here(
         &self,
-        query: &Query,
+        query: &PreparedQuery,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
-    ) -> Result<Hits> {
+        access: IndexerLockMode,
+    ) -> Result<SearchHits> {
         let mut repetitions = 0..MAX_RETRIES;
         loop {
             let written = query.request.wants_content().then(|| query.index.journal().follow());
@@ -111,16 +114,16 @@ impl SearchService {
     }
 
     /// Reads a key's fields. Returns `None` if the key is gone or the deadline has passed.
-    fn stored(&self, query: &Query, key: &[u8], access: IndexAccess) -> Option<Document> {
+    fn stored(&self, query: &PreparedQuery, key: &[u8], access: IndexerLockMode) -> Option<Document> {
         self.read_key(query, key, access, |source| Document::extract(&query.index.definition, source)).ok()?
     }
 
     /// Calls `read` on the key's value while holding its slot's lock. Returns `None` if the key no longer exists.
     pub(crate) fn read_key<Q, T>(
         &self,
-        query: &Query<Q>,
+        query: &PreparedQuery<Q>,
         key: &[u8],
-        access: IndexAccess,
+        access: IndexerLockMode,
         mut read: impl FnMut(SourceValue<'_>) -> T,
     ) -> std::result::Result<Option<T>, search::Error> {
         loop {
@@ -146,9 +149,9 @@ impl SearchService {
     /// change counter at that point.
     fn catch_up_for<Q: ShardRequest>(
         &self,
-        query: &Query<Q>,
+        query: &PreparedQuery<Q>,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
+        access: IndexerLockMode,
     ) -> Result<u64> {
         let is_enough = |count| query.request.needs_only(&query.index.definition, count);
         let fields = if query.index.old_fields.is_some_and(is_enough) {
@@ -166,10 +169,10 @@ impl SearchService {
         index: &LiveIndex,
         fields: RequiredFields,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
+        access: IndexerLockMode,
         deadline: &Deadline,
     ) -> Result<u64> {
-        if let IndexAccess::Transaction { mark } = access
+        if let IndexerLockMode::Transaction { mark } = access
             && self.data.is_replica()
             && self.data.has_backlog_for(index, fields, mark)
         {
@@ -199,7 +202,7 @@ impl SearchService {
             } else {
                 RequiredFields::All
             };
-            let _ = searches.catch_up(&index, fields, None, IndexAccess::Background, &deadline);
+            let _ = searches.catch_up(&index, fields, None, IndexerLockMode::Background, &deadline);
             Ok(())
         })
     }
@@ -207,9 +210,9 @@ impl SearchService {
     /// Calls `read` once all earlier writes are indexed, passing the index, a key filter and a cancellation check.
     pub(crate) fn read_index<Q: ShardRequest, T>(
         &self,
-        query: &Query<Q>,
+        query: &PreparedQuery<Q>,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
+        access: IndexerLockMode,
         read: impl FnOnce(
             &Index,
             VisibilityFilter<'_>,
@@ -240,10 +243,10 @@ impl SearchService {
     /// still matches the query.
     fn load(
         &self,
-        query: &Query,
+        query: &PreparedQuery,
         hits: &mut [Hit],
-        (snapshot, written): (&Index, &JournalReader<'_>),
-        access: IndexAccess,
+        (snapshot, written): (&Index, &WrittenKeysReader<'_>),
+        access: IndexerLockMode,
         is_timed_out: &dyn Fn() -> bool,
     ) -> std::result::Result<Vec<bool>, search::Error> {
         let definition = &query.index.definition;
@@ -276,7 +279,7 @@ impl SearchService {
     }
 
     /// Returns an index's statistics, and the fraction of existing keys that have been scanned.
-    pub fn stats_here(&self, live: &LiveIndex, access: IndexAccess) -> (Stats, f64) {
+    pub fn stats_here(&self, live: &LiveIndex, access: IndexerLockMode) -> (IndexStats, f64) {
         let result =
             self.catch_up(live, RequiredFields::All, None, access, &Deadline::after(STATS_TIMEOUT_MS));
         // Cap the fraction at 0.99 while earlier writes are still queued, because clients treat 1 as "fully indexed".
@@ -288,7 +291,7 @@ impl SearchService {
     ///
     /// Requires: the caller has exclusive access to the dataset and holds no slot lock.
     pub fn indexed_keys(&self, live: &LiveIndex) -> Vec<Box<[u8]>> {
-        self.data.catch_up(live, RequiredFields::All, IndexAccess::Exclusive, &|| false);
+        self.data.catch_up(live, RequiredFields::All, IndexerLockMode::Exclusive, &|| false);
         live.read(&|| false, |index| index.keys().map(Box::from).collect()).unwrap_or_default()
     }
 }

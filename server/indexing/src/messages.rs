@@ -20,11 +20,11 @@
 //! releases neither send nor read.
 
 use crate::cpu;
-use crate::shard_request::{KeySet, Query, ShardRequest};
+use crate::shard_request::{KeySet, PreparedQuery, ShardRequest};
 use cluster_bus::{NodeId, SlotSet};
 use peers::command;
-use protocol::{Reply, Resp, Slot, Value};
-use search::Stats;
+use protocol::{ReplyWriter, RespVersion, Slot, Value};
+use search::IndexStats;
 use std::ops::RangeInclusive;
 use store::LiveIndex;
 
@@ -32,7 +32,11 @@ pub(crate) fn ask_info(index: &LiveIndex) -> Vec<u8> {
     command(&[b"FT._SHARD", b"INFO", index.definition.name(), index.version.to_string().as_bytes()])
 }
 
-pub(crate) fn ask<Q: ShardRequest>(query: &Query<Q>, slots: Option<&SlotSet>, excluded: &KeySet) -> Vec<u8> {
+pub(crate) fn ask<Q: ShardRequest>(
+    query: &PreparedQuery<Q>,
+    slots: Option<&SlotSet>,
+    excluded: &KeySet,
+) -> Vec<u8> {
     let texts = [
         query.index.version.to_string(),
         query.deadline.left_ms().unwrap_or(0).to_string(),
@@ -50,13 +54,13 @@ pub(crate) fn ask<Q: ShardRequest>(query: &Query<Q>, slots: Option<&SlotSet>, ex
     command(&words)
 }
 
-pub fn write_info(out: &mut Vec<u8>, (stats, scanned): &(Stats, f64)) {
+pub fn write_info(out: &mut Vec<u8>, (stats, scanned): &(IndexStats, f64)) {
     out.extend(command(&[&stats.encode(), scanned.to_string().as_bytes()]));
 }
 
-pub(crate) fn read_info(value: &Value) -> Option<(Stats, f64)> {
+pub(crate) fn read_info(value: &Value) -> Option<(IndexStats, f64)> {
     let [stats, scanned] = value.items() else { return None };
-    Some((Stats::decode(stats.bytes()?)?, scanned.text().parse().ok()?))
+    Some((IndexStats::decode(stats.bytes()?)?, scanned.text().parse().ok()?))
 }
 
 /// A shard's part of a result.
@@ -72,7 +76,7 @@ pub(crate) struct ShardResponse<Q: ShardRequest> {
 
 impl<Q: ShardRequest> ShardResponse<Q> {
     pub(crate) fn write(&self, question: &Q, cpu_nanos: u64, out: &mut Vec<u8>) {
-        let mut reply = Reply::new(out, Resp::V2);
+        let mut reply = ReplyWriter::new(out, RespVersion::V2);
         reply.array(4);
         reply.bulk(&question.encode(&self.part));
         reply.array(2 * self.ranges.len() + 1);

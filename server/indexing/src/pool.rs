@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, LazyLock};
 
-type Job = Box<dyn FnOnce() + Send>;
+type PoolJob = Box<dyn FnOnce() + Send>;
 
 /// The number of lanes (job queues) that can run at full concurrency before the pool reaches its thread limit.
 const FULL_LANES: usize = 8;
@@ -17,36 +17,36 @@ const SLOW_JOBS: usize = 16;
 
 /// A thread pool with separate queues, called *lanes*. Each lane can use only some of the threads, so jobs waiting for
 /// one index do not delay searches on others. The queues hold at most one job per client.
-pub(crate) struct Pool(Arc<Shared>);
+pub(crate) struct ThreadPool(Arc<PoolInner>);
 
-struct Shared {
+struct PoolInner {
     name: &'static str,
     /// The concurrency limit per lane, not counting slow jobs.
     quick_jobs: LazyLock<usize>,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
     has_jobs: Condvar,
 }
 
 #[derive(Default)]
-struct State {
+struct PoolState {
     /// The jobs that are ready to run, with their lanes and admission times.
-    jobs: VecDeque<(usize, i64, Job)>,
-    lanes: BTreeMap<usize, Lane>,
+    jobs: VecDeque<(usize, i64, PoolJob)>,
+    lanes: BTreeMap<usize, LaneQueue>,
     threads: usize,
     idle: usize,
 }
 
 #[derive(Default)]
-struct Lane {
+struct LaneQueue {
     /// The admission times of the lane's unfinished jobs, in ascending order.
     admitted_ms: Vec<i64>,
-    waiting: VecDeque<Job>,
+    waiting: VecDeque<PoolJob>,
 }
 
-impl Pool {
-    pub(crate) fn new(name: &'static str, quick_jobs: fn() -> usize) -> Pool {
+impl ThreadPool {
+    pub(crate) fn new(name: &'static str, quick_jobs: fn() -> usize) -> ThreadPool {
         let (state, has_jobs) = Default::default();
-        Pool(Arc::new(Shared { name, quick_jobs: LazyLock::new(quick_jobs), state, has_jobs }))
+        ThreadPool(Arc::new(PoolInner { name, quick_jobs: LazyLock::new(quick_jobs), state, has_jobs }))
     }
 
     /// Queues a job. Fails only if the pool has no threads and cannot start one.
@@ -71,9 +71,9 @@ impl Pool {
     }
 }
 
-impl Shared {
+impl PoolInner {
     /// Moves a lane's waiting jobs to the ready queue, up to the lane's concurrency limit.
-    fn admit(&self, state: &mut State, id: usize) {
+    fn admit(&self, state: &mut PoolState, id: usize) {
         let lane = state.lanes.entry(id).or_default();
         let now_ms = clock::steady_ms();
         let slow = lane.admitted_ms.partition_point(|&at_ms| now_ms - at_ms >= SLOW_MS);
@@ -89,7 +89,7 @@ impl Shared {
     }
 
     /// Wakes or spawns a thread for the next ready job. That thread in turn calls `wake` for the following job.
-    fn wake(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+    fn wake(self: &Arc<Self>, mut state: MutexGuard<'_, PoolState>) {
         if state.jobs.is_empty() {
             return;
         }
@@ -101,7 +101,7 @@ impl Shared {
         self.has_jobs.notify_one();
     }
 
-    fn start_thread(self: &Arc<Self>, state: &mut State) -> io::Result<()> {
+    fn start_thread(self: &Arc<Self>, state: &mut PoolState) -> io::Result<()> {
         let shared = self.clone();
         std::thread::Builder::new().name(self.name.into()).spawn(move || shared.work())?;
         state.threads += 1;
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn a_job_runs_although_slow_ones_have_all_threads_of_its_lane() {
-        let (pool, (sender, ended)) = (Pool::new("test", || 2), channel());
+        let (pool, (sender, ended)) = (ThreadPool::new("test", || 2), channel());
         let _keep_waiting = [(); 5].map(|()| {
             let (sender, receiver) = channel::<()>();
             pool.run(0, move || _ = receiver.recv()).unwrap();

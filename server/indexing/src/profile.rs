@@ -1,22 +1,22 @@
 //! FT.PROFILE. After the command has run, each shard runs the query again to collect plan statistics.
 
-use crate::shard_request::{KeyScope, Query, SearchTarget, ShardRequest};
+use crate::shard_request::{KeyScope, PreparedQuery, ShardRequest, ShardScope};
 use crate::{Result, SearchService};
 use os::clock;
-use protocol::{ArgVec, Reply, Resp};
-use search::{Aggregation, Args, Definition, Request};
+use protocol::{ArgVec, ReplyWriter, RespVersion};
+use search::{AggregationPlan, Args, IndexDefinition, SearchRequest};
 use std::time::Duration;
-use store::IndexAccess;
+use store::IndexerLockMode;
 
 /// A profiling request to a shard. Its arguments are the RESP version, then the name and arguments of the request to
 /// profile.
 pub struct ProfileRequest {
-    request: Request,
-    resp: Resp,
+    request: SearchRequest,
+    resp: RespVersion,
     parsing: Duration,
 }
 
-fn write_time(name: &str, time: Duration, reply: &mut Reply<'_>) {
+fn write_time(name: &str, time: Duration, reply: &mut ReplyWriter<'_>) {
     reply.simple(name);
     reply.double_text((time.as_micros() as f64 / 1e3).to_string().as_bytes());
 }
@@ -26,23 +26,26 @@ impl ShardRequest for ProfileRequest {
     /// The shard's RESP-encoded entry in the reply's `Shards` array.
     type Part = Vec<u8>;
 
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<ProfileRequest, search::Error> {
+    fn parse(
+        definition: &IndexDefinition,
+        args: Args<'_>,
+    ) -> std::result::Result<ProfileRequest, search::Error> {
         let [resp, name, args @ ..] = args else { return Err(search::Error::MissingArgument("PROFILE")) };
-        let resp = if resp == b"3" { Resp::V3 } else { Resp::V2 };
+        let resp = if resp == b"3" { RespVersion::V3 } else { RespVersion::V2 };
         let start = clock::monotonic();
-        let request = if *name == Aggregation::NAME.as_bytes() {
-            Aggregation::parse(definition, args)?.request().clone()
+        let request = if *name == AggregationPlan::NAME.as_bytes() {
+            AggregationPlan::parse(definition, args)?.request().clone()
         } else {
-            Request::parse(definition, args)?
+            SearchRequest::parse(definition, args)?
         };
         Ok(ProfileRequest { request, resp, parsing: clock::monotonic() - start })
     }
 
     fn answer(
         searches: &SearchService,
-        query: &Query<Self>,
+        query: &PreparedQuery<Self>,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
+        access: IndexerLockMode,
     ) -> Result<Vec<u8>> {
         let ProfileRequest { ref request, resp, parsing } = query.request;
         let mut steps = Vec::new();
@@ -51,9 +54,15 @@ impl ShardRequest for ProfileRequest {
         let matches = searches.read_index(query, scope, access, |index, is_visible, is_timed_out| {
             let start = clock::monotonic();
             let end_phase = &mut || times.push(clock::monotonic() - start);
-            index.profile(request, is_visible, is_timed_out, end_phase, &mut Reply::new(&mut steps, resp))
+            index.profile(
+                request,
+                is_visible,
+                is_timed_out,
+                end_phase,
+                &mut ReplyWriter::new(&mut steps, resp),
+            )
         })?;
-        let reply = &mut Reply::new(&mut out, resp);
+        let reply = &mut ReplyWriter::new(&mut out, resp);
         reply.map(6);
         write_time("Total profile time", parsing + times[1], reply);
         write_time("Parsing time", parsing, reply);
@@ -85,14 +94,14 @@ impl SearchService {
     /// holds the arguments of each `Q` request that the command sends to the shards.
     pub fn profile<Q: ShardRequest>(
         &self,
-        query: &Query<impl Sized>,
+        query: &PreparedQuery<impl Sized>,
         questions: &[ArgVec],
-        place: SearchTarget,
-        (out, resp): (&mut Vec<u8>, Resp),
+        place: ShardScope,
+        (out, resp): (&mut Vec<u8>, RespVersion),
         command: impl FnOnce(&mut Vec<u8>) -> Result<()>,
     ) -> Result<()> {
         let start = clock::monotonic();
-        out.extend(if resp == Resp::V3 { "%2\r\n+Results\r\n" } else { "*2\r\n" }.bytes());
+        out.extend(if resp == RespVersion::V3 { "%2\r\n+Results\r\n" } else { "*2\r\n" }.bytes());
         command(out)?;
         let time = clock::monotonic() - start;
         let version = resp.number().to_string();
@@ -101,8 +110,8 @@ impl SearchService {
             let args = [version.as_bytes(), Q::NAME.as_bytes()].into_iter().chain(args.as_argv().iter());
             shards.extend(self.ask(&query.other::<ProfileRequest>(args.collect())?, place)?);
         }
-        let reply = &mut Reply::new(out, resp);
-        if resp == Resp::V3 {
+        let reply = &mut ReplyWriter::new(out, resp);
+        if resp == RespVersion::V3 {
             reply.simple("Profile");
         }
         reply.map(2);

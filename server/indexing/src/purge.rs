@@ -3,13 +3,13 @@
 use crate::catalog_sync::TIMEOUT_MS;
 use crate::{Deadline, Result, SearchError, SearchService};
 use cluster_bus::{NodeId, RouteNode};
-use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION};
+use persistence::index_catalog::{FIRST_CLUSTER_VERSION, IndexCatalog};
 use protocol::{Slot, Value};
 use search::Index;
-use session::Mail;
+use session::IoThreadMessage;
 use std::ops::Range;
 use std::time::Duration;
-use store::{IndexAccess, IndexSet, LiveIndex, RemovalReason, RequiredFields};
+use store::{IndexSet, IndexerLockMode, LiveIndex, RemovalReason, RequiredFields};
 
 /// The maximum number of keys deleted per step. Each step takes exclusive access, which blocks all commands.
 const STEP_KEYS: usize = 2000;
@@ -48,7 +48,7 @@ impl SearchService {
 
     /// Runs `write` with exclusive access through [`SearchService::write_here`], after waiting for any write pause or
     /// slot handover to end. Fails if the index has been dropped or replaced.
-    fn write_for(&self, index: &LiveIndex, mut write: impl FnMut() -> Result<Catalog>) -> Result<()> {
+    fn write_for(&self, index: &LiveIndex, mut write: impl FnMut() -> Result<IndexCatalog>) -> Result<()> {
         let deadline = Deadline::after(PURGE_TIMEOUT_MS);
         loop {
             let mut has_begun = false;
@@ -84,7 +84,7 @@ impl SearchService {
         let result = os::memory::as_data(|| {
             loop {
                 let is_complete =
-                    self.data.catch_up(index, fields, IndexAccess::Background, &stops_scan).is_some();
+                    self.data.catch_up(index, fields, IndexerLockMode::Background, &stops_scan).is_some();
                 let mut numbers = None;
                 while !numbers.as_ref().is_some_and(Range::<u32>::is_empty) {
                     self.write_for(index, || {
@@ -98,9 +98,9 @@ impl SearchService {
                             ));
                         }
                         deleted += self.purge_step(index, &mut numbers, why);
-                        Ok(Catalog::default())
+                        Ok(IndexCatalog::default())
                     })?;
-                    self.data.catch_up(index, RequiredFields::Old, IndexAccess::Background, &|| false);
+                    self.data.catch_up(index, RequiredFields::Old, IndexerLockMode::Background, &|| false);
                     std::thread::sleep(STEP_GAP);
                 }
                 if is_complete {
@@ -117,7 +117,7 @@ impl SearchService {
     fn purge_step(&self, live: &LiveIndex, numbers: &mut Option<Range<u32>>, why: RemovalReason) -> usize {
         // Apply pending changes first, so that a key is not deleted if a write since the last step has removed it from
         // the index.
-        self.data.catch_up(live, RequiredFields::Old, IndexAccess::Exclusive, &|| false);
+        self.data.catch_up(live, RequiredFields::Old, IndexerLockMode::Exclusive, &|| false);
         let next_keys = |index: &Index| -> Vec<Box<[u8]>> {
             let numbers = numbers.get_or_insert_with(|| index.document_numbers());
             numbers.filter_map(|number| index.key_of(number)).take(STEP_KEYS).map(Box::from).collect()
@@ -129,7 +129,7 @@ impl SearchService {
         }
         keys.iter().for_each(|key| self.data.remove_document(key, why));
         self.count_changes(keys.len() as u64);
-        self.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         keys.len()
     }
 
@@ -148,7 +148,7 @@ impl SearchService {
             self.purge_here(index, why)?;
             return self.write_for(index, || {
                 let edits = self.data.indexes().current().catalog.dropping(name);
-                Ok(Catalog::of_edits(edits, self.next_version()))
+                Ok(IndexCatalog::of_edits(edits, self.next_version()))
             });
         }
         // Synchronize the catalog first: each node deletes keys according to its own definition, which may be outdated.

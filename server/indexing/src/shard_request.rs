@@ -4,11 +4,11 @@ use crate::{Deadline, Result, SearchService};
 use cluster_bus::SlotSet;
 use config::Settings;
 use protocol::{ArgVec, Slot};
-use search::{Args, Definition, Index, NodeOptions, Request};
+use search::{Args, Index, IndexDefinition, NodeOptions, SearchRequest};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::{IndexAccess, LiveIndex};
+use store::{IndexerLockMode, LiveIndex};
 
 /// A parsed command that each shard runs on its own keys.
 pub trait ShardRequest: Sized + Send + 'static {
@@ -19,7 +19,7 @@ pub trait ShardRequest: Sized + Send + 'static {
     /// One shard's partial result.
     type Part;
 
-    fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error>;
+    fn parse(definition: &IndexDefinition, args: Args<'_>) -> std::result::Result<Self, search::Error>;
 
     /// Returns the options derived from this node's settings.
     fn node_options(_settings: &Settings) -> NodeOptions {
@@ -32,16 +32,16 @@ pub trait ShardRequest: Sized + Send + 'static {
     }
 
     /// Whether the request can be answered using only the first `count` fields of the schema.
-    fn needs_only(&self, _definition: &Definition, _count: usize) -> bool {
+    fn needs_only(&self, _definition: &IndexDefinition, _count: usize) -> bool {
         false
     }
 
     /// Runs the request on the keys in `scope`, or on all local keys if there is no scope.
     fn answer(
         searches: &SearchService,
-        query: &Query<Self>,
+        query: &PreparedQuery<Self>,
         scope: Option<&KeyScope<'_>>,
-        access: IndexAccess,
+        access: IndexerLockMode,
     ) -> Result<Self::Part>;
 
     /// Returns extra arguments that advertise to other nodes which encodings [`ShardRequest::decode`] supports.
@@ -63,7 +63,7 @@ pub fn pattern_options(settings: &Settings) -> NodeOptions {
     }
 }
 
-pub struct Query<Q = Request> {
+pub struct PreparedQuery<Q = SearchRequest> {
     pub index: Arc<LiveIndex>,
     pub request: Q,
     /// The arguments from which `request` was parsed.
@@ -73,25 +73,29 @@ pub struct Query<Q = Request> {
     pub deadline: Deadline,
 }
 
-impl<Q> Query<Q> {
+impl<Q> PreparedQuery<Q> {
     /// Parses `args` into a new query with the same index, permissions and deadline.
-    pub(crate) fn other<O: ShardRequest>(&self, args: ArgVec) -> Result<Query<O>> {
+    pub(crate) fn other<O: ShardRequest>(&self, args: ArgVec) -> Result<PreparedQuery<O>> {
         self.other_in(self.index.clone(), args)
     }
 
-    /// Like [`Query::other`], but uses `index` instead of this query's index.
-    pub(crate) fn other_in<O: ShardRequest>(&self, index: Arc<LiveIndex>, args: ArgVec) -> Result<Query<O>> {
+    /// Like [`PreparedQuery::other`], but uses `index` instead of this query's index.
+    pub(crate) fn other_in<O: ShardRequest>(
+        &self,
+        index: Arc<LiveIndex>,
+        args: ArgVec,
+    ) -> Result<PreparedQuery<O>> {
         let request = O::parse(&index.definition, &args.as_argv().iter().collect::<Vec<_>>())?;
         let patterns = self.patterns.clone();
         let deadline = self.deadline.clone();
-        Ok(Query { index, request, args, patterns, deadline })
+        Ok(PreparedQuery { index, request, args, patterns, deadline })
     }
 }
 
 /// Whether a command searches only this node or all shards.
 #[derive(Clone, Copy)]
-pub enum SearchTarget {
-    Here(IndexAccess),
+pub enum ShardScope {
+    Here(IndexerLockMode),
     /// Search all shards. If `reads_here` is set, a replica searches its own data instead of querying its master,
     /// unless the master is migrating or importing a slot key by key.
     AllShards {

@@ -2,16 +2,16 @@
 
 use crate::coverage::SlotCoverage;
 use crate::messages::{self, ShardResponse};
-use crate::shard_request::{KeyScope, KeySet, Query, SearchTarget, ShardRequest};
+use crate::shard_request::{KeyScope, KeySet, PreparedQuery, ShardRequest, ShardScope};
 use crate::{Deadline, Result, SearchError, SearchService, cpu, with_cpu_nanos};
-use cluster_bus::{Machine, NodeId, SlotSet};
+use cluster_bus::{BusStateMachine, NodeId, SlotSet};
 use protocol::Value;
-use search::Stats;
+use search::IndexStats;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use store::{IndexAccess, LiveIndex};
+use store::{IndexerLockMode, LiveIndex};
 
 /// The retry interval while slot ownership or an index definition is changing.
 const RETRY: Duration = Duration::from_millis(5);
@@ -28,7 +28,7 @@ impl SearchService {
     /// Runs the query on this shard, and appends the FT._SHARD reply to `out`.
     pub fn write_answer<Q: ShardRequest>(
         &self,
-        query: &Query<Q>,
+        query: &PreparedQuery<Q>,
         slots: Option<&SlotSet>,
         excluded: &KeySet,
         out: &mut Vec<u8>,
@@ -40,7 +40,7 @@ impl SearchService {
     /// Runs the query locally on `slots`, which defaults to this shard's slots.
     fn answer<Q: ShardRequest>(
         &self,
-        query: &Query<Q>,
+        query: &PreparedQuery<Q>,
         slots: Option<&SlotSet>,
         excluded: &KeySet,
     ) -> Result<ShardResponse<Q>> {
@@ -52,7 +52,7 @@ impl SearchService {
             migrating: routing.migrating.iter().map(|&(slot, _)| slot).collect(),
             counted: Default::default(),
         };
-        let part = Q::answer(self, query, Some(&scope), IndexAccess::Background)?;
+        let part = Q::answer(self, query, Some(&scope), IndexerLockMode::Background)?;
         let after = self.claim()?;
         let may_have_lost_keys = !Arc::ptr_eq(&before, &after)
             && (before.slots.iter().any(|slot| !after.slots.contains(slot))
@@ -74,10 +74,10 @@ impl SearchService {
 
     /// Runs the query and returns the shards' partial results, in an order that is the same on every node. No key
     /// contributes to more than one partial result.
-    pub fn ask<Q: ShardRequest>(&self, query: &Query<Q>, place: SearchTarget) -> Result<Vec<Q::Part>> {
+    pub fn ask<Q: ShardRequest>(&self, query: &PreparedQuery<Q>, place: ShardScope) -> Result<Vec<Q::Part>> {
         match place {
-            SearchTarget::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
-            SearchTarget::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
+            ShardScope::Here(access) => Ok(vec![Q::answer(self, query, None, access)?]),
+            ShardScope::AllShards { reads_here: true } if self.is_master_faster(&query.index) => {
                 match self.gather(query, false) {
                     // This replica queried its master because its own index is lagging, but the attempt failed. Search
                     // locally after all, even though the index must catch up first.
@@ -87,7 +87,7 @@ impl SearchService {
                     result => result,
                 }
             }
-            SearchTarget::AllShards { reads_here } => self.gather(query, reads_here),
+            ShardScope::AllShards { reads_here } => self.gather(query, reads_here),
         }
     }
 
@@ -98,7 +98,7 @@ impl SearchService {
                 .is_some_and(|routing| routing.myself().master.is_some_and(|at| !routing.node(at).failed))
     }
 
-    fn gather<Q: ShardRequest>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
+    fn gather<Q: ShardRequest>(&self, query: &PreparedQuery<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
         self.until_settled(&query.index, &query.deadline, |index| {
             if Arc::ptr_eq(index, &query.index) {
                 return self.gather_once(query, reads_here);
@@ -109,10 +109,14 @@ impl SearchService {
         })
     }
 
-    fn gather_once<Q: ShardRequest>(&self, query: &Query<Q>, reads_here: bool) -> Result<Vec<Q::Part>> {
+    fn gather_once<Q: ShardRequest>(
+        &self,
+        query: &PreparedQuery<Q>,
+        reads_here: bool,
+    ) -> Result<Vec<Q::Part>> {
         let read = |value: &Value| ShardResponse::read(&query.request, value);
         let is_moving =
-            || self.cluster.iter().any(|cluster| cluster.view(Machine::has_master_with_open_slots));
+            || self.cluster.iter().any(|cluster| cluster.view(BusStateMachine::has_master_with_open_slots));
         let claim = self.claim()?;
         let reads_here = reads_here && !is_moving();
         let command = messages::ask(query, None, &KeySet::new());
@@ -151,13 +155,13 @@ impl SearchService {
     }
 
     /// Returns the summed statistics of all shards, and their mean scan progress.
-    pub fn stats_of_shards(&self, index: &Arc<LiveIndex>, deadline: &Deadline) -> Result<(Stats, f64)> {
+    pub fn stats_of_shards(&self, index: &Arc<LiveIndex>, deadline: &Deadline) -> Result<(IndexStats, f64)> {
         self.until_settled(index, deadline, |index| {
             let claim = self.claim()?;
-            let here = || Ok(self.stats_here(index, IndexAccess::Background));
+            let here = || Ok(self.stats_here(index, IndexerLockMode::Background));
             let command = messages::ask_info(index);
             let parts = self.ask_owners(&claim, false, (&command, deadline), messages::read_info, here)?;
-            let mut sum = Stats::default();
+            let mut sum = IndexStats::default();
             parts.iter().for_each(|(stats, _)| sum.add(stats));
             let missing: f64 = parts.iter().map(|(_, scanned)| 1.0 - scanned).sum();
             Ok((sum, 1.0 - missing / parts.len().max(1) as f64))

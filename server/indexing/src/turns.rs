@@ -11,16 +11,16 @@
 //! whole catalog when one side runs such a release.
 
 use crate::catalog_sync::TIMEOUT_MS;
-use crate::order::{Action, CatalogChange, Vote, Voter};
+use crate::order::{CatalogChange, CatalogChangeAction, Vote, Voter};
 use crate::{Deadline, Result, SearchError, SearchService};
 use cluster::Routing;
 use cluster_bus::{NodeId, RouteNode};
 use os::clock;
 use parking_lot::Mutex;
 use persistence::aof::wrapped;
-use persistence::index_catalog::{Catalog, Edit, FIRST_CLUSTER_VERSION};
+use persistence::index_catalog::{CatalogEdit, FIRST_CLUSTER_VERSION, IndexCatalog};
 use protocol::number::parse_u64;
-use protocol::{Args, Reply, ReplyError, Value};
+use protocol::{Args, ReplyError, ReplyWriter, Value};
 use stats::ThreadStats;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -66,7 +66,7 @@ struct ChangeAttempt<'a> {
     routing: Arc<Routing>,
     /// The indexes that the change is based on. `records` holds the change itself.
     before: Arc<IndexSet>,
-    records: Catalog,
+    records: IndexCatalog,
 }
 
 impl SearchService {
@@ -81,7 +81,10 @@ impl SearchService {
 
     /// Calls `edit` on a catalog that includes all confirmed changes, and propagates the resulting edits to all
     /// reachable masters.
-    pub fn change_catalog<T>(&self, edit: impl FnOnce(&IndexSet) -> Result<(Vec<Edit>, T)>) -> Result<T> {
+    pub fn change_catalog<T>(
+        &self,
+        edit: impl FnOnce(&IndexSet) -> Result<(Vec<CatalogEdit>, T)>,
+    ) -> Result<T> {
         let mut turn = CatalogChange::new(clock::steady_ms());
         let own = self.turns.own.lock();
         let mut edit = Some(edit);
@@ -94,7 +97,7 @@ impl SearchService {
                 turn: &mut turn,
                 routing,
                 before,
-                records: Catalog::default(),
+                records: IndexCatalog::default(),
             };
             let result = attempt.run(|set| {
                 let (edits, made) = edit.take().expect("a turn has one edit")(set)?;
@@ -115,7 +118,7 @@ impl SearchService {
 
     /// Handles `FT._SHARD DIGEST [sender [request]]`. Unknown senders are rejected, because a node that has been reset
     /// still receives requests from its former cluster.
-    pub fn answer_about_catalog(&self, args: &mut Args<'_>, reply: &mut Reply<'_>) -> Result<()> {
+    pub fn answer_about_catalog(&self, args: &mut Args<'_>, reply: &mut ReplyWriter<'_>) -> Result<()> {
         let is_known = |id: &NodeId| {
             self.routing().is_some_and(|routing| {
                 routing.myself().is_master && routing.nodes.iter().any(|node| node.id == *id)
@@ -145,7 +148,7 @@ impl SearchService {
     }
 
     /// Votes on a BEGIN request. Returns the latest version so far and this node's catalog.
-    fn vote(&self, sender: NodeId, version: u64) -> Result<(u64, Catalog)> {
+    fn vote(&self, sender: NodeId, version: u64) -> Result<(u64, IndexCatalog)> {
         let mut voter = self.turns.voter.lock();
         let catalog = self.data.indexes().current().catalog.clone();
         Ok((voter.begin(sender, version, &catalog, clock::steady_ms())?, catalog))
@@ -158,7 +161,7 @@ impl SearchService {
 
     /// Calls `write` with exclusive access, merges the returned records into the catalog, and propagates them to the
     /// AOF and replicas. Fails if this node cannot currently accept writes.
-    pub(crate) fn write_here(&self, write: impl FnOnce() -> Result<Catalog>) -> Result<()> {
+    pub(crate) fn write_here(&self, write: impl FnOnce() -> Result<IndexCatalog>) -> Result<()> {
         let exclusive = self.gate.enter_exclusive();
         if self.data.is_replica() || self.data.are_writes_paused() || self.data.loading().is_alone() {
             return Err(SearchError::Unsettled);
@@ -174,20 +177,20 @@ impl SearchService {
 
 impl ChangeAttempt<'_> {
     /// Runs the attempt and returns its result, or `None` if the caller must retry.
-    fn run(mut self, mut edit: impl FnMut(&IndexSet) -> Result<Vec<Edit>>) -> Option<Result<()>> {
+    fn run(mut self, mut edit: impl FnMut(&IndexSet) -> Result<Vec<CatalogEdit>>) -> Option<Result<()>> {
         let mut action = self.start();
         loop {
             action = match action {
-                Action::Begin(node) => self.turn.voted(self.ask(node)),
-                Action::Learn(catalogs) => self.learn(catalogs),
-                Action::Edit => {
+                CatalogChangeAction::Begin(node) => self.turn.voted(self.ask(node)),
+                CatalogChangeAction::Learn(catalogs) => self.learn(catalogs),
+                CatalogChangeAction::Edit => {
                     let records = edit(&self.before).and_then(|edits| self.store_here(edits));
                     self.turn.edited(records)
                 }
-                Action::Store(parts) => self.store(&parts),
-                Action::End(nodes) => self.end(&nodes),
-                Action::Start => return None,
-                Action::Finish(result) => return Some(result),
+                CatalogChangeAction::Store(parts) => self.store(&parts),
+                CatalogChangeAction::End(nodes) => self.end(&nodes),
+                CatalogChangeAction::Start => return None,
+                CatalogChangeAction::Finish(result) => return Some(result),
             };
         }
     }
@@ -197,7 +200,7 @@ impl ChangeAttempt<'_> {
         self.routing.nodes.iter().find(|node| node.id == id && id != self.routing.myself().id)
     }
 
-    fn start(&mut self) -> Action {
+    fn start(&mut self) -> CatalogChangeAction {
         let claim = self.searches.claims.of(self.routing.clone());
         let mut owners: Vec<_> = claim.owners.iter().map(|&owner| self.routing.node(owner)).collect();
         if owners.is_empty() {
@@ -222,14 +225,14 @@ impl ChangeAttempt<'_> {
                 let [last, catalog] = value.items() else { return None };
                 let catalog = match catalog.bytes()? {
                     b"" => own.clone(),
-                    bytes => Catalog::decode(bytes)?,
+                    bytes => IndexCatalog::decode(bytes)?,
                 };
                 Some((parse_u64(last.bytes()?)?, catalog))
             },
         )
     }
 
-    fn learn(&mut self, catalogs: Vec<Catalog>) -> Action {
+    fn learn(&mut self, catalogs: Vec<IndexCatalog>) -> CatalogChangeAction {
         let indexes = self.searches.data.indexes();
         let mut others =
             catalogs.into_iter().filter(|other| other.checksum() != indexes.current().catalog.checksum());
@@ -238,15 +241,15 @@ impl ChangeAttempt<'_> {
         self.turn.learned(result.map(|()| self.before.catalog.clone()))
     }
 
-    fn store_here(&mut self, edits: Vec<Edit>) -> Result<Catalog> {
-        self.records = Catalog::of_edits(edits, self.turn.version());
+    fn store_here(&mut self, edits: Vec<CatalogEdit>) -> Result<IndexCatalog> {
+        self.records = IndexCatalog::of_edits(edits, self.turn.version());
         if !self.records.is_empty() {
             self.searches.write_here(|| Ok(self.records.clone()))?;
         }
         Ok(self.records.clone())
     }
 
-    fn store(&mut self, parts: &[(NodeId, Catalog)]) -> Action {
+    fn store(&mut self, parts: &[(NodeId, IndexCatalog)]) -> CatalogChangeAction {
         let failures = self.send_records(parts);
         let mut after = self.before.catalog.clone();
         after.merge(self.records.clone());
@@ -256,9 +259,9 @@ impl ChangeAttempt<'_> {
     }
 
     /// Sends each owner its records, and returns the failures.
-    fn send_records(&self, parts: &[(NodeId, Catalog)]) -> Vec<(NodeId, SearchError)> {
+    fn send_records(&self, parts: &[(NodeId, IndexCatalog)]) -> Vec<(NodeId, SearchError)> {
         let deadline = Deadline::after(CONFIRM_TIMEOUT_MS);
-        let send = |(id, records): &(NodeId, Catalog)| {
+        let send = |(id, records): &(NodeId, IndexCatalog)| {
             let node = self.other(*id)?;
             Some((
                 *id,
@@ -269,7 +272,7 @@ impl ChangeAttempt<'_> {
         calls.into_iter().filter_map(|(id, call)| Some((id, call.reply(|_| Some(())).err()?))).collect()
     }
 
-    fn end(&mut self, nodes: &[NodeId]) -> Action {
+    fn end(&mut self, nodes: &[NodeId]) -> CatalogChangeAction {
         let searches = self.searches;
         let version = self.turn.version();
         let deadline = Deadline::after(CONFIRM_TIMEOUT_MS);

@@ -1,9 +1,9 @@
 //! The per-shard side of FT.TAGVALS and FT.SPELLCHECK.
 
-use crate::shard_request::{KeyScope, Query, ShardRequest};
+use crate::shard_request::{KeyScope, PreparedQuery, ShardRequest};
 use crate::{Result, SearchService};
-use search::{Args, Definition, SpellCheckRequest, TagValsRequest, TermCounts};
-use store::IndexAccess;
+use search::{Args, IndexDefinition, SpellCheckRequest, TagValsRequest, TermCounts};
+use store::IndexerLockMode;
 
 /// Implements [`ShardRequest`] for a type whose method `count` returns [`TermCounts`].
 macro_rules! counts_terms {
@@ -13,15 +13,18 @@ macro_rules! counts_terms {
             const HAS_DIALECT: bool = $has_dialect;
             type Part = TermCounts;
 
-            fn parse(definition: &Definition, args: Args<'_>) -> std::result::Result<Self, search::Error> {
+            fn parse(
+                definition: &IndexDefinition,
+                args: Args<'_>,
+            ) -> std::result::Result<Self, search::Error> {
                 <$request>::parse(definition, args)
             }
 
             fn answer(
                 searches: &SearchService,
-                query: &Query<Self>,
+                query: &PreparedQuery<Self>,
                 scope: Option<&KeyScope<'_>>,
-                access: IndexAccess,
+                access: IndexerLockMode,
             ) -> Result<TermCounts> {
                 searches.read_index(query, scope, access, |index, is_visible, is_timed_out| {
                     query.request.count(index, is_visible, is_timed_out)

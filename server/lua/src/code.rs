@@ -3,7 +3,7 @@
 //! The instruction set mirrors Lua 5.1's, so that compiler limits match, as do the line numbers and names in error
 //! messages. One difference is that creating a closure takes a single instruction, however many upvalues it has.
 
-use crate::meter::{MeteredVec, Reservation};
+use crate::meter::{MemoryReservation, MeteredVec};
 use crate::value::{Str, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -232,7 +232,7 @@ pub(crate) fn unpack_size(packed: u8) -> usize {
 
 /// A local variable, and the range of instructions in which it is in scope.
 #[derive(Clone, Copy)]
-pub(crate) struct Local {
+pub(crate) struct LocalVariable {
     pub name: Str,
     pub start: u32,
     pub end: u32,
@@ -269,7 +269,7 @@ pub(crate) struct Prototype {
     pub lines: MeteredVec<u32>,
     pub constants: MeteredVec<Value>,
     pub children: Vec<Rc<Prototype>>,
-    pub locals: MeteredVec<Local>,
+    pub locals: MeteredVec<LocalVariable>,
     pub captures: MeteredVec<UpvalueDesc>,
     /// The name of the chunk.
     pub source: Str,
@@ -283,12 +283,12 @@ pub(crate) struct Prototype {
     /// The last GC cycle that marked this function.
     pub marked_in: Cell<u64>,
     /// Counts the size of this struct against the memory limit.
-    pub _reservation: Reservation,
+    pub _reservation: MemoryReservation,
 }
 
 impl Prototype {
     /// Returns the local variables in scope at instruction `pc`, in register order.
-    pub(crate) fn locals_at(&self, pc: usize) -> impl Iterator<Item = &Local> {
+    pub(crate) fn locals_at(&self, pc: usize) -> impl Iterator<Item = &LocalVariable> {
         let started = self.locals.iter().take_while(move |local| local.start as usize <= pc);
         started.filter(move |local| pc < local.end as usize)
     }

@@ -30,9 +30,9 @@ mod library;
 pub mod extensions;
 mod analysis;
 
-pub use analysis::{Argument, CommandCall};
+pub use analysis::{CommandCall, InferredArgument};
 pub use heap::roots::Root;
-pub use heap::string_hash::StringHash;
+pub use heap::string_hash::StringHashAlgorithm;
 pub use heap::strings::StringBytes;
 pub use meter::MeteredVec;
 pub use value::{Error, Function, Result, Str, Table, Thread, Value, ValueView};
@@ -49,7 +49,7 @@ pub struct Lua {
     heap: heap::Heap,
     /// The stack of the running coroutine.
     stack: heap::stack::Stack,
-    meter: Rc<meter::Meter>,
+    meter: Rc<meter::ResourceMeter>,
     /// The number of calls and resumed coroutines nested on the Rust stack.
     native_depth: usize,
     /// The maximum number of frames per stack. The limit is increased while an error handler runs.
@@ -68,12 +68,12 @@ impl Lua {
     /// Creates a state with the base, coroutine, string, table and math libraries. `seed` is used for string hashing,
     /// and should be random.
     pub fn new(seed: u64) -> Result<Lua> {
-        Lua::with_string_hash(seed, StringHash::default())
+        Lua::with_string_hash(seed, StringHashAlgorithm::default())
     }
 
     /// Like [`Lua::new`], but selects the string hash, which determines `pairs` order.
-    pub fn with_string_hash(seed: u64, string_hash: StringHash) -> Result<Lua> {
-        let meter = Rc::new(meter::Meter::new());
+    pub fn with_string_hash(seed: u64, string_hash: StringHashAlgorithm) -> Result<Lua> {
+        let meter = Rc::new(meter::ResourceMeter::new());
         let (heap, stack) = heap::Heap::new(seed, string_hash, &meter)?;
         let mut lua = Lua {
             heap,

@@ -17,7 +17,7 @@ pub(crate) const CHUNK_LEN: usize = 32 << 10;
 
 type PollHook = Box<dyn FnMut(usize) -> Result<()>>;
 
-pub(crate) struct Meter {
+pub(crate) struct ResourceMeter {
     steps_left: Cell<isize>,
     used_bytes: Cell<usize>,
     pub limit_bytes: Cell<usize>,
@@ -28,9 +28,9 @@ pub(crate) struct Meter {
     pub poll: RefCell<Option<PollHook>>,
 }
 
-impl Meter {
-    pub(crate) fn new() -> Meter {
-        Meter {
+impl ResourceMeter {
+    pub(crate) fn new() -> ResourceMeter {
+        ResourceMeter {
             steps_left: Cell::new(STEPS_PER_POLL),
             used_bytes: Cell::new(0),
             limit_bytes: Cell::new(isize::MAX as usize),
@@ -157,14 +157,14 @@ impl Meter {
 }
 
 /// A guard that counts a number of bytes against the memory limit until it is dropped.
-pub(crate) struct Reservation {
-    meter: Rc<Meter>,
+pub(crate) struct MemoryReservation {
+    meter: Rc<ResourceMeter>,
     bytes: usize,
 }
 
-impl Reservation {
-    pub(crate) fn new(meter: &Rc<Meter>) -> Reservation {
-        Reservation { meter: meter.clone(), bytes: 0 }
+impl MemoryReservation {
+    pub(crate) fn new(meter: &Rc<ResourceMeter>) -> MemoryReservation {
+        MemoryReservation { meter: meter.clone(), bytes: 0 }
     }
 
     pub(crate) fn grow(&mut self, bytes: usize) -> Result<()> {
@@ -174,7 +174,7 @@ impl Reservation {
     }
 }
 
-impl Drop for Reservation {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.meter.release(self.bytes);
     }
@@ -183,12 +183,12 @@ impl Drop for Reservation {
 /// A vector whose memory counts against the limit of a Lua state, and which polls the host during long copies.
 pub struct MeteredVec<T = u8> {
     items: Vec<T>,
-    meter: Rc<Meter>,
+    meter: Rc<ResourceMeter>,
 }
 
 impl<T: Copy> MeteredVec<T> {
     #[inline]
-    pub(crate) fn new(meter: &Rc<Meter>) -> MeteredVec<T> {
+    pub(crate) fn new(meter: &Rc<ResourceMeter>) -> MeteredVec<T> {
         MeteredVec { items: Vec::new(), meter: meter.clone() }
     }
 

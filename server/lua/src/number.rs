@@ -57,7 +57,7 @@ pub fn general(number: f64, precision: usize) -> FormattedNumber {
     if number.is_sign_negative() {
         text.push(b'-');
     }
-    append_float(&mut text, number.abs(), Notation::General, precision.min(PRECISION_MAX), false);
+    append_float(&mut text, number.abs(), FloatNotation::General, precision.min(PRECISION_MAX), false);
     FormattedNumber::new(&text)
 }
 
@@ -91,7 +91,7 @@ fn short_decimal(number: f64, precision: usize) -> Option<FormattedNumber> {
 
 /// The conversions `%f`, `%e` and `%g`.
 #[derive(Clone, Copy)]
-pub(crate) enum Notation {
+pub(crate) enum FloatNotation {
     Fixed,
     Exponent,
     General,
@@ -101,7 +101,7 @@ pub(crate) enum Notation {
 pub(crate) fn append_float(
     out: &mut Vec<u8>,
     number: f64,
-    notation: Notation,
+    notation: FloatNotation,
     precision: usize,
     is_alternate: bool,
 ) {
@@ -110,13 +110,13 @@ pub(crate) fn append_float(
     }
     let start = out.len();
     let exponent = match notation {
-        Notation::Fixed => {
+        FloatNotation::Fixed => {
             // Writing to a vector cannot fail.
             let _ = write!(out, "{number:.precision$}");
             None
         }
-        Notation::Exponent => Some(append_mantissa(out, number, precision)),
-        Notation::General => append_general(out, number, precision.max(1), is_alternate),
+        FloatNotation::Exponent => Some(append_mantissa(out, number, precision)),
+        FloatNotation::General => append_general(out, number, precision.max(1), is_alternate),
     };
     if is_alternate && !out[start..].contains(&b'.') {
         out.push(b'.');

@@ -17,10 +17,10 @@
 //! ```
 //!
 //! The C implementation uses recursion instead, which lets a pattern overflow the native stack. This matcher also
-//! reports its work to the `Meter`, so that the host can interrupt a long search.
+//! reports its work to the `ResourceMeter`, so that the host can interrupt a long search.
 
 use crate::heap::strings::compare;
-use crate::meter::{BYTES_PER_STEP, CHUNK_LEN, Meter, MeteredVec};
+use crate::meter::{BYTES_PER_STEP, CHUNK_LEN, MeteredVec, ResourceMeter};
 use crate::value::Error;
 use std::ops::Range;
 use std::rc::Rc;
@@ -89,7 +89,7 @@ pub(crate) struct MatchScratch {
 }
 
 impl MatchScratch {
-    pub(crate) fn new(meter: &Rc<Meter>) -> MatchScratch {
+    pub(crate) fn new(meter: &Rc<ResourceMeter>) -> MatchScratch {
         MatchScratch { captures: Vec::new(), backtracks: MeteredVec::new(meter) }
     }
 
@@ -120,7 +120,7 @@ impl<'a> Pattern<'a> {
     pub(crate) fn new(
         text: &'a [u8],
         can_be_anchored: bool,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<Pattern<'a>, MatchError> {
         let text = &text[..find_byte(meter, 0, text)?.unwrap_or(text.len())];
         match text {
@@ -136,7 +136,7 @@ impl<'a> Pattern<'a> {
         subject: &[u8],
         from: usize,
         work: &mut MatchScratch,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<Option<Range<usize>>, MatchError> {
         let mut matcher = Matcher { subject, pattern: self.items, work, meter };
         let first = matcher.first_byte().filter(|_| !self.is_anchored);
@@ -161,11 +161,11 @@ struct Matcher<'a> {
     subject: &'a [u8],
     pattern: &'a [u8],
     work: &'a mut MatchScratch,
-    meter: &'a Meter,
+    meter: &'a ResourceMeter,
 }
 
 /// The result of matching one item of the pattern.
-enum StepResult {
+enum ItemMatchOutcome {
     /// The item matched. Continue at pattern offset `item` and subject offset `at`.
     Next {
         at: usize,
@@ -194,13 +194,13 @@ impl Matcher<'_> {
         loop {
             self.meter.charge(1)?;
             let step = match self.step(at, item)? {
-                StepResult::Mismatch => self.backtrack()?,
+                ItemMatchOutcome::Mismatch => self.backtrack()?,
                 step => step,
             };
             match step {
-                StepResult::Next { at: next_at, item: next_item } => (at, item) = (next_at, next_item),
-                StepResult::Matched => return Ok(Some(at)),
-                StepResult::Mismatch => return Ok(None),
+                ItemMatchOutcome::Next { at: next_at, item: next_item } => (at, item) = (next_at, next_item),
+                ItemMatchOutcome::Matched => return Ok(Some(at)),
+                ItemMatchOutcome::Mismatch => return Ok(None),
             }
         }
     }
@@ -214,14 +214,16 @@ impl Matcher<'_> {
     }
 
     /// Matches one item of the pattern.
-    fn step(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
-        let Some(&first) = self.pattern.get(item) else { return Ok(StepResult::Matched) };
+    fn step(&mut self, at: usize, item: usize) -> Result<ItemMatchOutcome, MatchError> {
+        let Some(&first) = self.pattern.get(item) else { return Ok(ItemMatchOutcome::Matched) };
         match first {
             b'(' => self.open(at, item),
             b')' => self.close(at, item),
-            b'$' if item + 1 == self.pattern.len() => {
-                Ok(if at == self.subject.len() { StepResult::Matched } else { StepResult::Mismatch })
-            }
+            b'$' if item + 1 == self.pattern.len() => Ok(if at == self.subject.len() {
+                ItemMatchOutcome::Matched
+            } else {
+                ItemMatchOutcome::Mismatch
+            }),
             b'%' => match self.pattern.get(item + 1) {
                 Some(b'b') => self.balanced(at, item),
                 Some(b'f') => self.frontier(at, item),
@@ -233,7 +235,7 @@ impl Matcher<'_> {
     }
 
     /// `(` begins a capture. `()` captures the current position.
-    fn open(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
+    fn open(&mut self, at: usize, item: usize) -> Result<ItemMatchOutcome, MatchError> {
         if self.work.captures.len() == CAPTURES_MAX {
             return Err(MatchError::Pattern("too many captures"));
         }
@@ -244,11 +246,11 @@ impl Matcher<'_> {
             Capture::Open { start: at }
         });
         self.push(BacktrackEntry::RemoveCapture)?;
-        Ok(StepResult::Next { at, item: item + if is_position { 2 } else { 1 } })
+        Ok(ItemMatchOutcome::Next { at, item: item + if is_position { 2 } else { 1 } })
     }
 
     /// `)` ends the innermost open capture.
-    fn close(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
+    fn close(&mut self, at: usize, item: usize) -> Result<ItemMatchOutcome, MatchError> {
         let open = self.work.captures.iter().enumerate().rev().find_map(|(index, capture)| match *capture {
             Capture::Open { start } => Some((index, start)),
             _ => None,
@@ -256,16 +258,16 @@ impl Matcher<'_> {
         let Some((index, start)) = open else { return Err(MatchError::Pattern("invalid pattern capture")) };
         self.work.captures[index] = Capture::Closed { start, end: at };
         self.push(BacktrackEntry::ReopenCapture { index, start })?;
-        Ok(StepResult::Next { at, item: item + 1 })
+        Ok(ItemMatchOutcome::Next { at, item: item + 1 })
     }
 
     /// `%bxy` matches a balanced string from `x` to `y`. For example, `%b()` matches nested parentheses.
-    fn balanced(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
+    fn balanced(&mut self, at: usize, item: usize) -> Result<ItemMatchOutcome, MatchError> {
         let Some(&[open, close]) = self.pattern.get(item + 2..item + 4) else {
             return Err(MatchError::Pattern("unbalanced pattern"));
         };
         if self.subject.get(at) != Some(&open) {
-            return Ok(StepResult::Mismatch);
+            return Ok(ItemMatchOutcome::Mismatch);
         }
         let mut depth = 1;
         for (i, &byte) in self.subject.iter().enumerate().skip(at + 1) {
@@ -273,18 +275,18 @@ impl Matcher<'_> {
             if byte == close {
                 depth -= 1;
                 if depth == 0 {
-                    return Ok(StepResult::Next { at: i + 1, item: item + 4 });
+                    return Ok(ItemMatchOutcome::Next { at: i + 1, item: item + 4 });
                 }
             } else if byte == open {
                 depth += 1;
             }
         }
-        Ok(StepResult::Mismatch)
+        Ok(ItemMatchOutcome::Mismatch)
     }
 
     /// `%f[set]` matches the empty string between a byte that is not in the set and one that is. The subject is treated
     /// as having a NUL before its start and after its end.
-    fn frontier(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
+    fn frontier(&mut self, at: usize, item: usize) -> Result<ItemMatchOutcome, MatchError> {
         let set = item + 2;
         if self.pattern.get(set) != Some(&b'[') {
             return Err(MatchError::Pattern("missing '[' after '%f' in pattern"));
@@ -293,23 +295,23 @@ impl Matcher<'_> {
         let before = at.checked_sub(1).map_or(0, |before| self.subject[before]);
         let after = self.subject.get(at).copied().unwrap_or(0);
         let is_frontier = !self.fits(before, set, end) && self.fits(after, set, end);
-        Ok(if is_frontier { StepResult::Next { at, item: end } } else { StepResult::Mismatch })
+        Ok(if is_frontier { ItemMatchOutcome::Next { at, item: end } } else { ItemMatchOutcome::Mismatch })
     }
 
     /// `%1` to `%9` match the same text as the capture with that number.
-    fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<StepResult, MatchError> {
+    fn back_reference(&mut self, at: usize, item: usize, digit: u8) -> Result<ItemMatchOutcome, MatchError> {
         let capture = digit.checked_sub(b'1').and_then(|index| self.work.captures.get(usize::from(index)));
         match capture {
             Some(&Capture::Closed { start, end }) => {
                 let here = self.subject.get(at..at + end - start).unwrap_or_default();
                 let matches = compare(self.meter, here, &self.subject[start..end])?.is_eq();
                 Ok(if matches {
-                    StepResult::Next { at: at + end - start, item: item + 2 }
+                    ItemMatchOutcome::Next { at: at + end - start, item: item + 2 }
                 } else {
-                    StepResult::Mismatch
+                    ItemMatchOutcome::Mismatch
                 })
             }
-            Some(Capture::Position(_)) => Ok(StepResult::Mismatch),
+            Some(Capture::Position(_)) => Ok(ItemMatchOutcome::Mismatch),
             Some(Capture::Open { .. }) | None => Err(MatchError::Pattern("invalid capture index")),
         }
     }
@@ -317,7 +319,7 @@ impl Matcher<'_> {
     /// Matches a single-byte item (a literal, `.`, `%x` or `[set]`) with its optional quantifier (`?`, `*`, `+` or
     /// `-`).
     #[inline]
-    fn single_byte(&mut self, at: usize, item: usize) -> Result<StepResult, MatchError> {
+    fn single_byte(&mut self, at: usize, item: usize) -> Result<ItemMatchOutcome, MatchError> {
         let end = self.item_end(item)?;
         let fits = self.subject.get(at).is_some_and(|&byte| self.fits(byte, item, end));
         // The offset of the next item, assuming that there is a quantifier at `end`.
@@ -325,20 +327,20 @@ impl Matcher<'_> {
         match self.pattern.get(end) {
             Some(b'?') if fits => {
                 self.push(BacktrackEntry::Skip { at, item: next })?;
-                Ok(StepResult::Next { at: at + 1, item: next })
+                Ok(ItemMatchOutcome::Next { at: at + 1, item: next })
             }
-            Some(b'?') => Ok(StepResult::Next { at, item: next }),
-            Some(b'*') if !fits => Ok(StepResult::Next { at, item: next }),
+            Some(b'?') => Ok(ItemMatchOutcome::Next { at, item: next }),
+            Some(b'*') if !fits => Ok(ItemMatchOutcome::Next { at, item: next }),
             Some(b'*') => self.longest(at, at, item, end),
             Some(b'+') if fits => self.longest(at, at + 1, item, end),
             Some(b'-') => {
                 if fits {
                     self.push(BacktrackEntry::More { at, item, end })?;
                 }
-                Ok(StepResult::Next { at, item: next })
+                Ok(ItemMatchOutcome::Next { at, item: next })
             }
-            _ if fits => Ok(StepResult::Next { at: at + 1, item: end }),
-            _ => Ok(StepResult::Mismatch),
+            _ if fits => Ok(ItemMatchOutcome::Next { at: at + 1, item: end }),
+            _ => Ok(ItemMatchOutcome::Mismatch),
         }
     }
 
@@ -350,12 +352,12 @@ impl Matcher<'_> {
         earliest: usize,
         item: usize,
         end: usize,
-    ) -> Result<StepResult, MatchError> {
+    ) -> Result<ItemMatchOutcome, MatchError> {
         let longest = at + 1 + self.run_len(&self.subject[at + 1..], item, end)?;
         if longest > earliest {
             self.push(BacktrackEntry::Fewer { at: longest, earliest, item: end + 1 })?;
         }
-        Ok(StepResult::Next { at: longest, item: end + 1 })
+        Ok(ItemMatchOutcome::Next { at: longest, item: end + 1 })
     }
 
     /// Returns how many leading bytes of `text` match the single-byte item `pattern[item..end]`.
@@ -382,17 +384,17 @@ impl Matcher<'_> {
         Ok(len)
     }
 
-    /// Pops the backtracking stack until it finds an untried alternative. Returns [`StepResult::Mismatch`] if there is none.
-    fn backtrack(&mut self) -> Result<StepResult, MatchError> {
+    /// Pops the backtracking stack until it finds an untried alternative. Returns [`ItemMatchOutcome::Mismatch`] if there is none.
+    fn backtrack(&mut self) -> Result<ItemMatchOutcome, MatchError> {
         while let Some(entry) = self.work.backtracks.pop() {
             match entry {
-                BacktrackEntry::Skip { at, item } => return Ok(StepResult::Next { at, item }),
+                BacktrackEntry::Skip { at, item } => return Ok(ItemMatchOutcome::Next { at, item }),
                 BacktrackEntry::Fewer { at, earliest, item } => {
                     let at = at - 1;
                     if at > earliest {
                         self.work.backtracks.push(BacktrackEntry::Fewer { at, earliest, item })?;
                     }
-                    return Ok(StepResult::Next { at, item });
+                    return Ok(ItemMatchOutcome::Next { at, item });
                 }
                 BacktrackEntry::More { at, item, end } => {
                     let at = at + 1;
@@ -400,7 +402,7 @@ impl Matcher<'_> {
                     if self.subject.get(at).is_some_and(|&byte| self.fits(byte, item, end)) {
                         self.work.backtracks.push(BacktrackEntry::More { at, item, end })?;
                     }
-                    return Ok(StepResult::Next { at, item: end + 1 });
+                    return Ok(ItemMatchOutcome::Next { at, item: end + 1 });
                 }
                 BacktrackEntry::RemoveCapture => {
                     self.work.captures.pop();
@@ -410,7 +412,7 @@ impl Matcher<'_> {
                 }
             }
         }
-        Ok(StepResult::Mismatch)
+        Ok(ItemMatchOutcome::Mismatch)
     }
 
     /// Returns the pattern offset just past a literal, `%x` or `[set]`, excluding any quantifier.
@@ -500,7 +502,7 @@ fn is_in_class(byte: u8, class: u8) -> bool {
 }
 
 /// Whether a pattern has no special characters. As in Lua 5.1, only the part before the first NUL counts.
-pub(crate) fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
+pub(crate) fn is_plain(meter: &ResourceMeter, pattern: &[u8]) -> Result<bool, Error> {
     let special =
         |byte: &&u8| matches!(byte, 0 | b'^' | b'$' | b'*' | b'+' | b'?' | b'.' | b'(' | b'[' | b'%' | b'-');
     for piece in pattern.chunks(CHUNK_LEN) {
@@ -514,7 +516,7 @@ pub(crate) fn is_plain(meter: &Meter, pattern: &[u8]) -> Result<bool, Error> {
 
 /// Returns the offset of the first occurrence of the byte `wanted` in `text`.
 #[inline]
-pub(crate) fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option<usize>, Error> {
+pub(crate) fn find_byte(meter: &ResourceMeter, wanted: u8, text: &[u8]) -> Result<Option<usize>, Error> {
     // For short inputs, a plain loop is faster than `memchr`.
     if text.len() < BYTES_PER_STEP {
         return meter.charge(2).map(|()| text.iter().position(|&byte| byte == wanted));
@@ -530,7 +532,7 @@ pub(crate) fn find_byte(meter: &Meter, wanted: u8, text: &[u8]) -> Result<Option
 }
 
 /// Returns the offset of the first occurrence of the substring `wanted` in `text`.
-pub(crate) fn find_text(meter: &Meter, wanted: &[u8], text: &[u8]) -> Result<Option<usize>, Error> {
+pub(crate) fn find_text(meter: &ResourceMeter, wanted: &[u8], text: &[u8]) -> Result<Option<usize>, Error> {
     if let [byte] = *wanted {
         return find_byte(meter, byte, text);
     }

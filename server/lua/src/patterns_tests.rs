@@ -2,7 +2,7 @@ use super::*;
 
 /// Returns the first match and its captures.
 fn matched(subject: &str, pattern: &str) -> Result<Option<Vec<String>>, MatchError> {
-    let meter = Rc::new(Meter::new());
+    let meter = Rc::new(ResourceMeter::new());
     let mut work = MatchScratch::new(&meter);
     let pattern = Pattern::new(pattern.as_bytes(), true, &meter)?;
     let Some(whole) = pattern.find(subject.as_bytes(), 0, &mut work, &meter)? else { return Ok(None) };
@@ -66,7 +66,7 @@ fn deep_patterns_have_a_limit() {
 
 #[test]
 fn a_text_is_found_across_the_windows_of_the_search() {
-    let meter = Meter::new();
+    let meter = ResourceMeter::new();
     for (len, at) in [(0, 0), (2, 2 * CHUNK_LEN - 1), (5, 3 * CHUNK_LEN), (CHUNK_LEN + 7, 2 * CHUNK_LEN - 3)]
     {
         let wanted = if len == 0 { String::new() } else { "a".repeat(len - 1) + "b" };

@@ -2,7 +2,7 @@
 
 use crate::new_lua;
 use crate::programs::Generator;
-use balas_lua::{Argument, CommandCall, Error, Function, Lua, Result, Table, Value};
+use balas_lua::{CommandCall, Error, Function, InferredArgument, Lua, Result, Table, Value};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -69,10 +69,12 @@ fn install_host(lua: &mut Lua, record: &Rc<RefCell<Record>>) -> Result<()> {
 fn predicts(call: &CommandCall<'_>, command: &[Sent]) -> bool {
     let can_be = |(position, sent): (usize, &Sent)| {
         call.argument(position).any(|argument| match (argument, sent) {
-            (Argument::Unknown, _) => true,
-            (Argument::Text(text), Sent::Text(sent)) => text == sent,
-            (Argument::Number(number), Sent::Number(sent)) => number.to_bits() == sent.to_bits(),
-            (Argument::DeclaredKey, Sent::Text(sent)) => KEYS.iter().any(|key| key.as_bytes() == sent),
+            (InferredArgument::Unknown, _) => true,
+            (InferredArgument::Text(text), Sent::Text(sent)) => text == sent,
+            (InferredArgument::Number(number), Sent::Number(sent)) => number.to_bits() == sent.to_bits(),
+            (InferredArgument::DeclaredKey, Sent::Text(sent)) => {
+                KEYS.iter().any(|key| key.as_bytes() == sent)
+            }
             _ => false,
         })
     };
@@ -126,6 +128,6 @@ fn rows_of_data_in_a_script_do_not_exhaust_the_analysis() {
         format!("for _, row in ipairs({{{rows}}}) do redis.call('HSET', KEYS[1], row[1], row[2]) end");
     let mut lua = new_lua();
     let chunk = lua.load(source.as_bytes(), b"=test").unwrap();
-    let has_declared_key = |call: &CommandCall<'_>| call.argument(1).eq([Argument::DeclaredKey]);
+    let has_declared_key = |call: &CommandCall<'_>| call.argument(1).eq([InferredArgument::DeclaredKey]);
     assert_eq!(lua.rate_calls(chunk, &[], has_declared_key), Some(vec![true]));
 }

@@ -2,7 +2,7 @@
 //! they consume it, which would delay client writes, so the migration is throttled.
 
 use crate::JobContext;
-use crate::job::Failure;
+use crate::job::MigrationError;
 use os::clock;
 use std::time::Duration;
 use threads::OrderedGuard;
@@ -14,13 +14,13 @@ const PROGRESS_MS: i64 = 500;
 
 /// Decides when a migration may append more to the log.
 #[derive(Default)]
-pub(crate) struct Throttle {
+pub(crate) struct LogAppendThrottle {
     /// The oldest offset retained in the log, and the last time (monotonic ms) that it advanced or no reader was
     /// lagging.
     progress: (u64, i64),
 }
 
-impl Throttle {
+impl LogAppendThrottle {
     pub(crate) fn must_wait(&mut self, task: &JobContext<'_>) -> bool {
         let data = task.data;
         let now_ms = clock::steady_ms();
@@ -60,7 +60,7 @@ impl JobContext<'_> {
 
     /// Starts a step that modifies keys, waiting for as long as writes are paused. The returned guard blocks exclusive
     /// access to the server. Returns an error if the migration has failed.
-    pub(crate) fn await_step(&self) -> Result<OrderedGuard<'_, ()>, Failure> {
+    pub(crate) fn await_step(&self) -> Result<OrderedGuard<'_, ()>, MigrationError> {
         let mut backoff = Backoff::default();
         loop {
             let step = self.enter();

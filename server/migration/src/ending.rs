@@ -2,17 +2,17 @@
 //! own.
 
 use crate::JobContext;
-use crate::backpressure::{Backoff, Throttle};
-use crate::job::{Failure, MigrationDirection, State};
+use crate::backpressure::{Backoff, LogAppendThrottle};
+use crate::job::{MigrationDirection, MigrationError, MigrationState};
 use cluster_bus::{ReplicaSoftware, TransferStage};
-use store::{SlotDeletion, encode_syncslots};
+use store::{SlotDeletionCursor, encode_syncslots};
 
 /// The number of keys deleted per step.
 const STEP_KEYS: usize = 1000;
 
 impl JobContext<'_> {
     /// Aborts the migration, unless it is too late to abort.
-    pub(crate) fn give_up(&self, failure: Failure) {
+    pub(crate) fn give_up(&self, failure: MigrationError) {
         self.job.fail(failure);
         self.cluster.with(|machine, cx| machine.give_up_transfer(cx, &self.job.name));
     }
@@ -25,7 +25,7 @@ impl JobContext<'_> {
             match stage {
                 _ if !is_known || !self.cluster.is_settled() => backoff.sleep(),
                 TransferStage::Left | TransferStage::Abandoned => {
-                    job.set_state(State::CleaningUp);
+                    job.set_state(MigrationState::CleaningUp);
                     self.delete_keys();
                     break;
                 }
@@ -42,7 +42,7 @@ impl JobContext<'_> {
     }
 
     /// Fails a job that was never registered with the cluster state machine.
-    pub(crate) fn fail(&self, failure: Failure) {
+    pub(crate) fn fail(&self, failure: MigrationError) {
         self.job.fail(failure);
         self.end(false);
     }
@@ -82,7 +82,7 @@ impl JobContext<'_> {
         let name = self.job.name.as_bytes();
         // After a restart or a full sync, this node does not know which imports were announced. If it took over an
         // unfinished import after a restart or failover, assume that the import was announced.
-        let is_inherited = matches!(self.job.failure(), Some(Failure::Inherited));
+        let is_inherited = matches!(self.job.failure(), Some(MigrationError::Inherited));
         if imports.contains(name) || is_inherited && self.has_valkey_replicas() {
             let state: &[u8] = if has_moved { b"SUCCESS" } else { b"FAILED" };
             self.tell_replicas(&[b"FINISH", b"STATE", state, b"NAME", name], || imports.end(name));
@@ -108,9 +108,9 @@ impl JobContext<'_> {
     /// Deletes the keys in the job's slots that this node does not own. Returns early if this node becomes a replica.
     pub(crate) fn delete_keys(&self) {
         let _eviction_pause = self.data.eviction().eviction_pause();
-        let mut pace = Throttle::default();
+        let mut pace = LogAppendThrottle::default();
         let mut backoff = Backoff::default();
-        let mut deletions = self.job.slots.iter().map(SlotDeletion::new).peekable();
+        let mut deletions = self.job.slots.iter().map(SlotDeletionCursor::new).peekable();
         while deletions.peek().is_some() && self.stage().is_some() {
             let Some(step) = (!pace.must_wait(self)).then(|| self.enter()).flatten() else {
                 backoff.sleep();

@@ -10,9 +10,10 @@
 
 use crate::JobContext;
 use crate::backpressure::Backoff;
-use crate::job::{Failure, State, log_job};
+use crate::job::{MigrationError, MigrationState, log_job};
 use crate::link::{
-    BYTES, CATALOG, Link, Message, STORED_BYTES, STORED_VOLATILE_BYTES, TICK_MS, VOLATILE_BYTES,
+    BYTES, CATALOG, MigrationLink, STORED_BYTES, STORED_VOLATILE_BYTES, SyncSlotsMessage, TICK_MS,
+    VOLATILE_BYTES,
 };
 use crate::memory_check::MemorySize;
 use crate::writes::{PIECE_BYTES, PendingWrites};
@@ -35,7 +36,7 @@ const HOLD_LAG_BYTES: u64 = 256 * 1024;
 /// connection.
 const WORK_BYTES: usize = SLOT_COUNT * size_of::<u64>() + 6 * PIECE_BYTES;
 
-struct Export<'t> {
+struct SlotExporter<'t> {
     task: &'t JobContext<'t>,
     out: ExportWriter<'t>,
     /// The database that is selected on the connection.
@@ -44,7 +45,7 @@ struct Export<'t> {
 
 /// The buffered output of the connection.
 struct ExportWriter<'t> {
-    link: Link<'t>,
+    link: MigrationLink<'t>,
     watch: ExportMonitor<'t>,
     buffer: Vec<u8>,
 }
@@ -65,11 +66,11 @@ impl JobContext<'_> {
             Ok(mut export) => {
                 match export.send_all() {
                     Ok(()) => export.await_decision(),
-                    Err(failure @ Failure::Disconnected(_)) => {
+                    Err(failure @ MigrationError::Disconnected(_)) => {
                         let failure = export.out.link.read_final_error().unwrap_or(failure);
                         self.give_up(export.with_module_key(failure))
                     }
-                    Err(failure @ Failure::Other(_)) => self.give_up(export.with_module_key(failure)),
+                    Err(failure @ MigrationError::Other(_)) => self.give_up(export.with_module_key(failure)),
                     Err(failure) => self.give_up(failure),
                 }
                 export.out.watch.held_since
@@ -92,7 +93,7 @@ impl JobContext<'_> {
         self.conclude();
     }
 
-    fn establish(&self) -> Result<Export<'_>, Failure> {
+    fn establish(&self) -> Result<SlotExporter<'_>, MigrationError> {
         let measure = |memory_bytes| -> MemorySize {
             self.sizes_by(self.job.slots.iter(), memory_bytes)
                 .take_while(|_| self.job.failure().is_none())
@@ -101,7 +102,7 @@ impl JobContext<'_> {
         let stored = measure(Entry::memory_bytes);
         let size =
             if CompressionTotals::now().strings > 0 { measure(Entry::plain_memory_bytes) } else { stored };
-        let mut link = Link::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
+        let mut link = MigrationLink::open(self, &[b"ESTABLISH", b"SOURCE", self.job.source.as_bytes()])?;
         let indexes = self.data.indexes();
         let catalog_version = if indexes.is_any() { indexes.current().catalog.last_version() } else { 0 };
         link.introduce(&[
@@ -111,17 +112,17 @@ impl JobContext<'_> {
             &format!("{STORED_VOLATILE_BYTES}{}", stored.volatile_bytes),
             &format!("{CATALOG}{catalog_version}"),
         ])?;
-        link.send(Message::Ack)?;
+        link.send(SyncSlotsMessage::Ack)?;
         link.valkey_reader = Some(self.replication.add_valkey_reader());
         let log = self.data.log();
         let exclusive = self.gate.enter_exclusive();
         self.check()?;
         log.activate(exclusive.proof());
         log.forget_db();
-        let cursor = log.cursor_at(log.end()).map_err(|_| Failure::Demoted)?;
+        let cursor = log.cursor_at(log.end()).map_err(|_| MigrationError::Demoted)?;
         drop(exclusive);
         let watch = ExportMonitor { task: self, writes: PendingWrites::new(log, cursor), held_since: None };
-        Ok(Export { task: self, db: None, out: ExportWriter { link, watch, buffer: Vec::new() } })
+        Ok(SlotExporter { task: self, db: None, out: ExportWriter { link, watch, buffer: Vec::new() } })
     }
 
     /// Whether the published routing table blocks commands for the slots.
@@ -132,10 +133,10 @@ impl JobContext<'_> {
     }
 }
 
-impl Export<'_> {
+impl SlotExporter<'_> {
     /// If any migrating key needs a module that the target has not advertised, adds one such key to the failure
     /// message.
-    fn with_module_key(&self, failure: Failure) -> Failure {
+    fn with_module_key(&self, failure: MigrationError) -> MigrationError {
         let JobContext { job, data, .. } = self.task;
         let first_key = |module| {
             data.keyspace().dbs().iter().find_map(|db| {
@@ -148,20 +149,20 @@ impl Export<'_> {
         };
         let key = log::key(&key);
         let name = module.name();
-        Failure::Other(format!("{failure} (the key '{key}' needs the module '{name}' on the target)"))
+        MigrationError::Other(format!("{failure} (the key '{key}' needs the module '{name}' on the target)"))
     }
 
     /// Runs the export up to and including FAILOVER-GRANTED.
-    fn send_all(&mut self) -> Result<(), Failure> {
+    fn send_all(&mut self) -> Result<(), MigrationError> {
         let JobContext { job, cluster, data, .. } = self.task;
         let name = &self.task.job.name;
-        job.set_state(State::Snapshotting);
+        job.set_state(MigrationState::Snapshotting);
         self.send_snapshot()?;
         self.send_usage()?;
-        self.out.send(Message::SnapshotEof)?;
+        self.out.send(SyncSlotsMessage::SnapshotEof)?;
         self.db = None;
-        job.set_state(State::Replicating);
-        self.await_message(Message::RequestPause)?;
+        job.set_state(MigrationState::Replicating);
+        self.await_message(SyncSlotsMessage::RequestPause)?;
         // A short snapshot can finish before the target's request for LRU/LFU data arrives, so check again.
         self.send_usage()?;
         let has_stock_peer = !self.out.link.peer.is_balas;
@@ -169,7 +170,7 @@ impl Export<'_> {
             self.send_functions();
         }
         cluster.with(|machine, cx| machine.offer_slots(cx, name, has_stock_peer));
-        let is_offered = |export: &Export<'_>| {
+        let is_offered = |export: &SlotExporter<'_>| {
             export.task.stage() == Some((TransferStage::Offered, true)) && cluster.is_settled()
         };
         self.forward_until(|export| {
@@ -178,7 +179,7 @@ impl Export<'_> {
         self.out.watch.held_since = Some(clock::monotonic());
         cluster.with(|machine, cx| machine.hold_slots(cx, name));
         self.forward_until(|export| export.task.is_held())?;
-        job.set_state(State::FailoverPaused);
+        job.set_state(MigrationState::FailoverPaused);
         // Wait until the last writes are forwarded to the target, and committed (confirmed by this node's replicas, if
         // replies have to wait for that). A node that gives away its last slot becomes a replica, and could then no
         // longer acknowledge those writes to its clients.
@@ -191,13 +192,13 @@ impl Export<'_> {
         // Stop forwarding writes. Keys can still expire or be evicted on this node, but the target expires and evicts
         // keys itself, so it does not need those deletions.
         self.out.watch.writes.follow_none();
-        self.out.send(Message::Paused)?;
-        self.await_message(Message::RequestFailover)?;
+        self.out.send(SyncSlotsMessage::Paused)?;
+        self.await_message(SyncSlotsMessage::RequestFailover)?;
         if !cluster.with(|machine, cx| machine.grant_slots(cx, name)) {
-            return Err(Failure::SlotsLost);
+            return Err(MigrationError::SlotsLost);
         }
-        job.set_state(State::FailoverGranted);
-        self.out.send(Message::FailoverGranted)
+        job.set_state(MigrationState::FailoverGranted);
+        self.out.send(SyncSlotsMessage::FailoverGranted)
     }
 
     /// Waits until slot ownership is decided, or the connection closes.
@@ -216,7 +217,7 @@ impl Export<'_> {
                 // target, which does not own the slots until a further exchange over the cluster bus. Any other target
                 // may take them as soon as it reads FAILOVER-GRANTED, so half-close the connection to make it either
                 // take the slots or disconnect.
-                task.give_up(Failure::HoldTimeout);
+                task.give_up(MigrationError::HoldTimeout);
                 if !link.peer.is_balas {
                     link.socket.end_output();
                 }
@@ -225,7 +226,7 @@ impl Export<'_> {
         }
     }
 
-    fn send_snapshot(&mut self) -> Result<(), Failure> {
+    fn send_snapshot(&mut self) -> Result<(), MigrationError> {
         let JobContext { job, data, disk, .. } = self.task;
         job.keys_total.store(job.slots.iter().map(|slot| data.keys_in_slot(slot) as u64).sum(), Relaxed);
         let mut snapshots = disk.snapshots().of_slots();
@@ -240,7 +241,7 @@ impl Export<'_> {
         self.forward()
     }
 
-    fn send_slot(&mut self, snapshots: &mut SlotSnapshotter<'_>, slot: Slot) -> Result<(), Failure> {
+    fn send_slot(&mut self, snapshots: &mut SlotSnapshotter<'_>, slot: Slot) -> Result<(), MigrationError> {
         let offset = loop {
             if let Some(offset) = snapshots.begin(slot) {
                 break offset;
@@ -254,13 +255,13 @@ impl Export<'_> {
         let job = self.task.job;
         let written = snapshots.write(slot, &mut self.out, &mut self.db, || job.failure().is_none());
         written.map_err(|_| {
-            job.failure().unwrap_or_else(|| Failure::Other("Failed to perform snapshot".to_owned()))
+            job.failure().unwrap_or_else(|| MigrationError::Other("Failed to perform snapshot".to_owned()))
         })
     }
 
     /// Sends the keys' LRU idle times and LFU access frequencies, if the target has requested them and they have not
     /// been sent yet.
-    fn send_usage(&mut self) -> Result<(), Failure> {
+    fn send_usage(&mut self) -> Result<(), MigrationError> {
         if std::mem::take(&mut self.out.link.peer.wants_usage) {
             for message in self.task.usage_messages() {
                 self.out.add(&message)?;
@@ -277,11 +278,11 @@ impl Export<'_> {
         libraries.iter().for_each(|library| commands::function(&mut self.out.buffer, &library.body));
     }
 
-    fn await_message(&mut self, wanted: Message) -> Result<(), Failure> {
+    fn await_message(&mut self, wanted: SyncSlotsMessage) -> Result<(), MigrationError> {
         loop {
             match self.out.link.next_message()? {
                 Some(message) if message == wanted => return Ok(()),
-                Some(_) => return Err(Failure::UnexpectedMessage),
+                Some(_) => return Err(MigrationError::UnexpectedMessage),
                 None => {}
             }
             self.forward()?;
@@ -292,7 +293,7 @@ impl Export<'_> {
         }
     }
 
-    fn forward_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Result<(), Failure> {
+    fn forward_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Result<(), MigrationError> {
         let mut backoff = Backoff::default();
         loop {
             self.forward()?;
@@ -303,14 +304,14 @@ impl Export<'_> {
             self.out.link.keep_alive()?;
             self.out.link.receive(0)?;
             if self.out.link.next_message()?.is_some() {
-                return Err(Failure::UnexpectedMessage);
+                return Err(MigrationError::UnexpectedMessage);
             }
             backoff.sleep();
         }
     }
 
     /// Forwards the queued writes, which were made after their slot's snapshot was taken.
-    fn forward(&mut self) -> Result<(), Failure> {
+    fn forward(&mut self) -> Result<(), MigrationError> {
         self.out.watch.check()?;
         for _ in 0..self.out.watch.writes.pieces() {
             let Some(piece) = self.out.watch.writes.take() else { break };
@@ -331,23 +332,23 @@ impl ExportMonitor<'_> {
     }
 
     /// Queues new writes from the write log. Returns an error if the export must be aborted.
-    fn check(&mut self) -> Result<(), Failure> {
+    fn check(&mut self) -> Result<(), MigrationError> {
         self.writes.collect()?;
         let lag_bytes = self.writes.queued_bytes();
         let limit_bytes = self.task.config.settings().buffer_limits.replica.hard_bytes;
         self.task.job.lag_bytes.store(lag_bytes, Relaxed);
         match () {
-            () if limit_bytes > 0 && lag_bytes > limit_bytes => Err(Failure::Other(
+            () if limit_bytes > 0 && lag_bytes > limit_bytes => Err(MigrationError::Other(
                 "The target is further behind than client-output-buffer-limit allows for replicas".to_owned(),
             )),
-            () if self.is_overdue() => Err(Failure::HoldTimeout),
+            () if self.is_overdue() => Err(MigrationError::HoldTimeout),
             () => self.task.check(),
         }
     }
 }
 
 impl ExportWriter<'_> {
-    fn add(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    fn add(&mut self, bytes: &[u8]) -> Result<(), MigrationError> {
         if bytes.len() >= PIECE_BYTES {
             self.flush_buffer()?;
             return self.send_bytes(bytes);
@@ -356,7 +357,7 @@ impl ExportWriter<'_> {
         if self.buffer.len() >= PIECE_BYTES { self.flush_buffer() } else { Ok(()) }
     }
 
-    fn flush_buffer(&mut self) -> Result<(), Failure> {
+    fn flush_buffer(&mut self) -> Result<(), MigrationError> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let result = if buffer.is_empty() { Ok(()) } else { self.send_bytes(&buffer) };
         buffer.clear();
@@ -364,12 +365,12 @@ impl ExportWriter<'_> {
         result
     }
 
-    fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), MigrationError> {
         self.watch.check()?;
         self.link.write(bytes, &mut || self.watch.check())
     }
 
-    fn send(&mut self, message: Message) -> Result<(), Failure> {
+    fn send(&mut self, message: SyncSlotsMessage) -> Result<(), MigrationError> {
         self.flush_buffer()?;
         self.link.send(message)
     }
@@ -379,8 +380,9 @@ impl ExportWriter<'_> {
 impl Write for ExportWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.add(bytes).map(|()| bytes.len()).map_err(|failure| {
-            let told =
-                matches!(failure, Failure::Disconnected(_)).then(|| self.link.read_final_error()).flatten();
+            let told = matches!(failure, MigrationError::Disconnected(_))
+                .then(|| self.link.read_final_error())
+                .flatten();
             self.watch.task.job.fail(told.unwrap_or(failure));
             io::ErrorKind::Other.into()
         })

@@ -2,14 +2,14 @@
 //! the commands to the replicas and the AOF.
 
 use crate::JobContext;
-use crate::backpressure::{Backoff, Throttle};
-use crate::job::{Failure, State, log_job};
-use crate::link::{Link, Message, TICK_MS, USAGE};
+use crate::backpressure::{Backoff, LogAppendThrottle};
+use crate::job::{MigrationError, MigrationState, log_job};
+use crate::link::{MigrationLink, SyncSlotsMessage, TICK_MS, USAGE};
 use cluster_bus::TransferStage;
 use os::{Socket, clock, log};
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::{Argv, Slot};
-use replication::{EntryKind, LogEntry};
+use replication::{LogEntry, LogEntryScope};
 use scripting::LibrarySet;
 use session::ExclusiveAccess;
 use std::sync::atomic::Ordering::Relaxed;
@@ -57,9 +57,9 @@ struct CatchUpProgress {
     indexes: IndexProgress,
 }
 
-struct Import<'t> {
+struct SlotImporter<'t> {
     task: &'t JobContext<'t>,
-    link: Link<'t>,
+    link: MigrationLink<'t>,
     applier: Box<dyn CommandApplier + Send>,
     has_keys: bool,
     /// Suspends memory limit enforcement for clients, so that running out of memory fails the import instead of client
@@ -82,12 +82,12 @@ struct Import<'t> {
 
 impl JobContext<'_> {
     pub(crate) fn import(&self, socket: Socket, applier: Box<dyn CommandApplier + Send>) {
-        let mut link = Link::new(self, socket);
+        let mut link = MigrationLink::new(self, socket);
         if let Err(failure) = self.begin_import() {
             let _ = link.write_unchecked(format!("-ERR {failure}\r\n").as_bytes());
             return self.fail(failure);
         }
-        let mut import = Import {
+        let mut import = SlotImporter {
             task: self,
             link,
             applier,
@@ -114,7 +114,7 @@ impl JobContext<'_> {
     }
 
     /// Records the import in the cluster state machine, and waits until the imported slots are hidden from clients.
-    fn begin_import(&self) -> Result<(), Failure> {
+    fn begin_import(&self) -> Result<(), MigrationError> {
         let job = self.job;
         let mut backoff = Backoff::default();
         self.begin(TransferStage::Importing)?;
@@ -150,15 +150,15 @@ impl JobContext<'_> {
     }
 }
 
-fn unsaved() -> Failure {
-    Failure::Other("Unable to save the imported keys".to_owned())
+fn unsaved() -> MigrationError {
+    MigrationError::Other("Unable to save the imported keys".to_owned())
 }
 
-impl Import<'_> {
+impl SlotImporter<'_> {
     /// Applies the source's commands up to FAILOVER-GRANTED, and waits until they reach this node's replicas and AOF.
-    fn receive_all(&mut self) -> Result<(), Failure> {
+    fn receive_all(&mut self) -> Result<(), MigrationError> {
         let JobContext { job, data, cluster, .. } = self.task;
-        let mut pace = Throttle::default();
+        let mut pace = LogAppendThrottle::default();
         self.link.write_unchecked(b"+OK\r\n")?;
         // If this node fails during the import, the replica that replaces it has to delete the partially imported keys,
         // so it must know about the import. Replicas learn of it over the cluster bus, which can be slower than the
@@ -181,7 +181,7 @@ impl Import<'_> {
                 continue;
             }
             self.check_memory()?;
-            if job.status().state != State::WaitingForAck {
+            if job.status().state != MigrationState::WaitingForAck {
                 self.link.keep_alive()?;
             }
             if pace.must_wait(self.task) {
@@ -194,15 +194,17 @@ impl Import<'_> {
             }
             let message = self.apply_input()?;
             match (job.status().state, message) {
-                (State::WaitingForAck, Some(Message::Ack)) => {
-                    job.set_state(State::ReceivingSnapshot);
+                (MigrationState::WaitingForAck, Some(SyncSlotsMessage::Ack)) => {
+                    job.set_state(MigrationState::ReceivingSnapshot);
                     if !self.link.peer.is_balas {
                         self.applier.follow_valkey();
                     }
                     self.greet_source()?;
                 }
-                (_, Some(Message::Ack)) => {}
-                (State::ReceivingSnapshot, Some(Message::SnapshotEof)) if self.snapshot_end.is_none() => {
+                (_, Some(SyncSlotsMessage::Ack)) => {}
+                (MigrationState::ReceivingSnapshot, Some(SyncSlotsMessage::SnapshotEof))
+                    if self.snapshot_end.is_none() =>
+                {
                     // After its snapshot, Valkey assumes database 0 without sending SELECT, whichever database the
                     // snapshot ended in.
                     self.applier.select_first_db();
@@ -210,15 +212,15 @@ impl Import<'_> {
                     self.changes_to_save = data.changes();
                     self.snapshot_end = Some(self.request_acks());
                 }
-                (State::WaitingForPaused, Some(Message::Paused)) => {
-                    job.set_state(State::FailoverRequested);
-                    self.link.send(Message::RequestFailover)?;
+                (MigrationState::WaitingForPaused, Some(SyncSlotsMessage::Paused)) => {
+                    job.set_state(MigrationState::FailoverRequested);
+                    self.link.send(SyncSlotsMessage::RequestFailover)?;
                 }
-                (State::FailoverRequested, Some(Message::FailoverGranted)) => break,
-                (_, Some(_)) => return Err(Failure::UnexpectedMessage),
+                (MigrationState::FailoverRequested, Some(SyncSlotsMessage::FailoverGranted)) => break,
+                (_, Some(_)) => return Err(MigrationError::UnexpectedMessage),
                 (state, None) => {
                     let is_snapshot_complete =
-                        state == State::ReceivingSnapshot && self.snapshot_end.is_some();
+                        state == MigrationState::ReceivingSnapshot && self.snapshot_end.is_some();
                     let has_more = self.link.receive(if is_snapshot_complete { 0 } else { TICK_MS })?;
                     if is_snapshot_complete {
                         self.request_pause_if_due(has_more)?;
@@ -226,7 +228,7 @@ impl Import<'_> {
                 }
             }
         }
-        job.set_state(State::FailoverGranted);
+        job.set_state(MigrationState::FailoverGranted);
         self.await_shard()?;
         // Enforce the memory limit on clients again. Until now, running out of memory would abort the import and free
         // its keys. From here on, the keys must be kept until ownership is decided.
@@ -236,7 +238,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    fn greet_source(&mut self) -> Result<(), Failure> {
+    fn greet_source(&mut self) -> Result<(), MigrationError> {
         if !self.link.peer.is_balas {
             log::warning(&format!(
                 "Slot migration {}: the source is not Balas. Valkey 9.1.0 does not pass on MSETEX, so such writes during the \
@@ -273,7 +275,7 @@ impl Import<'_> {
 
     /// Asks the source to pause the slots once the replicas, the search indexes and the AOF or RDB file have caught up
     /// with the snapshot. Waiting for them first keeps the pause short.
-    fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), Failure> {
+    fn request_pause_if_due(&mut self, has_more: bool) -> Result<(), MigrationError> {
         let Some(offset) = self.snapshot_end else { return Ok(()) };
         self.lagging = self.replicas_behind(offset);
         if (!self.lagging.is_empty() || !self.can_search(has_more)) && self.makes_progress(offset)
@@ -288,8 +290,8 @@ impl Import<'_> {
                 self.task.job
             ));
         }
-        self.task.job.set_state(State::WaitingForPaused);
-        self.link.send(Message::RequestPause)
+        self.task.job.set_state(MigrationState::WaitingForPaused);
+        self.link.send(SyncSlotsMessage::RequestPause)
     }
 
     /// Whether the search indexes contain the imported keys. `has_more` means that there is pending input, which would
@@ -313,7 +315,7 @@ impl Import<'_> {
     }
 
     /// Whether the import must wait, because indexing the remaining keys might exceed the memory limit.
-    fn awaits_indexes(&mut self) -> Result<bool, Failure> {
+    fn awaits_indexes(&mut self) -> Result<bool, MigrationError> {
         let data = self.task.data;
         let now_ms = clock::steady_ms();
         let bytes = data.indexes().growth_bytes();
@@ -324,12 +326,12 @@ impl Import<'_> {
         // Give up after a node timeout without progress: under continuous writes, the indexes might never catch up.
         self.least_growth = self.least_growth.min((bytes, now_ms));
         let is_stuck = now_ms.abs_diff(self.least_growth.1) > self.task.settings().cluster_node_timeout_ms;
-        if is_stuck { Err(Failure::OutOfMemory) } else { Ok(true) }
+        if is_stuck { Err(MigrationError::OutOfMemory) } else { Ok(true) }
     }
 
     /// Whether the imported keys still have to be saved before the source may delete its copy. Starts a save if
     /// necessary.
-    fn awaits_save(&mut self) -> Result<bool, Failure> {
+    fn awaits_save(&mut self) -> Result<bool, MigrationError> {
         let JobContext { data, disk, .. } = self.task;
         let settings = self.task.settings();
         let saves = disk.saves();
@@ -352,7 +354,7 @@ impl Import<'_> {
     }
 
     /// Waits until the imported keys are as safe from a restart or a failover as this node's own keys.
-    fn await_shard(&mut self) -> Result<(), Failure> {
+    fn await_shard(&mut self) -> Result<(), MigrationError> {
         let data = self.task.data;
         let mut backoff = Backoff::default();
         let ticket = data.commits().term().map(|term| data.commits().ticket(term, data.log().end(), true));
@@ -369,7 +371,7 @@ impl Import<'_> {
                 return self.task.check();
             }
             if commit_status == CommitStatus::Unknown || clock::steady_ms() > until_ms {
-                return Err(Failure::Other(
+                return Err(MigrationError::Other(
                     "The replicas of the target have not confirmed the imported keys".to_owned(),
                 ));
             }
@@ -396,13 +398,14 @@ impl Import<'_> {
     }
 
     /// Writes pending write log entries to the AOF, if there is one. Also fsyncs if `must_sync` is set.
-    fn sync_aof(&self, must_sync: bool) -> Result<(), Failure> {
+    fn sync_aof(&self, must_sync: bool) -> Result<(), MigrationError> {
         let written = self.task.disk.aof().catch_up(must_sync);
-        written
-            .map_err(|error| Failure::Other(format!("Unable to write the imported keys to the AOF: {error}")))
+        written.map_err(|error| {
+            MigrationError::Other(format!("Unable to write the imported keys to the AOF: {error}"))
+        })
     }
 
-    fn check_memory(&mut self) -> Result<(), Failure> {
+    fn check_memory(&mut self) -> Result<(), MigrationError> {
         let JobContext { data, job, .. } = self.task;
         let now_ms = clock::steady_ms();
         if now_ms - self.counted_ms >= COUNT_INTERVAL_MS {
@@ -418,29 +421,29 @@ impl Import<'_> {
     }
 
     /// Applies the complete commands in the input, up to the next control message.
-    fn apply_input(&mut self) -> Result<Option<Message>, Failure> {
+    fn apply_input(&mut self) -> Result<Option<SyncSlotsMessage>, MigrationError> {
         let task = self.task;
-        let Link { input, peer, .. } = &mut self.link;
+        let MigrationLink { input, peer, .. } = &mut self.link;
         let mut step = None;
         let mut last_slot = None;
         let result = loop {
             let (argv, _) = match input.next() {
                 Ok(Some(command)) => command,
                 Ok(None) => break Ok(None),
-                Err(_) => break Err(Failure::UnexpectedMessage),
+                Err(_) => break Err(MigrationError::UnexpectedMessage),
             };
             let is = |name: &[u8]| argv.name().eq_ignore_ascii_case(name);
             let slot = match (LogEntry { argv, in_transaction: false }).kind() {
-                EntryKind::Slot(slot)
+                LogEntryScope::Slot(slot)
                     if task.job.slots.contains(slot)
                         && (!is(b"EVAL") || WrappedCommand::of(argv).is_some()) =>
                 {
                     Some(slot)
                 }
-                EntryKind::WithoutData if is(b"SELECT") => None,
+                LogEntryScope::WithoutData if is(b"SELECT") => None,
                 // Skip entries such as MULTI and EXEC: the slots are hidden from clients, so transactions need no
                 // isolation.
-                EntryKind::WithoutData => continue,
+                LogEntryScope::WithoutData => continue,
                 _ if is(b"FUNCTION") && argv.len() == 3 && argv.get(1).eq_ignore_ascii_case(b"LOAD") => {
                     if let Some(step) = step.take() {
                         task.leave(step);
@@ -488,8 +491,8 @@ impl Import<'_> {
     }
 }
 
-fn refused(argv: Argv<'_>, reason: &[u8]) -> Failure {
+fn refused(argv: Argv<'_>, reason: &[u8]) -> MigrationError {
     let name = argv.name()[..argv.name().len().min(64)].escape_ascii();
     let reason = log::error_reply(reason);
-    Failure::Other(format!("Failed to process command {name} during slot migration: {reason}"))
+    MigrationError::Other(format!("Failed to process command {name} during slot migration: {reason}"))
 }

@@ -1,6 +1,6 @@
 //! The state and statistics of a migration job, as reported to operators. State names and messages match Valkey's.
 
-use cluster_bus::{MigrationId, NodeId, SlotSet, Transfer, TransferStage};
+use cluster_bus::{MigrationId, NodeId, SlotSet, SlotTransfer, TransferStage};
 use os::clock;
 use parking_lot::Mutex;
 use session::reader;
@@ -32,7 +32,7 @@ pub enum MigrationDirection {
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum State {
+pub enum MigrationState {
     Connecting,
     Snapshotting,
     Replicating,
@@ -50,7 +50,7 @@ pub enum State {
 
 /// Why a migration has failed.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum MigrationError {
     #[error("")]
     Cancelled,
     #[error("Data was flushed")]
@@ -80,7 +80,7 @@ pub(crate) enum Failure {
 }
 
 /// A single migration, updated by its own thread. Other crates can only read or [cancel](crate::Migrations::cancel) it.
-pub struct Job {
+pub struct MigrationJob {
     pub(crate) name: MigrationId,
     pub(crate) operation: MigrationDirection,
     pub(crate) slots: SlotSet,
@@ -90,7 +90,7 @@ pub struct Job {
     pub(crate) target: NodeId,
     /// When the job was created. Like the job's other timestamps, this is Unix time.
     pub(crate) created_ms: i64,
-    status: Mutex<Status>,
+    status: Mutex<MigrationStatus>,
     pub(crate) acked_ms: AtomicI64,
     /// The number of snapshot keys sent (for an export), or of keys present (for an import).
     pub(crate) keys: AtomicU64,
@@ -110,11 +110,11 @@ pub struct Job {
 }
 
 #[derive(Clone)]
-pub struct Status {
-    pub state: State,
+pub struct MigrationStatus {
+    pub state: MigrationState,
     pub changed_ms: i64,
     /// The first failure. The slots can still move if they were already granted to the target.
-    failure: Option<Failure>,
+    failure: Option<MigrationError>,
 }
 
 impl MigrationDirection {
@@ -127,21 +127,21 @@ impl MigrationDirection {
     }
 }
 
-impl State {
+impl MigrationState {
     pub fn is_final(self) -> bool {
-        matches!(self, State::Success | State::Failed | State::Cancelled)
+        matches!(self, MigrationState::Success | MigrationState::Failed | MigrationState::Cancelled)
     }
 }
 
-impl Status {
+impl MigrationStatus {
     /// Returns why the job failed, or an empty string.
     pub fn message(&self) -> String {
-        let failure = self.failure.as_ref().filter(|_| self.state == State::Failed);
-        failure.map_or(String::new(), Failure::to_string)
+        let failure = self.failure.as_ref().filter(|_| self.state == MigrationState::Failed);
+        failure.map_or(String::new(), MigrationError::to_string)
     }
 }
 
-impl Job {
+impl MigrationJob {
     reader!(name: &MigrationId);
     reader!(operation: MigrationDirection);
     reader!(slots: &SlotSet);
@@ -162,9 +162,9 @@ impl Job {
         operation: MigrationDirection,
         (slots, ranges): (SlotSet, String),
         (source, target): (NodeId, NodeId),
-    ) -> Job {
+    ) -> MigrationJob {
         let now_ms = clock::now_ms();
-        Job {
+        MigrationJob {
             name,
             operation,
             slots,
@@ -172,7 +172,11 @@ impl Job {
             source,
             target,
             created_ms: now_ms,
-            status: Mutex::new(Status { state: State::Connecting, changed_ms: now_ms, failure: None }),
+            status: Mutex::new(MigrationStatus {
+                state: MigrationState::Connecting,
+                changed_ms: now_ms,
+                failure: None,
+            }),
             acked_ms: AtomicI64::new(now_ms),
             keys: AtomicU64::new(0),
             keys_total: AtomicU64::new(0),
@@ -185,7 +189,7 @@ impl Job {
         }
     }
 
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> MigrationStatus {
         self.status.lock().clone()
     }
 
@@ -197,36 +201,36 @@ impl Job {
         if self.operation == MigrationDirection::Export { self.target } else { self.source }
     }
 
-    pub(crate) fn transfer(&self, stage: TransferStage) -> Transfer {
+    pub(crate) fn transfer(&self, stage: TransferStage) -> SlotTransfer {
         let slots = self.slots.clone();
-        Transfer { name: self.name, stage, peer: self.peer(), has_stock_peer: false, slots }
+        SlotTransfer { name: self.name, stage, peer: self.peer(), has_stock_peer: false, slots }
     }
 
-    pub(crate) fn set_state(&self, state: State) {
+    pub(crate) fn set_state(&self, state: MigrationState) {
         let mut status = self.status.lock();
         (status.state, status.changed_ms) = (state, clock::now_ms());
     }
 
-    pub(crate) fn failure(&self) -> Option<Failure> {
+    pub(crate) fn failure(&self) -> Option<MigrationError> {
         self.status.lock().failure.clone()
     }
 
-    pub(crate) fn fail(&self, why: Failure) {
+    pub(crate) fn fail(&self, why: MigrationError) {
         self.status.lock().failure.get_or_insert(why);
     }
 
     /// Ends this job, which only requested an import, now that the import is running as the job `import`. Any recorded
     /// failure carries over.
-    pub(crate) fn hand_over_to(&self, import: &Job) {
+    pub(crate) fn hand_over_to(&self, import: &MigrationJob) {
         import.status.lock().failure = self.failure();
-        self.set_state(State::Success);
+        self.set_state(MigrationState::Success);
     }
 
     pub(crate) fn end(&self, has_moved: bool) {
-        let state = match self.status.lock().failure.get_or_insert(Failure::Refused) {
-            _ if has_moved => State::Success,
-            Failure::Cancelled => State::Cancelled,
-            _ => State::Failed,
+        let state = match self.status.lock().failure.get_or_insert(MigrationError::Refused) {
+            _ if has_moved => MigrationState::Success,
+            MigrationError::Cancelled => MigrationState::Cancelled,
+            _ => MigrationState::Failed,
         };
         self.set_state(state);
         self.lag_bytes.store(0, Relaxed);
@@ -234,17 +238,17 @@ impl Job {
             Some(self.status().message()).filter(|text| !text.is_empty()).unwrap_or("none".to_owned());
         let text = format!("Slot migration {self} finished. State: {}, Message: {message}", state.into_str());
         match state {
-            State::Failed => log_job!(self, Warning, "migration_failed", "{text}", error = message),
-            State::Cancelled => log_job!(self, Notice, "migration_cancelled", "{text}"),
+            MigrationState::Failed => log_job!(self, Warning, "migration_failed", "{text}", error = message),
+            MigrationState::Cancelled => log_job!(self, Notice, "migration_cancelled", "{text}"),
             _ => log_job!(self, Notice, "migration_succeeded", "{text}", bytes = self.bytes()),
         }
     }
 }
 
 /// Formats the job for log messages.
-impl fmt::Display for Job {
+impl fmt::Display for MigrationJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Job { name, ranges, .. } = self;
+        let MigrationJob { name, ranges, .. } = self;
         let operation = self.operation.into_str();
         let role = self.operation.peer();
         let peer = self.peer();

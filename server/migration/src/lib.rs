@@ -1,8 +1,8 @@
 //! Atomic slot migration: moves the keys in a set of slots to another master, using Valkey's protocol. Slot ownership
 //! is transferred separately, by the cluster bus state machine. `docs/internals/slot-migration.md` describes both.
 //!
-//! [`Migrations`] manages a node's migrations. Each is a [`Job`] with its own thread, so IO threads never encode, apply
-//! or delete migrated keys. Start with [`Migrations::export`] for the source side, and [`Migrations::import`] for the
+//! [`MigrationService`] manages a node's migrations. Each is a [`MigrationJob`] with its own thread, so IO threads never encode, apply
+//! or delete migrated keys. Start with [`MigrationService::export`] for the source side, and [`MigrationService::import`] for the
 //! target side, which runs commands through a [`CommandApplier`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -21,40 +21,40 @@ mod writes;
 mod export;
 
 pub use import::{ApplyResult, CommandApplier};
-pub use job::{Job, MigrationDirection, State};
+pub use job::{MigrationDirection, MigrationJob, MigrationState};
 
 use backpressure::Backoff;
 use cluster::Cluster;
-use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, Transfer, TransferStage};
+use cluster_bus::{CommandError, MigrationId, NodeId, SlotSet, SlotTransfer, TransferStage};
 use config::{Config, Settings};
 use disk::Disk;
-use job::Failure;
-use os::{Socket, Tls, clock};
+use job::MigrationError;
+use os::{ReloadableTlsContext, Socket, clock};
 use parking_lot::Mutex;
 use protocol::Slot;
 use replication::Replication;
-use save_after_import::SlotGainSaver;
-use session::{Gate, SharedHandles};
+use save_after_import::PostImportSaveScheduler;
+use session::{IoThreadGate, SharedHandles};
 use stats::{Stats, ThreadStats};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use store::Dataset;
 
 /// The migrations of this node.
-pub struct Migrations {
+pub struct MigrationService {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
-    gate: Arc<Gate>,
-    tls: Arc<Tls>,
+    gate: Arc<IoThreadGate>,
+    tls: Arc<ReloadableTlsContext>,
     replication: Arc<Replication>,
     disk: Arc<Disk>,
     cluster: Arc<Cluster>,
     /// The jobs, newest first. Lock order: take this lock before the cluster state machine's lock.
-    jobs: Mutex<VecDeque<Arc<Job>>>,
+    jobs: Mutex<VecDeque<Arc<MigrationJob>>>,
     /// Per-thread statistics counters from finished migration threads, kept for reuse.
     idle_stats: Mutex<Vec<Arc<ThreadStats>>>,
-    gains: Mutex<SlotGainSaver>,
+    gains: Mutex<PostImportSaveScheduler>,
     totals: Mutex<MigrationTotals>,
 }
 
@@ -70,34 +70,34 @@ pub struct MigrationTotals {
 
 /// The context of a job's thread: the job, and the server components that it uses.
 struct JobContext<'a> {
-    migrations: &'a Migrations,
+    migrations: &'a MigrationService,
     data: &'a Dataset,
     config: &'a Config,
-    gate: &'a Gate,
+    gate: &'a IoThreadGate,
     disk: &'a Disk,
     replication: &'a Replication,
     cluster: &'a Cluster,
-    job: &'a Job,
+    job: &'a MigrationJob,
     stats: Arc<ThreadStats>,
 }
 
-impl Migrations {
+impl MigrationService {
     pub fn new(
         shared: &SharedHandles,
         data: Arc<Dataset>,
-        tls: Arc<Tls>,
+        tls: Arc<ReloadableTlsContext>,
         disk: Arc<Disk>,
         replication: Arc<Replication>,
         cluster: Arc<Cluster>,
-    ) -> Migrations {
-        Migrations {
+    ) -> MigrationService {
+        MigrationService {
             data,
             config: shared.config.clone(),
             stats: shared.stats.clone(),
             gate: shared.gate.clone(),
             tls,
             replication,
-            gains: Mutex::new(SlotGainSaver::new(cluster.routing())),
+            gains: Mutex::new(PostImportSaveScheduler::new(cluster.routing())),
             disk,
             cluster,
             jobs: Mutex::default(),
@@ -107,7 +107,7 @@ impl Migrations {
     }
 
     /// Returns the running and recently finished migrations, newest first.
-    pub fn jobs(&self) -> Vec<Arc<Job>> {
+    pub fn jobs(&self) -> Vec<Arc<MigrationJob>> {
         self.jobs.lock().iter().cloned().collect()
     }
 
@@ -115,12 +115,12 @@ impl Migrations {
         *self.totals.lock()
     }
 
-    pub fn running(&self) -> Vec<Arc<Job>> {
+    pub fn running(&self) -> Vec<Arc<MigrationJob>> {
         self.jobs.lock().iter().filter(|job| job.is_running()).cloned().collect()
     }
 
     /// Takes per-thread counters from the pool. They are never freed, so the caller must [return
-    /// them](Migrations::return_stats).
+    /// them](MigrationService::return_stats).
     pub fn borrow_stats(&self) -> Arc<ThreadStats> {
         self.idle_stats.lock().pop().unwrap_or_else(|| self.stats.thread())
     }
@@ -141,10 +141,10 @@ impl Migrations {
         slots: (SlotSet, String),
         target: NodeId,
     ) -> Result<(), CommandError> {
-        let job = Job::new(name, MigrationDirection::Export, slots, (self.own_id(), target));
+        let job = MigrationJob::new(name, MigrationDirection::Export, slots, (self.own_id(), target));
         let mut jobs = self.jobs.lock();
         let exports = jobs.iter().filter(|other| other.operation == MigrationDirection::Export);
-        let waiting = exports.filter(|other| other.status().state == State::Connecting);
+        let waiting = exports.filter(|other| other.status().state == MigrationState::Connecting);
         if let Some(slot) =
             waiting.flat_map(|other| other.slots.iter()).find(|slot| job.slots.contains(*slot))
         {
@@ -168,9 +168,10 @@ impl Migrations {
 
     /// Asks another master to send slots to this one.
     pub fn request(self: &Arc<Self>, slots: SlotSet, source: NodeId) -> MigrationId {
-        let name = Migrations::new_name();
+        let name = MigrationService::new_name();
         let ranges = slots.text(" ");
-        let job = Job::new(name, MigrationDirection::Import, (slots, ranges), (source, self.own_id()));
+        let job =
+            MigrationJob::new(name, MigrationDirection::Import, (slots, ranges), (source, self.own_id()));
         self.start(&mut self.jobs.lock(), job, |task| task.request());
         name
     }
@@ -185,11 +186,12 @@ impl Migrations {
         applier: Box<dyn CommandApplier + Send>,
     ) {
         let mut jobs = self.jobs.lock();
-        let job = Job::new(name, MigrationDirection::Import, slots, (source, self.own_id()));
-        job.set_state(State::WaitingForAck);
+        let job = MigrationJob::new(name, MigrationDirection::Import, slots, (source, self.own_id()));
+        job.set_state(MigrationState::WaitingForAck);
         // End the job that requested these slots, if there is one.
-        if let Some(at) =
-            jobs.iter().position(|other| other.name == name && other.status().state == State::Connecting)
+        if let Some(at) = jobs
+            .iter()
+            .position(|other| other.name == name && other.status().state == MigrationState::Connecting)
             && let Some(request) = jobs.remove(at)
         {
             request.hand_over_to(&job);
@@ -198,8 +200,8 @@ impl Migrations {
     }
 
     /// Cancels a job. Returns false if it has already finished, or its slots are being handed over.
-    pub fn cancel(&self, job: &Job) -> bool {
-        self.stop(job, Failure::Cancelled)
+    pub fn cancel(&self, job: &MigrationJob) -> bool {
+        self.stop(job, MigrationError::Cancelled)
     }
 
     /// Fails the migrations affected by a flush. Must be called whenever a slot or a whole database is flushed. For a
@@ -208,10 +210,10 @@ impl Migrations {
         self.running()
             .iter()
             .filter(|job| slot.is_none_or(|slot| job.slots.contains(slot)))
-            .for_each(|job| _ = self.stop(job, Failure::Flushed));
+            .for_each(|job| _ = self.stop(job, MigrationError::Flushed));
     }
 
-    fn stop(&self, job: &Job, why: Failure) -> bool {
+    fn stop(&self, job: &MigrationJob, why: MigrationError) -> bool {
         job.is_running()
             && self.cluster.with(|machine, cx| {
                 let is_stopped =
@@ -243,19 +245,19 @@ impl Migrations {
         // would look inherited. This order is safe because a job outlives its transfer.
         let running: Vec<MigrationId> =
             jobs.iter().filter(|job| job.is_running()).map(|job| job.name).collect();
-        let mut inherited: Vec<Transfer> =
+        let mut inherited: Vec<SlotTransfer> =
             self.cluster.view(|machine| machine.transfers().cloned().collect());
         inherited.retain(|transfer| !running.contains(&transfer.name));
-        for Transfer { name, stage, peer, slots, .. } in inherited {
+        for SlotTransfer { name, stage, peer, slots, .. } in inherited {
             let (operation, nodes) = match stage.is_source_side() {
                 true => (MigrationDirection::Export, (self.own_id(), peer)),
                 false => (MigrationDirection::Import, (peer, self.own_id())),
             };
             let ranges = slots.text(" ");
-            let job = Job::new(name, operation, (slots, ranges), nodes);
-            job.set_state(State::FailoverGranted);
+            let job = MigrationJob::new(name, operation, (slots, ranges), nodes);
+            job.set_state(MigrationState::FailoverGranted);
             self.start(&mut jobs, job, |task| {
-                task.job.fail(Failure::Inherited);
+                task.job.fail(MigrationError::Inherited);
                 task.conclude();
             });
         }
@@ -263,8 +265,8 @@ impl Migrations {
 
     fn start(
         self: &Arc<Self>,
-        jobs: &mut VecDeque<Arc<Job>>,
-        job: Job,
+        jobs: &mut VecDeque<Arc<MigrationJob>>,
+        job: MigrationJob,
         work: impl FnOnce(&JobContext<'_>) + Send + 'static,
     ) {
         let job = Arc::new(job);
@@ -275,14 +277,14 @@ impl Migrations {
             let migrations = &*migrations;
             let job = &*own;
             let stats = migrations.borrow_stats();
-            let Migrations { data, config, gate, disk, replication, cluster, .. } = migrations;
+            let MigrationService { data, config, gate, disk, replication, cluster, .. } = migrations;
             let task = JobContext { migrations, data, config, gate, disk, replication, cluster, job, stats };
             work(&task);
             migrations.return_stats(task.stats);
         });
         if let Err(error) = spawned {
             // The next `cron` call cleans up the state machine's transfer.
-            self.stop(&job, Failure::Other(format!("Unable to start a thread: {error}")));
+            self.stop(&job, MigrationError::Other(format!("Unable to start a thread: {error}")));
             job.end(false);
             self.totals.lock().failed += 1;
         }
@@ -295,14 +297,14 @@ impl Migrations {
 
 impl JobContext<'_> {
     /// Registers the migration with the state machine, first waiting for any earlier migration of its slots.
-    fn begin(&self, stage: TransferStage) -> Result<(), Failure> {
+    fn begin(&self, stage: TransferStage) -> Result<(), MigrationError> {
         let until_ms = clock::steady_ms() + self.settings().repl_timeout_seconds as i64 * 1000;
         let mut backoff = Backoff::default();
         loop {
             self.job.failure().map_or(Ok(()), Err)?;
             match self.cluster.with(|machine, cx| machine.begin_transfer(cx, self.job.transfer(stage))) {
                 Err(CommandError::EarlierMigration) if clock::steady_ms() < until_ms => backoff.sleep(),
-                result => return result.map_err(|error| Failure::Other(error.to_string())),
+                result => return result.map_err(|error| MigrationError::Other(error.to_string())),
             }
         }
     }
@@ -314,12 +316,14 @@ impl JobContext<'_> {
     }
 
     /// Returns an error if the migration can no longer succeed.
-    fn check(&self) -> Result<(), Failure> {
+    fn check(&self) -> Result<(), MigrationError> {
         match (self.job.failure(), self.stage(), self.job.operation) {
             (Some(failure), ..) => Err(failure),
-            (_, None, _) => Err(Failure::Demoted),
-            (_, Some((TransferStage::Withdrawn | TransferStage::Left, _)), _) => Err(Failure::SlotsLost),
-            (_, Some((TransferStage::Abandoned, _)), _) => Err(Failure::SourceLostSlots),
+            (_, None, _) => Err(MigrationError::Demoted),
+            (_, Some((TransferStage::Withdrawn | TransferStage::Left, _)), _) => {
+                Err(MigrationError::SlotsLost)
+            }
+            (_, Some((TransferStage::Abandoned, _)), _) => Err(MigrationError::SourceLostSlots),
             _ => Ok(()),
         }
     }

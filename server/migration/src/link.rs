@@ -1,7 +1,7 @@
 //! A migration's connection, used by the job's thread. Both sides send commands, and only the handshake has replies.
 
 use crate::JobContext;
-use crate::job::{Failure, MigrationDirection};
+use crate::job::{MigrationDirection, MigrationError};
 use crate::memory_check::MemorySize;
 use crate::stream::CommandBuffer;
 use config::strerror;
@@ -38,7 +38,7 @@ pub(crate) const CATALOG: &str = "balas-catalog=";
 /// The subcommands of CLUSTER SYNCSLOTS that follow the handshake.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumString)]
 #[strum(const_into_str, serialize_all = "SCREAMING-KEBAB-CASE", ascii_case_insensitive)]
-pub(crate) enum Message {
+pub(crate) enum SyncSlotsMessage {
     Ack,
     SnapshotEof,
     RequestPause,
@@ -47,7 +47,7 @@ pub(crate) enum Message {
     FailoverGranted,
 }
 
-pub(crate) struct Link<'t> {
+pub(crate) struct MigrationLink<'t> {
     task: &'t JobContext<'t>,
     pub socket: Socket,
     pub input: CommandBuffer,
@@ -55,7 +55,7 @@ pub(crate) struct Link<'t> {
     /// Keeps the write log Valkey-compatible during an export, until the target identifies itself as Balas.
     pub valkey_reader: Option<replication::ValkeyReaderGuard>,
     /// A parsed message that `next_message` has not returned yet, such as one that arrived during a write.
-    unread: Option<Message>,
+    unread: Option<SyncSlotsMessage>,
     /// When data last arrived from the peer, in monotonic time.
     heard_ms: i64,
     acked_ms: i64,
@@ -80,10 +80,10 @@ impl PeerInfo {
         &mut self,
         task: &JobContext<'_>,
         argv: Argv<'_>,
-    ) -> Result<Option<Message>, Failure> {
+    ) -> Result<Option<SyncSlotsMessage>, MigrationError> {
         let is = |at: usize, word: &[u8]| at < argv.len() && argv.get(at).eq_ignore_ascii_case(word);
         if !is(0, b"CLUSTER") || !is(1, b"SYNCSLOTS") {
-            return Err(Failure::UnexpectedMessage);
+            return Err(MigrationError::UnexpectedMessage);
         }
         if is(2, b"CAPA") {
             self.is_balas |= (3..argv.len()).any(|at| is(at, HANDOVER));
@@ -100,26 +100,27 @@ impl PeerInfo {
             return Ok(None);
         }
         if is(2, b"USAGE") && task.job.operation == MigrationDirection::Import {
-            return task.apply_usage(argv).map(|()| None).ok_or(Failure::UnexpectedMessage);
+            return task.apply_usage(argv).map(|()| None).ok_or(MigrationError::UnexpectedMessage);
         }
         if is(2, b"FAILED") && argv.len() == 4 {
             let peer = task.job.operation.peer();
             let text = log::error_reply(argv.get(3));
-            return Err(Failure::Other(format!("The {peer} node has failed: {text}")));
+            return Err(MigrationError::Other(format!("The {peer} node has failed: {text}")));
         }
         let known = argv.iter().nth(2).and_then(|word| str::from_utf8(word).ok()?.parse().ok());
-        let message = known.ok_or_else(|| Failure::Other("Unknown SYNCSLOTS subcommand used".to_owned()))?;
+        let message =
+            known.ok_or_else(|| MigrationError::Other("Unknown SYNCSLOTS subcommand used".to_owned()))?;
         task.job.acked_ms.store(clock::now_ms(), Relaxed);
         Ok(Some(message))
     }
 }
 
-impl<'t> Link<'t> {
-    pub(crate) fn new(task: &'t JobContext<'t>, socket: Socket) -> Link<'t> {
+impl<'t> MigrationLink<'t> {
+    pub(crate) fn new(task: &'t JobContext<'t>, socket: Socket) -> MigrationLink<'t> {
         let now_ms = clock::steady_ms();
         let input = CommandBuffer::default();
         let peer = PeerInfo::default();
-        Link {
+        MigrationLink {
             task,
             socket,
             input,
@@ -133,19 +134,22 @@ impl<'t> Link<'t> {
 
     /// Connects to the peer, authenticates, and sends CLUSTER SYNCSLOTS followed by `head` and the job's name and
     /// slots.
-    pub(crate) fn open(task: &'t JobContext<'t>, head: &[&[u8]]) -> Result<Link<'t>, Failure> {
+    pub(crate) fn open(
+        task: &'t JobContext<'t>,
+        head: &[&[u8]],
+    ) -> Result<MigrationLink<'t>, MigrationError> {
         let job = task.job;
         let other = job.operation.peer();
         let failed = |step: &str, reply: &str| {
-            Failure::Other(format!("{step}: {}", log::error_reply(reply.as_bytes())))
+            MigrationError::Other(format!("{step}: {}", log::error_reply(reply.as_bytes())))
         };
         let lost = |error: io::Error| match error.kind() {
-            ErrorKind::TimedOut => Failure::Silence,
-            ErrorKind::InvalidData => Failure::UnexpectedMessage,
-            _ => Failure::Disconnected(other),
+            ErrorKind::TimedOut => MigrationError::Silence,
+            ErrorKind::InvalidData => MigrationError::UnexpectedMessage,
+            _ => MigrationError::Disconnected(other),
         };
         let unreachable =
-            |error| Failure::Other(format!("Unable to connect to {other} node: {}", strerror(&error)));
+            |error| MigrationError::Other(format!("Unable to connect to {other} node: {}", strerror(&error)));
         let mut peer = PeerConnection::new(connect_to_peer(task).map_err(unreachable)?, task);
         if let Some(refusal) = peer.log_in(&task.settings()).map_err(lost)? {
             return Err(failed(&format!("Failed to AUTH to {other} node"), &refusal));
@@ -158,13 +162,13 @@ impl<'t> Link<'t> {
             return Err(failed(&format!("Received error during handshake to {other}"), &reply));
         }
         let (socket, unread) = peer.into_parts();
-        let mut link = Link::new(task, socket);
+        let mut link = MigrationLink::new(task, socket);
         link.input.read_from(&unread[..], unread.len()).map_err(lost)?;
         Ok(link)
     }
 
     /// Reads into the input buffer, waiting at most `wait_ms`. Returns whether any data arrived.
-    pub(crate) fn receive(&mut self, wait_ms: u16) -> Result<bool, Failure> {
+    pub(crate) fn receive(&mut self, wait_ms: u16) -> Result<bool, MigrationError> {
         for may_wait in [wait_ms > 0, false] {
             match self.input.read_from(&mut self.socket, READ_BYTES) {
                 Ok(0) => return Err(self.disconnected()),
@@ -182,37 +186,39 @@ impl<'t> Link<'t> {
         self.check_silence().map(|()| false)
     }
 
-    fn check_silence(&self) -> Result<(), Failure> {
+    fn check_silence(&self) -> Result<(), MigrationError> {
         let timeout_ms = self.task.config.settings().repl_timeout_seconds as i64 * 1000;
-        if clock::steady_ms() - self.heard_ms > timeout_ms { Err(Failure::Silence) } else { Ok(()) }
+        if clock::steady_ms() - self.heard_ms > timeout_ms { Err(MigrationError::Silence) } else { Ok(()) }
     }
 
     /// Returns the next message other than ACK, if one has arrived.
-    pub(crate) fn next_message(&mut self) -> Result<Option<Message>, Failure> {
+    pub(crate) fn next_message(&mut self) -> Result<Option<SyncSlotsMessage>, MigrationError> {
         self.parse_messages().map(|()| self.unread.take())
     }
 
     /// Parses all buffered messages. At most one non-ACK message may be pending, because the peer must wait for a
     /// response to each.
-    fn parse_messages(&mut self) -> Result<(), Failure> {
-        while let Some((argv, _)) = self.input.next().map_err(|_| Failure::UnexpectedMessage)? {
-            if let Some(message) =
-                self.peer.process_command(self.task, argv)?.filter(|message| *message != Message::Ack)
+    fn parse_messages(&mut self) -> Result<(), MigrationError> {
+        while let Some((argv, _)) = self.input.next().map_err(|_| MigrationError::UnexpectedMessage)? {
+            if let Some(message) = self
+                .peer
+                .process_command(self.task, argv)?
+                .filter(|message| *message != SyncSlotsMessage::Ack)
                 && self.unread.replace(message).is_some()
             {
-                return Err(Failure::UnexpectedMessage);
+                return Err(MigrationError::UnexpectedMessage);
             }
         }
         self.valkey_reader.take_if(|_| self.peer.is_balas);
-        if self.input.len() > MESSAGES_MAX_BYTES { Err(Failure::UnexpectedMessage) } else { Ok(()) }
+        if self.input.len() > MESSAGES_MAX_BYTES { Err(MigrationError::UnexpectedMessage) } else { Ok(()) }
     }
 
-    pub(crate) fn send(&mut self, message: Message) -> Result<(), Failure> {
+    pub(crate) fn send(&mut self, message: SyncSlotsMessage) -> Result<(), MigrationError> {
         self.write_unchecked(&encode_syncslots(&[message.into_str().as_bytes()]))
     }
 
     /// Sends CAPA to identify this node as Balas and list its modules. The peer ignores unknown capabilities.
-    pub(crate) fn introduce(&mut self, more: &[&str]) -> Result<(), Failure> {
+    pub(crate) fn introduce(&mut self, more: &[&str]) -> Result<(), MigrationError> {
         let mut words = vec![&b"CAPA"[..], HANDOVER];
         words.extend(Module::ALL.map(|module| module.name().as_bytes()));
         words.extend(more.iter().map(|word| word.as_bytes()));
@@ -220,15 +226,15 @@ impl<'t> Link<'t> {
     }
 
     /// Sends a keepalive ACK, at most once per second. Requires: no command is partially sent.
-    pub(crate) fn keep_alive(&mut self) -> Result<(), Failure> {
+    pub(crate) fn keep_alive(&mut self) -> Result<(), MigrationError> {
         if clock::steady_ms() - self.acked_ms < ACK_INTERVAL_MS {
             return Ok(());
         }
         self.acked_ms = clock::steady_ms();
-        self.send(Message::Ack)
+        self.send(SyncSlotsMessage::Ack)
     }
 
-    pub(crate) fn write_unchecked(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn write_unchecked(&mut self, bytes: &[u8]) -> Result<(), MigrationError> {
         self.write(bytes, &mut || Ok(()))
     }
 
@@ -236,8 +242,8 @@ impl<'t> Link<'t> {
     pub(crate) fn write(
         &mut self,
         mut bytes: &[u8],
-        check: &mut dyn FnMut() -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        check: &mut dyn FnMut() -> Result<(), MigrationError>,
+    ) -> Result<(), MigrationError> {
         self.count(bytes.len());
         self.task.stats.repl_out_bytes.add(bytes.len() as u64);
         // The source also reads while writing. Otherwise, the target's ACKs would pile up during a long snapshot.
@@ -264,9 +270,10 @@ impl<'t> Link<'t> {
     }
 
     /// Reports a failure to a Balas peer, if this is possible without blocking.
-    pub(crate) fn tell_failure(&mut self, failure: &Failure) {
-        if self.peer.is_balas && !matches!(failure, Failure::Disconnected(_) | Failure::Silence) {
-            let text = if matches!(failure, Failure::Cancelled) {
+    pub(crate) fn tell_failure(&mut self, failure: &MigrationError) {
+        if self.peer.is_balas && !matches!(failure, MigrationError::Disconnected(_) | MigrationError::Silence)
+        {
+            let text = if matches!(failure, MigrationError::Cancelled) {
                 "cancelled".to_owned()
             } else {
                 failure.to_string()
@@ -277,13 +284,13 @@ impl<'t> Link<'t> {
     }
 
     /// Returns the error that the target reported before closing the connection, if any.
-    pub(crate) fn read_final_error(&mut self) -> Option<Failure> {
+    pub(crate) fn read_final_error(&mut self) -> Option<MigrationError> {
         let _ = self.input.read_from(&mut self.socket, MESSAGES_MAX_BYTES);
         self.parse_messages().err()
     }
 
-    fn disconnected(&self) -> Failure {
-        Failure::Disconnected(self.task.job.operation.peer())
+    fn disconnected(&self) -> MigrationError {
+        MigrationError::Disconnected(self.task.job.operation.peer())
     }
 
     fn count(&self, bytes: usize) {

@@ -2,13 +2,13 @@
 //! imported keys before it owns them, because the source may still change them.
 
 use crate::JobContext;
-use crate::job::Failure;
+use crate::job::MigrationError;
 use crate::walk::walk;
 use keyspace::Entry;
 use os::data_clock;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::atomic::Ordering::Relaxed;
-use store::Invalidations;
+use store::PendingInvalidations;
 use store::{MemoryLimitAction, import_overshoot_bytes};
 
 /// The headroom that a target keeps if it cannot evict. This covers memory that stays in use after a failed import: the
@@ -65,7 +65,7 @@ impl JobContext<'_> {
 
     /// Records the import size announced by the source, and fails if the running imports would not fit even with
     /// eviction. Failing early avoids evicting keys needlessly.
-    pub(crate) fn admit(&self, announced: MemorySize) -> Result<(), Failure> {
+    pub(crate) fn admit(&self, announced: MemorySize) -> Result<(), MigrationError> {
         self.job.announced_bytes.store(announced.bytes, Relaxed);
         let has_limit = self.data.lacks_room_for(u64::MAX);
         let settings = self.settings();
@@ -89,12 +89,12 @@ impl JobContext<'_> {
 
     /// Fails if an additional `bytes` would not fit, even after evictions. `announced` is the size of the whole import,
     /// if known.
-    pub(crate) fn require_room(&self, bytes: u64, announced: MemorySize) -> Result<(), Failure> {
+    pub(crate) fn require_room(&self, bytes: u64, announced: MemorySize) -> Result<(), MigrationError> {
         // An import that was accepted because keys could be evicted keeps using the eviction check below, even after
         // the last volatile key is gone.
         if !self.can_evict() && !self.job.evicts_volatile.load(Relaxed) {
             let is_full = self.data.lacks_room_for(bytes.saturating_add(SPARE_BYTES));
-            return if is_full { Err(Failure::OutOfMemory) } else { Ok(()) };
+            return if is_full { Err(MigrationError::OutOfMemory) } else { Ok(()) };
         }
         let settings = self.settings();
         let routing = self.cluster.routing();
@@ -110,7 +110,7 @@ impl JobContext<'_> {
         let missing_bytes = || self.data.missing_bytes(bytes, overshoot_bytes);
         let mut found_bytes = 0;
         while found_bytes < missing_bytes() && !self.data.busy().is_any() {
-            let size = own.next().ok_or(Failure::OutOfMemory)?;
+            let size = own.next().ok_or(MigrationError::OutOfMemory)?;
             found_bytes += if is_volatile { size.volatile_bytes } else { size.bytes };
         }
         Ok(())
@@ -132,7 +132,7 @@ impl JobContext<'_> {
         }
         // Postpone eviction while a slow script is running: keys must not disappear in the middle of a script.
         let Some(step) = self.enter().filter(|_| !data.busy().is_any()) else { return true };
-        let mut changes = Invalidations::default();
+        let mut changes = PendingInvalidations::default();
         let evicted = data.eviction().evicted_keys();
         store::make_room(data, &self.settings(), data_clock::now_ms(), &mut changes);
         let has_more = data.eviction().is_unfinished() && data.eviction().evicted_keys() != evicted;

@@ -1,8 +1,8 @@
 //! CLUSTER MIGRATION IMPORT: the target asks the source to begin an export.
 
 use crate::JobContext;
-use crate::job::Failure;
-use crate::link::{Link, TICK_MS};
+use crate::job::MigrationError;
+use crate::link::{MigrationLink, TICK_MS};
 use os::clock;
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ impl JobContext<'_> {
         }
     }
 
-    fn ask_source(&self) -> Result<(), Failure> {
-        Link::open(self, &[b"EXPORT", b"TARGET", self.job.target.as_bytes()])?;
+    fn ask_source(&self) -> Result<(), MigrationError> {
+        MigrationLink::open(self, &[b"EXPORT", b"TARGET", self.job.target.as_bytes()])?;
         let until_ms = clock::steady_ms() + CONNECT_BACK_MS;
         while self.job.is_running() {
             if clock::steady_ms() > until_ms {
-                return Err(Failure::Disconnected(self.job.operation.peer()));
+                return Err(MigrationError::Disconnected(self.job.operation.peer()));
             }
             std::thread::sleep(Duration::from_millis(TICK_MS.into()));
         }

@@ -15,15 +15,15 @@ use store::Dataset;
 /// The delay before saving, so that slots gained in quick succession share one save.
 const DELAY_MS: i64 = 1000;
 
-pub(crate) struct SlotGainSaver {
+pub(crate) struct PostImportSaveScheduler {
     routing: Arc<Routing>,
     /// When the next save is due, in monotonic time.
     save_at_ms: Option<i64>,
 }
 
-impl SlotGainSaver {
-    pub(crate) fn new(routing: Arc<Routing>) -> SlotGainSaver {
-        SlotGainSaver { routing, save_at_ms: None }
+impl PostImportSaveScheduler {
+    pub(crate) fn new(routing: Arc<Routing>) -> PostImportSaveScheduler {
+        PostImportSaveScheduler { routing, save_at_ms: None }
     }
 
     pub(crate) fn cron(&mut self, routing: Arc<Routing>, settings: &Settings, data: &Dataset, disk: &Disk) {

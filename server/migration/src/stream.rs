@@ -1,11 +1,11 @@
 //! A buffer of commands that arrive in pieces, from a socket or from the write log.
 
 use os::work_memory::{MemoryCharge, QUEUED};
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{Argv, ReplyError};
 use std::io::{self, Read};
 
-const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
+const LIMITS: RequestLimits = RequestLimits { bulk_max: u32::MAX as i64, unauthenticated: false };
 /// Above this size, a mostly unused buffer is shrunk.
 const KEPT_BYTES: usize = 1 << 20;
 
@@ -64,10 +64,10 @@ impl CommandBuffer {
             }
             let start = self.start;
             match self.progress.advance(&self.bytes[start..self.end], &LIMITS)? {
-                ParseStep::NeedMore => return Ok(None),
-                ParseStep::Nothing { consumed } => (self.start, self.is_taken) = (start + consumed, true),
-                ParseStep::Inline { .. } => return Err(ReplyError::SYNTAX),
-                ParseStep::Command { consumed } => {
+                ParseOutcome::NeedMore => return Ok(None),
+                ParseOutcome::Nothing { consumed } => (self.start, self.is_taken) = (start + consumed, true),
+                ParseOutcome::Inline { .. } => return Err(ReplyError::SYNTAX),
+                ParseOutcome::Command { consumed } => {
                     self.start = start + consumed;
                     self.is_taken = true;
                     let bytes = &self.bytes[start..self.start];

@@ -7,7 +7,7 @@
 use crate::JobContext;
 use crate::walk::walk;
 use keyspace::access::{lfu_counter, lru_idle_ms};
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use os::data_clock;
 use persistence::rdb::AccessInfo;
 use protocol::number::parse_u64;

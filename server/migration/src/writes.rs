@@ -1,22 +1,22 @@
 //! Queues the writes that an export must forward. They are copied out of the write log even while the target is slow,
 //! so that the log need not retain writes to other slots.
 
-use crate::job::Failure;
+use crate::job::MigrationError;
 use crate::stream::CommandBuffer;
 use os::work_memory::{MemoryCharge, QUEUED};
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::number::parse_u64;
 use protocol::{Argv, SLOT_COUNT, Slot};
-use replication::{EntryKind, LogEntry};
+use replication::{LogEntry, LogEntryScope};
 use std::collections::VecDeque;
-use write_log::{Cursor, WriteLog};
+use write_log::{LogCursor, WriteLog};
 
 /// The size of each log read, and of each queued batch.
 pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 
 pub(crate) struct PendingWrites<'l> {
     log: &'l WriteLog,
-    cursor: Cursor,
+    cursor: LogCursor,
     read: Vec<u8>,
     /// Bytes read from the log that do not form a complete entry yet.
     entries: CommandBuffer,
@@ -39,7 +39,7 @@ pub(crate) struct WriteBatch {
 
 impl<'l> PendingWrites<'l> {
     /// Starts reading at `cursor`. Requires: the next write in the log is preceded by a SELECT.
-    pub(crate) fn new(log: &'l WriteLog, cursor: Cursor) -> PendingWrites<'l> {
+    pub(crate) fn new(log: &'l WriteLog, cursor: LogCursor) -> PendingWrites<'l> {
         PendingWrites {
             log,
             offset: cursor.get(),
@@ -82,7 +82,7 @@ impl<'l> PendingWrites<'l> {
     }
 
     /// Reads to the end of the log, and queues the writes that must be forwarded.
-    pub(crate) fn collect(&mut self) -> Result<(), Failure> {
+    pub(crate) fn collect(&mut self) -> Result<(), MigrationError> {
         let end = self.log.end();
         if self.cursor.get() >= end {
             return Ok(());
@@ -91,20 +91,21 @@ impl<'l> PendingWrites<'l> {
             let from = self.cursor.get();
             self.read.clear();
             let read = self.log.read(from, PIECE_BYTES, &mut self.read);
-            read.and_then(|()| self.cursor.pass(from, self.read.len())).map_err(|_| Failure::Demoted)?;
-            self.entries.read_from(&self.read[..], self.read.len()).map_err(|_| Failure::Demoted)?;
+            read.and_then(|()| self.cursor.pass(from, self.read.len()))
+                .map_err(|_| MigrationError::Demoted)?;
+            self.entries.read_from(&self.read[..], self.read.len()).map_err(|_| MigrationError::Demoted)?;
             self.queue_entries()?;
         }
         self.log.trim();
         Ok(())
     }
 
-    fn queue_entries(&mut self) -> Result<(), Failure> {
-        while let Some((argv, bytes)) = self.entries.next().map_err(|_| Failure::Demoted)? {
+    fn queue_entries(&mut self) -> Result<(), MigrationError> {
+        while let Some((argv, bytes)) = self.entries.next().map_err(|_| MigrationError::Demoted)? {
             let at = self.offset;
             self.offset += bytes.len() as u64;
             match (LogEntry { argv, in_transaction: false }).kind() {
-                EntryKind::Slot(slot) if self.offsets[slot.index()] <= at => {
+                LogEntryScope::Slot(slot) if self.offsets[slot.index()] <= at => {
                     let unwrapped = unwrapped_expiry(argv);
                     let bytes = unwrapped.as_deref().unwrap_or(bytes);
                     self.charge.add(bytes.len());
@@ -117,7 +118,9 @@ impl<'l> PendingWrites<'l> {
                         _ => self.queue.push_back(WriteBatch { db: self.db, commands: bytes.to_vec() }),
                     }
                 }
-                EntryKind::WithoutData if argv.len() == 2 && argv.name().eq_ignore_ascii_case(b"SELECT") => {
+                LogEntryScope::WithoutData
+                    if argv.len() == 2 && argv.name().eq_ignore_ascii_case(b"SELECT") =>
+                {
                     self.db = parse_u64(argv.get(1)).unwrap_or(0) as usize;
                 }
                 _ => {}

@@ -8,7 +8,7 @@ use cluster_bus::{InSyncStatus, NodeId};
 use config::{Config, Settings};
 use os::{clock, log};
 use replication::Replication;
-use session::Gate;
+use session::IoThreadGate;
 use std::time::Duration;
 use store::CommitTracker;
 
@@ -62,7 +62,7 @@ impl InSyncReport {
 /// Runs the `in-sync` thread.
 pub fn run(
     config: &Config,
-    gate: &Gate,
+    gate: &IoThreadGate,
     commits: &CommitTracker,
     replication: &Replication,
     cluster: Option<&Cluster>,

@@ -7,12 +7,13 @@ use cluster::Cluster;
 use config::{Config, Settings};
 use disk::Disk;
 use indexing::SearchService;
-use migration::Migrations;
-use os::{HttpListeners, Listeners, Shutdown, Tls, clock, random};
+use migration::MigrationService;
+use os::{ClientListeners, HttpListeners, ReloadableTlsContext, ShutdownCoordinator, clock, random};
 use replication::Replication;
 use scripting::ScriptingState;
 use session::{
-    AuditLog, ClientMemory, ConnectionsByAddress, Exclusive, Gate, Mailboxes, Monitors, SharedHandles,
+    AuditLog, ClientMemory, ConnectionsByAddress, ExclusiveGuard, IoThreadGate, Mailboxes, MonitorClients,
+    SharedHandles,
 };
 use stats::Stats;
 use std::io;
@@ -24,12 +25,12 @@ use threads::MAX_IO_THREADS;
 pub struct Server {
     pub config: Arc<Config>,
     pub stats: Arc<Stats>,
-    pub tls: Arc<Tls>,
-    pub gate: Arc<Gate>,
+    pub tls: Arc<ReloadableTlsContext>,
+    pub gate: Arc<IoThreadGate>,
     pub mailboxes: Arc<Mailboxes>,
     pub acl: Arc<Acl>,
     pub audit: AuditLog,
-    pub monitors: Monitors,
+    pub monitors: MonitorClients,
     pub client_memory: ClientMemory,
     pub addresses: ConnectionsByAddress,
     pub data: Arc<Dataset>,
@@ -39,17 +40,17 @@ pub struct Server {
     /// `None` unless `cluster-enabled`.
     pub cluster: Option<Arc<Cluster>>,
     /// `None` unless `cluster-enabled`.
-    pub migrations: Option<Arc<Migrations>>,
+    pub migrations: Option<Arc<MigrationService>>,
     pub searches: Arc<SearchService>,
     pub stalls: StallDetector,
     /// `None` unless the process is a Sentinel.
     pub sentinel: Option<Arc<Sentinel>>,
-    pub shutdown: Shutdown,
+    pub shutdown: ShutdownCoordinator,
     /// A random ID of 40 hex digits, generated at each startup.
     pub run_id: String,
     pub started_ms: i64,
     /// Set before the acceptor thread starts.
-    pub listeners: OnceLock<Listeners>,
+    pub listeners: OnceLock<ClientListeners>,
     pub http_listeners: HttpListeners,
 }
 
@@ -58,9 +59,9 @@ impl Server {
     /// cannot be read or written.
     ///
     /// In Sentinel mode, `sentinel_conf` holds the `sentinel` lines of the configuration file.
-    pub fn new(config: Config, sentinel_conf: Option<sentinel::Conf>) -> io::Result<Server> {
+    pub fn new(config: Config, sentinel_conf: Option<sentinel::SentinelConf>) -> io::Result<Server> {
         let settings = config.settings_shared();
-        let tls = Arc::new(Tls::default());
+        let tls = Arc::new(ReloadableTlsContext::default());
         tls.configure(&settings.tls)
             .map_err(|_| io::Error::other("Failed to configure TLS. Check logs for more info."))?;
         let acl = Arc::new(Acl::new(&settings));
@@ -76,7 +77,8 @@ impl Server {
             server.stalls = StallDetector::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
             let disk = disk.clone();
             let replication = replication.clone();
-            let migrations = Migrations::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
+            let migrations =
+                MigrationService::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
             server.migrations = Some(Arc::new(migrations));
         }
         if let Some(conf) = sentinel_conf {
@@ -100,7 +102,7 @@ impl Server {
     /// Creates a server that is neither a cluster node nor a Sentinel.
     fn standalone(
         shared: &SharedHandles,
-        tls: Arc<Tls>,
+        tls: Arc<ReloadableTlsContext>,
         acl: Arc<Acl>,
         run_id: String,
         max_threads: usize,
@@ -140,7 +142,7 @@ impl Server {
     /// Changes the number of IO threads in use.
     ///
     /// Requires: any added threads have been started, and any removed threads have no connections.
-    pub fn use_threads<'a>(&'a self, exclusive: &mut Exclusive<'a>, threads: usize) {
+    pub fn use_threads<'a>(&'a self, exclusive: &mut ExclusiveGuard<'a>, threads: usize) {
         self.gate.set_threads(exclusive, threads);
         self.mailboxes.set_in_use(exclusive.proof(), threads);
         self.data.log().set_threads(exclusive.proof(), threads);
@@ -152,6 +154,6 @@ impl Server {
 }
 
 fn new_shared(config: Arc<Config>, max_threads: usize) -> SharedHandles {
-    let gate = Arc::new(Gate::with_room(1, max_threads));
+    let gate = Arc::new(IoThreadGate::with_room(1, max_threads));
     SharedHandles { config, gate, stats: Arc::default(), mailboxes: Arc::default() }
 }

@@ -9,10 +9,10 @@ use std::task::{Context, Poll, Waker};
 use tokio::net::{TcpListener, TcpStream};
 
 #[derive(Default)]
-pub struct HttpListeners(Mutex<Sockets>);
+pub struct HttpListeners(Mutex<HttpSockets>);
 
 #[derive(Default)]
-struct Sockets {
+struct HttpSockets {
     /// New sockets, waiting for the `http` thread to register them with its runtime.
     new: Option<Vec<std::net::TcpListener>>,
     registered: Vec<TcpListener>,
@@ -23,7 +23,7 @@ struct Sockets {
 }
 
 /// An event reported by the HTTP listeners.
-pub enum HttpEvent {
+pub enum HttpListenerEvent {
     Connection(TcpStream, SocketAddr),
     /// The port or the addresses have changed, so the existing connections must be closed.
     Replaced,
@@ -56,23 +56,23 @@ impl HttpListeners {
     /// Waits for the next event.
     ///
     /// Requires: called from a tokio runtime, by only one task.
-    pub async fn next(&self) -> io::Result<HttpEvent> {
+    pub async fn next(&self) -> io::Result<HttpListenerEvent> {
         std::future::poll_fn(|cx| self.0.lock().poll(cx)).await
     }
 }
 
-impl Sockets {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<HttpEvent>> {
+impl HttpSockets {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<HttpListenerEvent>> {
         if let Some(new) = self.new.take() {
             self.registered = new.into_iter().map(TcpListener::from_std).collect::<io::Result<_>>()?;
-            return Poll::Ready(Ok(HttpEvent::Replaced));
+            return Poll::Ready(Ok(HttpListenerEvent::Replaced));
         }
         self.waker = Some(cx.waker().clone());
         for turn in 0..self.registered.len() {
             let listener = &self.registered[(self.accepted + turn) % self.registered.len()];
             if let Poll::Ready((stream, peer)) = listener.poll_accept(cx)? {
                 self.accepted += 1;
-                return Poll::Ready(Ok(HttpEvent::Connection(stream, peer)));
+                return Poll::Ready(Ok(HttpListenerEvent::Connection(stream, peer)));
             }
         }
         Poll::Pending

@@ -1,7 +1,7 @@
 //! Operating system services for a node: clocks, memory, sockets, TLS certificates, logging and shutdown.
 //!
 //! The modules are mostly independent. The most widely used are [`clock`], [`log`] and [`memory`], which holds the
-//! global allocator. [`Listeners`] accepts connections, [`Socket`] is a connected socket, and [`Shutdown`] coordinates
+//! global allocator. [`ClientListeners`] accepts connections, [`Socket`] is a connected socket, and [`ShutdownCoordinator`] coordinates
 //! the exit.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
@@ -52,15 +52,15 @@ pub use files::{
     check_writable, is_executable, remove_temporary, temporary_background_dump, temporary_dump,
     temporary_full_sync, temporary_received,
 };
-pub use http_listeners::{HttpEvent, HttpListeners};
-pub use listen::{AcceptedConnection, AcceptedStream, Listeners, bind_address, bind_each};
+pub use http_listeners::{HttpListenerEvent, HttpListeners};
+pub use listen::{AcceptedConnection, AcceptedStream, ClientListeners, bind_address, bind_each};
 pub use memory_limit::{check_maxmemory, explain_percentage};
 pub use platform::MULTIPLEXING_API;
-pub use shrink::Shrink;
-pub use shutdown::{SaveMode, Shutdown, ShutdownOptions};
+pub use shrink::ShrinkIfSparse;
+pub use shutdown::{SaveMode, ShutdownCoordinator, ShutdownOptions};
 pub use socket::{Socket, write_some};
 pub use text::{breaks_line, one_line, truncated};
-pub use tls::{Tls, seconds_left};
+pub use tls::{ReloadableTlsContext, seconds_left};
 
 /// The Redis version that Balas reports: the newest whose core commands are all implemented. Reporting 8.4 or later
 /// would make `redis-cli` move slots with CLUSTER MIGRATION, which Balas supports only between Balas nodes.

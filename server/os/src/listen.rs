@@ -16,20 +16,20 @@ const UNIX: Token = Token(usize::MAX);
 const NOWHERE: &str = "Configured to not listen anywhere, exiting.";
 
 /// The listening sockets for clients. The acceptor thread polls them, and other threads can change them.
-pub struct Listeners {
+pub struct ClientListeners {
     pub registry: Registry,
-    open: Mutex<OpenSockets>,
+    open: Mutex<ListenSockets>,
 }
 
 #[derive(Default)]
-struct OpenSockets {
-    tcp: Vec<TcpPort>,
+struct ListenSockets {
+    tcp: Vec<TcpListenSocket>,
     unix: Option<UnixListener>,
     /// The next token to assign. Tokens are never reused, because an event may arrive after its socket was closed.
     tokens: usize,
 }
 
-struct TcpPort {
+struct TcpListenSocket {
     token: Token,
     listener: TcpListener,
     is_tls: bool,
@@ -52,11 +52,11 @@ pub enum AcceptedStream {
     Tls(TcpStream),
 }
 
-impl Listeners {
+impl ClientListeners {
     /// Binds all addresses in `bind`, and the Unix socket.
-    pub fn bind(settings: &Settings) -> io::Result<(Listeners, Poll)> {
+    pub fn bind(settings: &Settings) -> io::Result<(ClientListeners, Poll)> {
         let poll = Poll::new()?;
-        let listeners = Listeners { registry: poll.registry().try_clone()?, open: Mutex::default() };
+        let listeners = ClientListeners { registry: poll.registry().try_clone()?, open: Mutex::default() };
         listeners.listen_to(settings)?;
         if !settings.unixsocket.is_empty() {
             remove_old_socket(Path::new(&settings.unixsocket));
@@ -70,7 +70,7 @@ impl Listeners {
         Ok((listeners, poll))
     }
 
-    /// A dry run of [`Listeners::bind`] and [`bind_each`] for the given `(port, purpose)` pairs. It does not bind those
+    /// A dry run of [`ClientListeners::bind`] and [`bind_each`] for the given `(port, purpose)` pairs. It does not bind those
     /// ports, so it cannot detect that another process is using one.
     pub fn check(settings: &Settings, ports: &[(u16, &str)]) -> io::Result<()> {
         let mut taken = Vec::new();
@@ -117,7 +117,7 @@ impl Listeners {
                 let token = Token(open.tokens);
                 open.tokens += 1;
                 self.registry.register(&mut listener, token, Interest::READABLE)?;
-                open.tcp.push(TcpPort { token, listener, is_tls });
+                open.tcp.push(TcpListenSocket { token, listener, is_tls });
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ pub use {crate::identity::log_text, tracing};
 use crate::clock;
 use crate::text::one_line;
 use config::{LogFormat, LogTimestamps, Settings};
-use format::{EventFields, Line};
+use format::{EventFields, LogLine};
 use parking_lot::RwLock;
 use std::ffi::CString;
 use std::fs::{File, OpenOptions};
@@ -48,7 +48,7 @@ pub enum Level {
 
 /// The role of the process, shown as a letter in each log line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum ProcessRole {
     Master = b'M' as isize,
     Replica = b'S' as isize,
     Sentinel = b'X' as isize,
@@ -137,7 +137,7 @@ pub fn client_line(line: &str) -> String {
     line.split(' ').map(shown).collect::<Vec<_>>().join(" ")
 }
 
-pub fn set_role(role: Role) {
+pub fn set_role(role: ProcessRole) {
     ROLE.store(role as isize as u8, Ordering::Relaxed);
 }
 
@@ -184,7 +184,7 @@ pub fn is_enabled(level: Level) -> bool {
     static START: Once = Once::new();
     START.call_once(|| {
         let is_json = std::env::var_os("BALAS_LOG_FORMAT").is_some_and(|format| format == "json");
-        let subscriber = tracing_subscriber::registry().with(Formatter { is_json });
+        let subscriber = tracing_subscriber::registry().with(LogFormatter { is_json });
         // Ignore the error: if the program has already installed a subscriber, that subscriber stays in use.
         let _ = tracing::subscriber::set_global_default(subscriber);
     });
@@ -205,11 +205,11 @@ pub fn line(level: Level, message: &str) {
 /// The `tracing` target of our messages. Events with other targets are ignored.
 pub const TARGET: &str = "balas";
 
-struct Formatter {
+struct LogFormatter {
     is_json: bool,
 }
 
-impl<S: Subscriber> Layer<S> for Formatter {
+impl<S: Subscriber> Layer<S> for LogFormatter {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         if event.metadata().target() != TARGET {
             return;
@@ -225,7 +225,7 @@ impl<S: Subscriber> Layer<S> for Formatter {
         };
         let now_ms = clock::now_ms();
         let role = ROLE.load(Ordering::Relaxed) as char;
-        let line = Line { now_ms, role, level, message: &message, fields: &others };
+        let line = LogLine { now_ms, role, level, message: &message, fields: &others };
         let (format, timestamps) = *STYLE.read();
         raw(&match format {
             LogFormat::Legacy if self.is_json => line.json_with_time_ms(),

@@ -17,7 +17,7 @@ pub use platform::server::resident;
 
 use crate::work_memory::SEARCHES;
 use crossbeam_utils::CachePadded;
-use keyspace::defrag::BlockContent;
+use keyspace::defrag::ErasedValue;
 use keyspace::types::{self, LARGE_BYTES, LARGE_OFFSET};
 use mimalloc::{self as mi, PLAIN_ALIGN};
 use platform::server::{HUGE_PAGE_ADVICE, REMAP};
@@ -56,7 +56,7 @@ pub struct CountingAllocator;
 static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// Where a block comes from.
-enum BlockSource {
+enum AllocationMethod {
     Plain,
     /// From mimalloc, with an alignment above [`PLAIN_ALIGN`].
     Aligned,
@@ -66,14 +66,14 @@ enum BlockSource {
     Mapped,
 }
 
-impl BlockSource {
+impl AllocationMethod {
     #[inline(always)]
-    fn of(bytes: usize, align: usize) -> BlockSource {
+    fn of(bytes: usize, align: usize) -> AllocationMethod {
         match bytes {
-            _ if align > PLAIN_ALIGN => BlockSource::Aligned,
-            ..LARGE_BYTES => BlockSource::Plain,
-            _ if types::is_mapped(bytes) => BlockSource::Mapped,
-            _ => BlockSource::Large,
+            _ if align > PLAIN_ALIGN => AllocationMethod::Aligned,
+            ..LARGE_BYTES => AllocationMethod::Plain,
+            _ if types::is_mapped(bytes) => AllocationMethod::Mapped,
+            _ => AllocationMethod::Large,
         }
     }
 }
@@ -99,11 +99,11 @@ fn allocation_of(block: *mut u8) -> *mut c_void {
 /// Allocates and counts a block. Returns null if there is no memory.
 #[inline(always)]
 fn allocate(layout: Layout, is_zeroed: bool) -> *mut u8 {
-    let block = match BlockSource::of(layout.size(), layout.align()) {
-        BlockSource::Plain if !is_zeroed => block_cache::take(layout.size())
+    let block = match AllocationMethod::of(layout.size(), layout.align()) {
+        AllocationMethod::Plain if !is_zeroed => block_cache::take(layout.size())
             .map_or_else(|| mi_allocate(layout, false).cast(), |block| block.as_ptr()),
-        BlockSource::Plain | BlockSource::Aligned => mi_allocate(layout, is_zeroed).cast(),
-        BlockSource::Large | BlockSource::Mapped => allocate_large(layout.size(), is_zeroed),
+        AllocationMethod::Plain | AllocationMethod::Aligned => mi_allocate(layout, is_zeroed).cast(),
+        AllocationMethod::Large | AllocationMethod::Mapped => allocate_large(layout.size(), is_zeroed),
     };
     if !block.is_null() {
         count(counted(layout.size()));
@@ -172,11 +172,13 @@ unsafe impl GlobalAlloc for CountingAllocator {
         // SAFETY: the caller passes a block from this allocator with its layout, and does not use it afterward. A
         // `Plain` block has the counted size of its layout, as `block_cache::keep` requires.
         unsafe {
-            match BlockSource::of(layout.size(), layout.align()) {
-                BlockSource::Plain if block_cache::keep(ptr, layout.size()).is_some() => {}
-                BlockSource::Plain | BlockSource::Aligned => mi::mi_free(ptr.cast()),
-                BlockSource::Large => mi::mi_free(allocation_of(ptr)),
-                BlockSource::Mapped => _ = libc::munmap(allocation_of(ptr), LARGE_OFFSET + layout.size()),
+            match AllocationMethod::of(layout.size(), layout.align()) {
+                AllocationMethod::Plain if block_cache::keep(ptr, layout.size()).is_some() => {}
+                AllocationMethod::Plain | AllocationMethod::Aligned => mi::mi_free(ptr.cast()),
+                AllocationMethod::Large => mi::mi_free(allocation_of(ptr)),
+                AllocationMethod::Mapped => {
+                    _ = libc::munmap(allocation_of(ptr), LARGE_OFFSET + layout.size())
+                }
             }
         }
     }
@@ -186,20 +188,20 @@ unsafe impl GlobalAlloc for CountingAllocator {
         let size = layout.size();
         let align = layout.align();
         // SAFETY: the caller passes a block from this allocator with its layout, and a new size that forms a valid
-        // layout. If the old and new sizes have the same `BlockSource`, that source resizes the block where supported.
+        // layout. If the old and new sizes have the same `AllocationMethod`, that source resizes the block where supported.
         // Otherwise, the contents are copied to a new block and the old block is freed.
         let resized: *mut u8 = unsafe {
-            match (BlockSource::of(size, align), BlockSource::of(new_size, align), REMAP) {
-                (BlockSource::Plain, BlockSource::Plain, _) => {
+            match (AllocationMethod::of(size, align), AllocationMethod::of(new_size, align), REMAP) {
+                (AllocationMethod::Plain, AllocationMethod::Plain, _) => {
                     mi::mi_realloc(ptr.cast(), types::counted(new_size)).cast()
                 }
-                (BlockSource::Aligned, BlockSource::Aligned, _) => {
+                (AllocationMethod::Aligned, AllocationMethod::Aligned, _) => {
                     mi::mi_realloc_aligned(ptr.cast(), new_size.next_multiple_of(align), align).cast()
                 }
-                (BlockSource::Large, BlockSource::Large, _) => {
+                (AllocationMethod::Large, AllocationMethod::Large, _) => {
                     block_in(mi::mi_realloc(allocation_of(ptr), LARGE_OFFSET + new_size))
                 }
-                (BlockSource::Mapped, BlockSource::Mapped, Some(remap)) => {
+                (AllocationMethod::Mapped, AllocationMethod::Mapped, Some(remap)) => {
                     let len = LARGE_OFFSET + size;
                     let new_len = LARGE_OFFSET + new_size;
                     block_in((remap.call)(allocation_of(ptr), len, new_len, remap.flags))
@@ -332,7 +334,7 @@ fn collect(purges: bool) {
 }
 
 /// Whether the block that contains `value` is in a sparsely used page, so that defragmentation should move it.
-pub fn is_in_sparse_page(value: &dyn BlockContent) -> bool {
+pub fn is_in_sparse_page(value: &dyn ErasedValue) -> bool {
     // SAFETY: the value is not zero-sized, so the reference points into a live block.
     size_of_val(value) > 0 && unsafe { mi::balas_is_in_sparse_page(std::ptr::from_ref(value).cast()) }
 }

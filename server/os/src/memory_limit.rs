@@ -3,7 +3,7 @@
 use crate::log;
 use config::Config;
 use config::container::{self, ProcessCgroups};
-use keyspace::evict::Policy;
+use keyspace::evict::EvictionPolicy;
 
 /// The largest `maxmemory`, as a percentage of the container limit, that leaves room for fragmentation.
 const FITTING_PERCENT: u64 = 80;
@@ -33,7 +33,7 @@ pub fn explain_percentage(config: &Config) {
     ));
 }
 
-fn warning(maxmemory_bytes: u64, policy: Policy, limit_bytes: u64) -> Option<String> {
+fn warning(maxmemory_bytes: u64, policy: EvictionPolicy, limit_bytes: u64) -> Option<String> {
     let problem = match maxmemory_bytes {
         0 => format!("maxmemory is not set, but the container's memory is limited to {limit_bytes} bytes"),
         _ if u128::from(maxmemory_bytes) * 100 <= u128::from(limit_bytes) * u128::from(FITTING_PERCENT) => {
@@ -44,7 +44,7 @@ fn warning(maxmemory_bytes: u64, policy: Policy, limit_bytes: u64) -> Option<Str
         ),
     };
     let result = match policy {
-        Policy::NoEviction => "The kernel may kill this process when the dataset grows",
+        EvictionPolicy::NoEviction => "The kernel may kill this process when the dataset grows",
         _ => "Keys will be evicted when the container is nearly full",
     };
     Some(format!("WARNING: {problem}. {result}. Consider 'maxmemory 75%'."))
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn the_warning_is_for_a_missing_or_large_maxmemory() {
-        let warning = |maxmemory_bytes| warning(maxmemory_bytes, Policy::NoEviction, 1000);
+        let warning = |maxmemory_bytes| warning(maxmemory_bytes, EvictionPolicy::NoEviction, 1000);
         assert!(warning(0).is_some_and(|text| text.contains("is not set") && text.contains("may kill")));
         assert_eq!(warning(800), None);
         assert!(warning(801).is_some() && warning(u64::MAX).is_some());

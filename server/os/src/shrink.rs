@@ -6,7 +6,7 @@ use std::hash::{BuildHasher, Hash};
 /// Collections are never shrunk below this capacity.
 const KEPT_LEN: usize = 64;
 
-pub trait Shrink {
+pub trait ShrinkIfSparse {
     /// Releases capacity if less than an eighth is in use. Calling this after every removal takes amortized constant
     /// time.
     fn shrink_if_sparse(&mut self);
@@ -23,18 +23,18 @@ macro_rules! shrink_if_sparse {
     };
 }
 
-impl<T> Shrink for Vec<T> {
+impl<T> ShrinkIfSparse for Vec<T> {
     shrink_if_sparse!();
 }
 
-impl<T> Shrink for VecDeque<T> {
+impl<T> ShrinkIfSparse for VecDeque<T> {
     shrink_if_sparse!();
 }
 
-impl<T: Eq + Hash, S: BuildHasher> Shrink for HashSet<T, S> {
+impl<T: Eq + Hash, S: BuildHasher> ShrinkIfSparse for HashSet<T, S> {
     shrink_if_sparse!();
 }
 
-impl<K: Eq + Hash, V, S: BuildHasher> Shrink for HashMap<K, V, S> {
+impl<K: Eq + Hash, V, S: BuildHasher> ShrinkIfSparse for HashMap<K, V, S> {
     shrink_if_sparse!();
 }

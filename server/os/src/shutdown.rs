@@ -43,7 +43,7 @@ impl ShutdownOptions {
 }
 
 #[derive(Default)]
-struct State {
+struct ShutdownState {
     asked: Option<ShutdownOptions>,
     /// The IDs of the clients waiting for a reply to SHUTDOWN.
     clients: Vec<u64>,
@@ -59,12 +59,12 @@ struct State {
 
 /// The state of the shutdown.
 #[derive(Default)]
-pub struct Shutdown {
-    state: Mutex<State>,
+pub struct ShutdownCoordinator {
+    state: Mutex<ShutdownState>,
     changed: Condvar,
 }
 
-impl Shutdown {
+impl ShutdownCoordinator {
     /// Whether a shutdown has been requested or is under way.
     pub fn is_asked(&self) -> bool {
         let state = self.state.lock();
@@ -105,7 +105,7 @@ impl Shutdown {
     }
 
     /// Waits until a shutdown is requested. Returns `None` if a request was aborted before it could start, so that its
-    /// clients still need a reply. Fails if [`Shutdown::fail`] was called.
+    /// clients still need a reply. Fails if [`ShutdownCoordinator::fail`] was called.
     pub fn wait(&self) -> io::Result<Option<ShutdownOptions>> {
         let mut state = self.state.lock();
         loop {
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn a_shutdown_is_requested_once_and_can_be_aborted() {
-        let shutdown = Shutdown::default();
+        let shutdown = ShutdownCoordinator::default();
         assert!(!shutdown.abort());
         assert!(!shutdown.ask(ShutdownOptions::default(), Some(1)));
         assert!(shutdown.ask(ShutdownOptions::default(), Some(2)));

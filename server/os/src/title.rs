@@ -21,9 +21,9 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 /// The original command line; `None` if it was not found.
-static COMMAND_LINE: OnceLock<Option<CommandLine>> = OnceLock::new();
+static COMMAND_LINE: OnceLock<Option<ArgvMemory>> = OnceLock::new();
 
-struct CommandLine {
+struct ArgvMemory {
     /// The name by which the process was started.
     name: String,
     /// The address of the command line, and its length.
@@ -31,11 +31,11 @@ struct CommandLine {
     len: usize,
 }
 
-impl CommandLine {
-    fn find() -> Option<CommandLine> {
+impl ArgvMemory {
+    fn find() -> Option<ArgvMemory> {
         let (start, end) = bounds(&OWN_STAT.read().ok()?)?;
         let name = std::env::args_os().next()?.to_string_lossy().into_owned();
-        Some(CommandLine { name, start, len: usize::try_from(end.checked_sub(start)?).ok()? })
+        Some(ArgvMemory { name, start, len: usize::try_from(end.checked_sub(start)?).ok()? })
     }
 }
 
@@ -50,7 +50,7 @@ fn bounds(stat: &str) -> Option<(u64, u64)> {
 /// Sets the process title, ignoring failures.
 /// `mode` is the value of [`Config::mode_name`](config::Config::mode_name).
 pub fn set(settings: &Settings, mode: &str, config_file: Option<&Path>) {
-    let Some(line) = COMMAND_LINE.get_or_init(CommandLine::find) else { return };
+    let Some(line) = COMMAND_LINE.get_or_init(ArgvMemory::find) else { return };
     let title = expand(&line.name, settings, mode, config_file);
     // Keep the last byte zero, or the kernel would treat the title as continuing into the environment.
     let mut bytes = title.into_bytes();
@@ -65,7 +65,7 @@ pub fn hide_args(secrets: &[String]) -> io::Result<()> {
     if secrets.is_empty() {
         return Ok(());
     }
-    let line = COMMAND_LINE.get_or_init(CommandLine::find).as_ref().ok_or(io::ErrorKind::NotFound)?;
+    let line = COMMAND_LINE.get_or_init(ArgvMemory::find).as_ref().ok_or(io::ErrorKind::NotFound)?;
     let mut address = line.start;
     for arg in std::env::args_os() {
         let arg = arg.as_encoded_bytes();

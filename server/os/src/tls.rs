@@ -15,7 +15,7 @@ const WARN_BEFORE_SECONDS: i64 = 30 * DAY_SECONDS;
 
 /// The current TLS configuration. After a reload, existing connections keep their original certificates.
 #[derive(Default)]
-pub struct Tls {
+pub struct ReloadableTlsContext {
     context: ArcSwapOption<TlsContext>,
     /// The state of the loaded files. The lock serializes reloads, so that older settings cannot overwrite newer ones.
     files: Mutex<CertFileState>,
@@ -29,7 +29,7 @@ struct CertFileState {
     warned_day: i64,
 }
 
-impl Tls {
+impl ReloadableTlsContext {
     /// Loads the files if anything uses TLS. After an error, the old certificates stay in use.
     pub fn configure(&self, settings: &TlsSettings) -> Result<(), TlsError> {
         self.load(&mut self.files.lock(), settings)
@@ -84,7 +84,7 @@ impl Tls {
         self.client_verifying(is_encrypted, false)
     }
 
-    /// Like [`Tls::client`]. With `verifies_host`, the server's certificate must match the host being connected to.
+    /// Like [`ReloadableTlsContext::client`]. With `verifies_host`, the server's certificate must match the host being connected to.
     pub fn client_verifying(
         &self,
         is_encrypted: bool,

@@ -3,7 +3,7 @@
 use crate::wait::{BlockingSocket, TimeoutPolicy};
 use config::{Settings, bytes_of};
 use os::Socket;
-use protocol::{Decoder, Limits, Value};
+use protocol::{DecodeLimits, Decoder, Value};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 
 /// The maximum length of a single-line reply.
@@ -77,7 +77,7 @@ impl<'p> PeerConnection<'p> {
 
     /// Reads a reply of any type. Requires: no other reply follows it.
     pub fn value(&mut self) -> io::Result<Value> {
-        let mut decoder = Decoder::new(Limits::CLIENT);
+        let mut decoder = Decoder::new(DecodeLimits::CLIENT);
         let mut bytes = Vec::new();
         loop {
             if self.input.fill_buf()?.is_empty() {

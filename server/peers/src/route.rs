@@ -4,7 +4,7 @@ use crate::source::SourceAddresses;
 use crate::wait::{BlockingSocket, TimeoutPolicy};
 use config::Settings;
 use nix::poll::PollFlags;
-use os::{Socket, Tls};
+use os::{ReloadableTlsContext, Socket};
 use std::io::{self, ErrorKind};
 use std::net::ToSocketAddrs;
 use std::time::Duration;
@@ -26,7 +26,12 @@ impl<'a> ConnectOptions<'a> {
     }
 
     /// Connects to the first address that accepts, or returns the last error. May block on DNS.
-    pub fn connect(&self, settings: &Settings, tls: &Tls, timeout: &dyn TimeoutPolicy) -> io::Result<Socket> {
+    pub fn connect(
+        &self,
+        settings: &Settings,
+        tls: &ReloadableTlsContext,
+        timeout: &dyn TimeoutPolicy,
+    ) -> io::Result<Socket> {
         let source = SourceAddresses::resolve(&settings.bind_source_addr).unwrap_or_default();
         let mut connected = Err(ErrorKind::NotFound.into());
         for address in source.order((self.host, self.port).to_socket_addrs()?) {

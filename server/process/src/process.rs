@@ -20,14 +20,14 @@ pub mod system_check;
 mod test_clock;
 
 pub use check::{check_aof, check_config};
-pub use startup::{PreparedStartup, prepare};
+pub use startup::{StartupConfig, prepare};
 
 use crate::net::{IoPool, accept_forever};
 use cli::StartupOptions;
 use cluster::Cluster;
 use config::{Config, strerror};
 use node::{Sentinel, Server};
-use os::{Listeners, clock, limits, log, memory, oom, supervised, title};
+use os::{ClientListeners, clock, limits, log, memory, oom, supervised, title};
 use persistence::check::RdbCheckScope;
 use replication::Replication;
 use std::fs::Permissions;
@@ -52,7 +52,7 @@ fn failed(what: &str) -> impl FnOnce(io::Error) -> io::Error {
 const ACCEPT_DELAY_WHILE_LOADING: Duration = Duration::from_millis(100);
 
 /// Starts the threads, and waits for the shutdown. Returns the exit code of the process.
-pub fn run(prepared: PreparedStartup) -> io::Result<i32> {
+pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     let config = &prepared.config;
     let settings = config.settings_shared();
     // Catch signals first: an init script may send one as soon as the PID file exists.
@@ -69,7 +69,7 @@ pub fn run(prepared: PreparedStartup) -> io::Result<i32> {
     // The restore marker must not outlive a start that fails before loading, or it could undo a later failover.
     let marker = if config.is_sentinel { None } else { disk::take_marker(&settings.dir) };
     let server = prepared.into_server()?;
-    let (listeners, poll) = Listeners::bind(&settings)?;
+    let (listeners, poll) = ClientListeners::bind(&settings)?;
     server.http_listeners.listen_to(&settings)?;
     restrict_unix_socket(&server.config)?;
     assert!(server.listeners.set(listeners).is_ok(), "they are bound once");

@@ -1,17 +1,17 @@
 //! An attempt to connect to the master. It may change the dataset only while this node still follows that master.
 
 use crate::Replication;
-use crate::target::{Master, ReplicationTarget};
-use session::Exclusive;
+use crate::target::{MasterEndpoint, ReplicationTarget};
+use session::ExclusiveGuard;
 use stats::ThreadStats;
 use std::io;
 use std::sync::Arc;
 use threads::OrderedGuard;
 
-pub(crate) struct LinkAttempt<'s> {
+pub(crate) struct MasterLinkAttempt<'s> {
     pub(crate) replication: &'s Arc<Replication>,
     pub(crate) generation: u64,
-    pub(crate) master: Master,
+    pub(crate) master: MasterEndpoint,
     pub(crate) stats: Arc<ThreadStats>,
 }
 
@@ -19,9 +19,9 @@ pub(crate) fn sync_error(text: impl Into<String>) -> io::Error {
     io::Error::other(text.into())
 }
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Takes exclusive access. Fails if the master has changed, because then this attempt must not change anything.
-    pub(crate) fn enter_exclusive(&self) -> io::Result<Exclusive<'_>> {
+    pub(crate) fn enter_exclusive(&self) -> io::Result<ExclusiveGuard<'_>> {
         let exclusive = self.replication.gate.enter_exclusive();
         self.still_follows().map(|()| exclusive)
     }

@@ -6,7 +6,7 @@
 
 use crate::Replication;
 use os::clock;
-use session::{HoldOwner, PauseScope};
+use session::{PauseOwner, PauseScope};
 use threads::ExclusiveProof;
 
 pub const BACKUP_PAUSE_MAX_MS: i64 = 10_000;
@@ -27,13 +27,13 @@ impl Replication {
         }
         let until_ms = now_ms + timeout_ms;
         *pause = Some(BackupPause { client, until_ms });
-        self.data.holds().hold(HoldOwner::Backup, PauseScope::Writes, until_ms);
+        self.data.holds().hold(PauseOwner::Backup, PauseScope::Writes, until_ms);
         true
     }
 
     /// Ends a client's pause. Returns whether the pause was still in effect.
     pub fn end_backup_pause(&self, client: u64) -> bool {
-        if !self.data.holds().has(HoldOwner::Backup) {
+        if !self.data.holds().has(PauseOwner::Backup) {
             return false;
         }
         let mut pause = self.backup_pause.lock();
@@ -41,7 +41,7 @@ impl Replication {
             return false;
         };
         let has_lasted = clock::steady_ms() < until_ms;
-        self.data.holds().release(HoldOwner::Backup);
+        self.data.holds().release(PauseOwner::Backup);
         has_lasted
     }
 }

@@ -19,13 +19,13 @@
 //! it loaded had expiring hash fields. Redis 8.0 to 8.12 are also indistinguishable, and are treated as Redis 8.8. They
 //! get a snapshot in a newer dialect only if this node's data directory already uses that dialect.
 
-use crate::json_marks::JsonReaders;
+use crate::json_marks::ValkeyReaderTracker;
 use crate::log_entries::{LogEntry, all_entries, all_logged};
 use crate::{Replication, replica_label};
 use command_table::table;
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::rdb::{Feature, IncompatibleKey};
+use persistence::rdb::{DialectFeature, IncompatibleKey};
 use persistence::{Dialect, ServerFamily};
 use protocol::json_rules::{self, JsonSemantics};
 use protocol::{Argv, Module, ModuleSet};
@@ -46,7 +46,7 @@ const PROVEN_MAX: usize = 1024;
 
 /// Why a replica's full sync is refused or delayed.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum IncompatibleReplica {
+pub enum ReplicaIncompatibility {
     #[error("the {}, which {} cannot read", describe(.unfit), .dialect.server())]
     Value { unfit: IncompatibleKey, dialect: Dialect },
     #[error("the {}, which need {}, and earlier full syncs have failed", describe(.0), .0.feature.servers())]
@@ -81,7 +81,7 @@ pub(crate) struct ReplicaDialects {
     attempts: Mutex<HashMap<String, FailedSyncs>>,
     /// The addresses of replicas that did not report a version, but have loaded a Redis 7.4 snapshot.
     proven: Mutex<HashSet<String>>,
-    pub(crate) json: JsonReaders,
+    pub(crate) json: ValkeyReaderTracker,
 }
 
 /// Tracks which part of the log is compatible with one dialect.
@@ -99,7 +99,7 @@ struct DialectLogState {
 struct FailedSyncs {
     count: u32,
     last_ms: i64,
-    why: IncompatibleReplica,
+    why: ReplicaIncompatibility,
 }
 
 /// Whether a replica is Redis or Valkey. False for Balas, and for tools that only read the stream.
@@ -163,7 +163,7 @@ impl ReplicaDialects {
         let mut attempts = self.attempts.lock();
         if attempts
             .get(replica)
-            .is_some_and(|attempts| !matches!(attempts.why, IncompatibleReplica::Command { .. }))
+            .is_some_and(|attempts| !matches!(attempts.why, ReplicaIncompatibility::Command { .. }))
         {
             attempts.remove(replica);
         }
@@ -177,7 +177,7 @@ impl ReplicaDialects {
 
     /// Records a full sync that has failed or may fail. Returns whether it is the first such sync recorded for the
     /// replica.
-    fn count(&self, replica: &str, why: IncompatibleReplica) -> bool {
+    fn count(&self, replica: &str, why: ReplicaIncompatibility) -> bool {
         let mut attempts = self.attempts.lock();
         let now_ms = clock::steady_ms();
         attempts.retain(|_, attempts| now_ms - attempts.last_ms < MEMORY_MS);
@@ -188,13 +188,15 @@ impl ReplicaDialects {
 
     /// Fails during a replica's retry delay. `has_unfit_key` means that the dataset still has a key that the replica
     /// may not support.
-    fn check_pause(&self, replica: &str, has_unfit_key: bool) -> Result<(), IncompatibleReplica> {
+    fn check_pause(&self, replica: &str, has_unfit_key: bool) -> Result<(), ReplicaIncompatibility> {
         let attempts = self.attempts.lock();
         let Some(FailedSyncs { count, last_ms, why }) = attempts.get(replica) else { return Ok(()) };
         let still_holds = match why {
-            IncompatibleReplica::Value { .. } | IncompatibleReplica::Module(_) => false,
-            IncompatibleReplica::ProbablyValue(_) | IncompatibleReplica::ProbablyModule(_) => has_unfit_key,
-            IncompatibleReplica::Command { .. } => true,
+            ReplicaIncompatibility::Value { .. } | ReplicaIncompatibility::Module(_) => false,
+            ReplicaIncompatibility::ProbablyValue(_) | ReplicaIncompatibility::ProbablyModule(_) => {
+                has_unfit_key
+            }
+            ReplicaIncompatibility::Command { .. } => true,
         };
         let pause_ms = count.checked_sub(FREE_ATTEMPTS).map_or(0, |over| FIRST_PAUSE_MS << over.min(16));
         let is_pausing = still_holds && clock::steady_ms() - last_ms < pause_ms.min(LONGEST_PAUSE_MS);
@@ -227,7 +229,7 @@ fn can_wrap() -> bool {
 
 impl Replication {
     /// Fails if a replica of this dialect cannot read the dataset.
-    pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), IncompatibleReplica> {
+    pub(crate) fn check_readable(&self, dialect: Option<Dialect>) -> Result<(), ReplicaIncompatibility> {
         let Some(dialect) = dialect else { return Ok(()) };
         // Assume a version newer than 8.8 only if the data directory uses its dialect. Redis 8 does not report its
         // version, and flushes its keys before rejecting a snapshot that is too new.
@@ -235,17 +237,17 @@ impl Replication {
         let dialect = if dialect == Dialect::Redis88 && own.reads(dialect) { own } else { dialect };
         dialect
             .first_unfit_key(self.data.keyspace())
-            .map_or(Ok(()), |unfit| Err(IncompatibleReplica::Value { unfit, dialect }))
+            .map_or(Ok(()), |unfit| Err(ReplicaIncompatibility::Value { unfit, dialect }))
     }
 
     /// Decides whether a replica gets a full sync now. `peer` is the address of its connection.
-    pub fn admit_full_sync(&self, said: &ReplicaHandshake, peer: &str) -> Result<(), IncompatibleReplica> {
+    pub fn admit_full_sync(&self, said: &ReplicaHandshake, peer: &str) -> Result<(), ReplicaIncompatibility> {
         if said.functions_only {
             return Ok(());
         }
         let replica = replica_label(Some(said), peer);
         let lacked = said.is_balas.then(|| self.first_key_beyond(said.modules)).flatten();
-        let has_modules = lacked.map_or(Ok(()), |key| Err(IncompatibleReplica::Module(key)));
+        let has_modules = lacked.map_or(Ok(()), |key| Err(ReplicaIncompatibility::Module(key)));
         let newest = said.dialect.or(is_stock(said).then_some(Dialect::Redis74));
         has_modules.and_then(|()| self.check_readable(newest)).inspect_err(|why| {
             if self.dialects.count(&replica, why.clone()) {
@@ -260,8 +262,8 @@ impl Replication {
             log::notice(&format!("Replica {replica} does not report its modules, and the {key}"));
         }
         if let Some(why) = unfit
-            .map(IncompatibleReplica::ProbablyValue)
-            .or(module_key.map(IncompatibleReplica::ProbablyModule))
+            .map(ReplicaIncompatibility::ProbablyValue)
+            .or(module_key.map(ReplicaIncompatibility::ProbablyModule))
             && !self.dialects.count(&replica, why.clone())
         {
             log::warning(&format!("Replica {replica} may be too old: {why}"));
@@ -332,7 +334,7 @@ impl Replication {
 
     /// Whether the commands of a feature must be propagated [in a script](persistence::aof::wrapped), so that replicas
     /// without the feature can ignore them.
-    pub fn wraps(&self, feature: &Feature) -> bool {
+    pub fn wraps(&self, feature: &DialectFeature) -> bool {
         self.dialects.all_present().any(|dialect| !feature.is_in(dialect)) && can_wrap()
     }
 
@@ -364,7 +366,7 @@ impl Replication {
     fn stop_before(&self, dialect: Dialect, argv: Argv<'_>) {
         self.dialects.logs.lock()[dialect as usize].barrier = Some(self.data.log().end());
         let command = argv.name().escape_ascii().to_string().to_uppercase();
-        let why = IncompatibleReplica::Command { command, dialect };
+        let why = ReplicaIncompatibility::Command { command, dialect };
         let replicas = self.replicas.lock();
         for feed in self.feeds.load().iter() {
             if let Some(replica) =

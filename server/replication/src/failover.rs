@@ -11,23 +11,23 @@
 //!
 //! **Invariant:** writes are paused throughout the failover. Afterward, they run on this node or are redirected.
 
-use crate::{Master, Replica, Replication};
+use crate::{ConnectedReplica, MasterEndpoint, Replication};
 use os::{clock, log};
 use parking_lot::Mutex;
-use session::HoldOwner;
+use session::PauseOwner;
 use std::time::Duration;
 use threads::{ExclusiveProof, WakeSignal};
 
 #[derive(Default)]
-pub struct Failover {
-    state: Mutex<State>,
+pub struct FailoverCoordinator {
+    state: Mutex<FailoverState>,
     /// Signaled when the next step may have become possible.
     bell: WakeSignal,
 }
 
 /// The options of FAILOVER.
 #[derive(Clone, Default, Debug)]
-pub struct FailoverPlan {
+pub struct FailoverOptions {
     /// The replica to promote. If `None`, the first replica to catch up is promoted.
     pub target: Option<(String, u16)>,
     pub deadline_ms: Option<i64>,
@@ -35,42 +35,42 @@ pub struct FailoverPlan {
     pub force: bool,
 }
 
-impl FailoverPlan {
+impl FailoverOptions {
     fn target_name(&self) -> String {
         self.target.as_ref().map_or("any replica".to_owned(), |(host, port)| format!("{host}:{port}"))
     }
 
-    fn allows(&self, replica: &Replica) -> bool {
+    fn allows(&self, replica: &ConnectedReplica) -> bool {
         self.target.as_ref().is_none_or(|(host, port)| replica.ip == *host && replica.port == *port)
     }
 }
 
 #[derive(Default)]
-struct State {
-    phase: Phase,
-    plan: FailoverPlan,
+struct FailoverState {
+    phase: FailoverPhase,
+    plan: FailoverOptions,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Phase {
+enum FailoverPhase {
     #[default]
     None,
     WaitsForSync,
     AsksTarget,
 }
 
-impl Failover {
+impl FailoverCoordinator {
     /// Returns the state as shown in INFO.
     pub fn state_name(&self) -> &'static str {
         match self.state.lock().phase {
-            Phase::None => "no-failover",
-            Phase::WaitsForSync => "waiting-for-sync",
-            Phase::AsksTarget => "failover-in-progress",
+            FailoverPhase::None => "no-failover",
+            FailoverPhase::WaitsForSync => "waiting-for-sync",
+            FailoverPhase::AsksTarget => "failover-in-progress",
         }
     }
 
     pub fn is_under_way(&self) -> bool {
-        self.state.lock().phase != Phase::None
+        self.state.lock().phase != FailoverPhase::None
     }
 
     /// Wakes a waiting failover. Called when a replica acknowledges an offset.
@@ -81,53 +81,54 @@ impl Failover {
     }
 
     fn waits_for_sync(&self) -> bool {
-        self.state.lock().phase == Phase::WaitsForSync
+        self.state.lock().phase == FailoverPhase::WaitsForSync
     }
 
     /// Whether PSYNC must ask the target to take over.
     pub(crate) fn asks_target(&self) -> bool {
-        self.state.lock().phase == Phase::AsksTarget
+        self.state.lock().phase == FailoverPhase::AsksTarget
     }
 }
 
 impl Replication {
     /// Starts a failover and pauses writes.
-    pub fn begin_failover(&self, plan: FailoverPlan) {
+    pub fn begin_failover(&self, plan: FailoverOptions) {
         assert!(!self.is_replica(), "only a master hands its role over");
         let replica = plan.target_name();
         log::event!(Notice, "failover_requested", "FAILOVER requested to {replica}.", replica);
-        *self.failover.state.lock() = State { phase: Phase::WaitsForSync, plan };
-        self.data.holds().set_writes_held(HoldOwner::Failover, true);
+        *self.failover.state.lock() = FailoverState { phase: FailoverPhase::WaitsForSync, plan };
+        self.data.holds().set_writes_held(PauseOwner::Failover, true);
         self.failover.bell.notify();
     }
 
     /// Completes a failover, once the target has taken over and this node is its replica.
     pub(crate) fn end_failover(&self) {
-        if std::mem::take(&mut *self.failover.state.lock()).phase != Phase::None {
-            self.data.holds().release(HoldOwner::Failover);
+        if std::mem::take(&mut *self.failover.state.lock()).phase != FailoverPhase::None {
+            self.data.holds().release(PauseOwner::Failover);
         }
     }
 
     /// Aborts a failover. If this node has become a replica already, it becomes a master again. Returns false
     /// if no failover is running.
     pub fn abort_failover(&self, proof: ExclusiveProof<'_>, why: &str) -> bool {
-        let State { phase, plan } = std::mem::take(&mut *self.failover.state.lock());
-        if phase == Phase::None {
+        let FailoverState { phase, plan } = std::mem::take(&mut *self.failover.state.lock());
+        if phase == FailoverPhase::None {
             return false;
         }
         let replica = plan.target_name();
         log::event!(Notice, "failover_aborted", "FAILOVER to {replica} aborted: {why}", replica, error = why);
-        if phase == Phase::AsksTarget {
+        if phase == FailoverPhase::AsksTarget {
             self.promote(proof);
         }
-        self.data.holds().release(HoldOwner::Failover);
+        self.data.holds().release(PauseOwner::Failover);
         true
     }
 
     /// Whether a failover is waiting for a replica to catch up, and an eligible replica is still connected.
     pub(crate) fn failover_awaits_replica(&self) -> bool {
         let state = self.failover.state.lock();
-        state.phase == Phase::WaitsForSync && self.replicas().iter().any(|replica| state.plan.allows(replica))
+        state.phase == FailoverPhase::WaitsForSync
+            && self.replicas().iter().any(|replica| state.plan.allows(replica))
     }
 
     /// Blocks for `time`, and meanwhile runs each failover step as soon as it becomes possible.
@@ -167,18 +168,18 @@ impl Replication {
             }
         };
         let mut state = self.failover.state.lock();
-        (state.phase, state.plan.target) = (Phase::AsksTarget, Some((host.clone(), port)));
+        (state.phase, state.plan.target) = (FailoverPhase::AsksTarget, Some((host.clone(), port)));
         drop(state);
-        assert!(self.data.holds().has(HoldOwner::Failover), "writes wait during the whole failover");
-        self.follow(&mut exclusive, Master::at(&host, port), true);
+        assert!(self.data.holds().has(PauseOwner::Failover), "writes wait during the whole failover");
+        self.follow(&mut exclusive, MasterEndpoint::at(&host, port), true);
     }
 
     fn next_failover_step(&self) -> Option<FailoverAction> {
         let state = self.failover.state.lock();
-        if state.phase != Phase::WaitsForSync {
+        if state.phase != FailoverPhase::WaitsForSync {
             return None;
         }
-        let State { plan, .. } = &*state;
+        let FailoverState { plan, .. } = &*state;
         if plan.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= clock::steady_ms()) {
             let forced = plan.target.clone().filter(|_| plan.force);
             return Some(
@@ -186,8 +187,9 @@ impl Replication {
             );
         }
         let end = self.data.log().end();
-        let is_synced =
-            |replica: &Replica| replica.is_online() && self.confirmed_by(replica.acked_offset) == end;
+        let is_synced = |replica: &ConnectedReplica| {
+            replica.is_online() && self.confirmed_by(replica.acked_offset) == end
+        };
         let found = self.replicas().into_iter().find(|replica| is_synced(replica) && plan.allows(replica))?;
         Some(FailoverAction::HandOver(found.ip, found.port))
     }

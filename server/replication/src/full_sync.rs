@@ -22,13 +22,13 @@
 
 use crate::Replication;
 use crate::payload::MARK_LEN;
-use crate::replica::ReplicaState;
-use disk::{Encoding, Recipient, SnapshotFormat, SnapshotPurpose};
+use crate::replica::ReplicaSyncState;
+use disk::{KeyEncodingOptions, SnapshotFormat, SnapshotPurpose, SnapshotRecipient};
 use os::{Socket, clock, log, random, write_some};
 use parking_lot::Mutex;
 use persistence::Dialect;
 use persistence::storage::TemporaryFile;
-use session::{Exclusive, FeedState, Mail, ReplicaFeed};
+use session::{ExclusiveGuard, IoThreadMessage, ReplicaFeed, ReplicaFeedState};
 use stats::ThreadStats;
 use std::cell::RefCell;
 use std::fs::File;
@@ -43,17 +43,17 @@ const PIECE_BYTES: usize = 64 * 1024;
 
 /// The kind of snapshot that a replica needs. Replicas share a snapshot if its transfer mode and encoding match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct SnapshotKind {
+pub(crate) struct SnapshotRequirements {
     /// If true, the snapshot is streamed as it is created, and ends with an EOF mark. If false, it is written to a file
     /// first, and sent with a length prefix.
     pub diskless: bool,
     /// The snapshot contains functions, but no keys (`REPLCONF rdb-filter-only functions`).
     pub functions_only: bool,
-    pub recipient: Recipient,
+    pub recipient: SnapshotRecipient,
 }
 
-impl SnapshotKind {
-    fn is_sent_like(self, other: SnapshotKind) -> bool {
+impl SnapshotRequirements {
+    fn is_sent_like(self, other: SnapshotRequirements) -> bool {
         (self.diskless, self.functions_only) == (other.diskless, other.functions_only)
     }
 
@@ -61,9 +61,9 @@ impl SnapshotKind {
     /// supports every dialect.
     fn newest_dialect(self) -> Option<Dialect> {
         match self.recipient {
-            Recipient::OwnFiles | Recipient::Balas => None,
-            Recipient::Redis7 => Some(Dialect::Redis74),
-            Recipient::Named(dialect) => Some(dialect),
+            SnapshotRecipient::OwnFiles | SnapshotRecipient::Balas => None,
+            SnapshotRecipient::Redis7 => Some(Dialect::Redis74),
+            SnapshotRecipient::Named(dialect) => Some(dialect),
         }
     }
 }
@@ -74,7 +74,7 @@ pub(crate) struct WaitingReplica {
     pub client: u64,
     /// A duplicate of its socket, for the `snapshot` thread.
     pub socket: Socket,
-    pub kind: SnapshotKind,
+    pub kind: SnapshotRequirements,
     /// Whether the replica expects `+FULLRESYNC` before the snapshot: true for PSYNC, false for SYNC.
     pub expects_fullresync: bool,
     /// Whether the client is a tool that wants only the snapshot, without the replication stream.
@@ -105,9 +105,9 @@ pub struct FullSyncScheduler {
 
 /// The snapshot for replicas that is being created or sent.
 struct RunningSnapshot {
-    kind: SnapshotKind,
+    kind: SnapshotRequirements,
     /// The encoding of the snapshot. `None` before the snapshot begins.
-    encoding: Option<Encoding>,
+    encoding: Option<KeyEncodingOptions>,
     /// The client IDs of all its replicas.
     clients: Vec<u64>,
     /// The snapshot's replication offset. `None` before the snapshot begins, and again once its file is complete.
@@ -219,7 +219,7 @@ impl Replication {
     /// has waited longest.
     fn fill_group(&self, group: &mut Vec<WaitingReplica>) {
         // Choosing an encoding locks slots, so it must happen before `waiting` is locked.
-        let kinds: Vec<SnapshotKind> =
+        let kinds: Vec<SnapshotRequirements> =
             self.full_syncs.waiting.lock().iter().chain(&*group).map(|replica| replica.kind).collect();
         let encodings: Vec<_> = kinds.into_iter().map(|kind| (kind, self.encoding_for(kind))).collect();
         let encoding_of =
@@ -245,15 +245,15 @@ impl Replication {
     }
 
     /// Returns the encoding in which a replica would receive the current dataset.
-    fn encoding_for(&self, kind: SnapshotKind) -> Encoding {
+    fn encoding_for(&self, kind: SnapshotRequirements) -> KeyEncodingOptions {
         self.disk.snapshots().encoding_for(&snapshot_format(kind))
     }
 
     /// Checks that a replica that needs `kind` can use a snapshot taken at `offset` in `encoding`.
     fn check_snapshot_for(
         &self,
-        kind: SnapshotKind,
-        encoding: Option<Encoding>,
+        kind: SnapshotRequirements,
+        encoding: Option<KeyEncodingOptions>,
         offset: u64,
     ) -> io::Result<()> {
         if kind.functions_only {
@@ -294,9 +294,9 @@ impl Replication {
     /// replication offset.
     fn begin_snapshot(
         &self,
-        exclusive: &mut Exclusive<'_>,
+        exclusive: &mut ExclusiveGuard<'_>,
         group: &mut Vec<WaitingReplica>,
-        state: FeedState,
+        state: ReplicaFeedState,
     ) -> io::Result<u64> {
         // Add the replicas that requested a sync while this thread was waiting for exclusive access.
         self.fill_group(group);
@@ -306,7 +306,7 @@ impl Replication {
             self.check_snapshot_for(replica.kind, encoding, self.data.log().end())?;
         }
         let with_keys = group.iter().filter(|replica| !replica.kind.functions_only);
-        let unnamed = with_keys.filter(|replica| replica.kind.recipient == Recipient::Redis7);
+        let unnamed = with_keys.filter(|replica| replica.kind.recipient == SnapshotRecipient::Redis7);
         self.note_snapshot_for(exclusive.proof(), unnamed.map(|replica| replica.client));
         if !self.data.log().is_active() {
             let history = self.data.history().ids();
@@ -357,7 +357,11 @@ impl Replication {
     }
 
     /// Performs a diskless full sync: sends the snapshot to all replicas of `group` while it is created.
-    fn send_diskless(self: &Arc<Self>, kind: SnapshotKind, group: Vec<WaitingReplica>) -> io::Result<()> {
+    fn send_diskless(
+        self: &Arc<Self>,
+        kind: SnapshotRequirements,
+        group: Vec<WaitingReplica>,
+    ) -> io::Result<()> {
         log::notice(&format!("Background RDB transfer started by pid {}", std::process::id()));
         let eof_mark = random::hex(MARK_LEN);
         let is_wanted = || self.is_full_sync_wanted();
@@ -369,8 +373,8 @@ impl Replication {
             fanout.write_all(format!("$EOF:{eof_mark}\r\n").as_bytes())?;
             Ok(io::BufWriter::with_capacity(PIECE_BYTES, fanout))
         };
-        let begin = |exclusive: &mut Exclusive<'_>| {
-            self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::Snapshot)
+        let begin = |exclusive: &mut ExclusiveGuard<'_>| {
+            self.begin_snapshot(exclusive, &mut group.borrow_mut(), ReplicaFeedState::Snapshot)
         };
         let taken = self.disk.snapshots().take(&snapshot_format(kind), is_wanted, send_header, begin);
         let sent = taken.and_then(|mut out| {
@@ -389,7 +393,7 @@ impl Replication {
             fanout.receivers.len()
         ));
         log::notice("Background RDB transfer terminated with success");
-        fanout.finish(FeedState::Marked);
+        fanout.finish(ReplicaFeedState::Marked);
         Ok(())
     }
 
@@ -401,7 +405,11 @@ impl Replication {
 
     /// Performs a disk-based full sync: writes the snapshot to a file, then sends it to the replicas in `group` and to
     /// any that joined in the meantime.
-    fn send_from_file(self: &Arc<Self>, kind: SnapshotKind, group: Vec<WaitingReplica>) -> io::Result<()> {
+    fn send_from_file(
+        self: &Arc<Self>,
+        kind: SnapshotRequirements,
+        group: Vec<WaitingReplica>,
+    ) -> io::Result<()> {
         let settings = self.settings();
         let group = RefCell::new(group);
         let is_wanted = || self.is_full_sync_wanted();
@@ -414,12 +422,12 @@ impl Replication {
             let created = claim.and_then(|_claim| TemporaryFile::create(os::temporary_full_sync()))?;
             Ok(io::BufWriter::with_capacity(256 * 1024, created))
         };
-        let begin = |exclusive: &mut Exclusive<'_>| {
+        let begin = |exclusive: &mut ExclusiveGuard<'_>| {
             changes = self.data.changes();
             let encoding = self.encoding_for(kind);
             let own = self.disk.saves().dialect().get(&settings);
             suits_dir = own.reads(encoding.dialect) && own.backlens() == encoding.backlens;
-            self.begin_snapshot(exclusive, &mut group.borrow_mut(), FeedState::WaitsForFile)
+            self.begin_snapshot(exclusive, &mut group.borrow_mut(), ReplicaFeedState::WaitsForFile)
         };
         let written = self.disk.snapshots().take(&snapshot_format(kind), is_wanted, create, begin)?;
         let written = written.into_inner().map_err(io::IntoInnerError::into_error)?;
@@ -442,8 +450,8 @@ impl Replication {
             }
             for &WaitingReplica { client, .. } in &group {
                 if let Some(feed) = self.feed_of(client) {
-                    feed.set_state(FeedState::Snapshot);
-                    self.set_replica_state(client, ReplicaState::ReceivesFile);
+                    feed.set_state(ReplicaFeedState::Snapshot);
+                    self.set_replica_state(client, ReplicaSyncState::ReceivesFile);
                 }
             }
         }
@@ -453,12 +461,12 @@ impl Replication {
         }
         fanout.write_all(format!("${}\r\n", file.metadata()?.len()).as_bytes())?;
         io::copy(&mut io::BufReader::with_capacity(PIECE_BYTES, file), &mut fanout)?;
-        fanout.finish(FeedState::Online);
+        fanout.finish(ReplicaFeedState::Online);
         Ok(())
     }
 }
 
-fn snapshot_format(kind: SnapshotKind) -> SnapshotFormat {
+fn snapshot_format(kind: SnapshotRequirements) -> SnapshotFormat {
     let purpose =
         if kind.functions_only { SnapshotPurpose::FunctionsForReplicas } else { SnapshotPurpose::Replicas };
     SnapshotFormat { recipient: kind.recipient, purpose, is_commands: false }
@@ -489,12 +497,12 @@ impl FanoutWriter<'_> {
     }
 
     /// Gives the sockets back to the feeds, which continue in `state`.
-    fn finish(&self, state: FeedState) {
+    fn finish(&self, state: ReplicaFeedState) {
         let _exclusive = self.replication.gate.enter_exclusive();
         for ReceivingReplica { replica, .. } in &self.receivers {
             if let Some(feed) = self.replication.feed_of(replica.client) {
                 feed.set_state(state);
-                self.replication.set_replica_state(replica.client, ReplicaState::Online);
+                self.replication.set_replica_state(replica.client, ReplicaSyncState::Online);
             }
             log::notice(&format!(
                 "Streamed RDB transfer with replica {} succeeded (socket). New writes follow when the \
@@ -506,7 +514,7 @@ impl FanoutWriter<'_> {
         }
         // Wake the I/O threads to send the writes made since the snapshot. This is needed for a diskless sync too,
         // because the ACK that starts the stream may already have arrived.
-        self.replication.mailboxes.post_all(|| Mail::LogMoved);
+        self.replication.mailboxes.post_all(|| IoThreadMessage::LogMoved);
     }
 }
 

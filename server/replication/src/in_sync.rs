@@ -9,11 +9,11 @@
 //! In a cluster, the bus state machine decides which replicas to wait for. A standalone master decides by itself.
 
 use crate::Replication;
-use cluster_bus::{ReplicaObservation, ReplicaRoster, ReviewContext, RosterChange};
+use cluster_bus::{ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 use config::ReplicationMode;
 use os::{clock, log};
 use parking_lot::Mutex;
-use session::Mail;
+use session::IoThreadMessage;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};
 use std::time::Duration;
@@ -25,7 +25,7 @@ const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
 /// The conditions under which a synchronous master may send a reply.
 #[derive(PartialEq, Eq)]
 pub struct CommitRule {
-    /// The [names](super::Replica::name) of the replicas that must have the writes.
+    /// The [names](super::ConnectedReplica::name) of the replicas that must have the writes.
     pub awaited: Vec<String>,
     /// Whether the rule has taken effect. While this is false, no write is committed.
     pub is_in_force: bool,
@@ -51,7 +51,7 @@ pub(crate) struct InSyncState {
     /// the offset up to which writes are as durable as the fsync policy requires.
     pub(crate) tells_safe_offset: AtomicBool,
     /// Whether this node's dataset still has every write that the node has acknowledged. This field and
-    /// `must_keep_data` mirror the `Machine` methods of the same names, so that they can be read without the cluster
+    /// `must_keep_data` mirror the `BusStateMachine` methods of the same names, so that they can be read without the cluster
     /// bus lock.
     pub(crate) is_intact: AtomicBool,
     pub(crate) must_keep_data: AtomicBool,
@@ -74,7 +74,7 @@ impl Replication {
         let _no_exclusive = self.gate.enter_background();
         if !self.is_replica() && may_append() {
             self.request_acks();
-            self.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         }
     }
 
@@ -127,7 +127,7 @@ impl Replication {
 
     fn commit_and_wake(&self) {
         self.commit();
-        self.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
     }
 
     /// Commits the writes that all awaited replicas have. The caller must wake the IO threads.
@@ -163,7 +163,7 @@ impl Replication {
         *self.in_sync.roster.lock() = None;
         self.review_standalone(false);
         self.in_sync.bell.notify();
-        self.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
     }
 
     /// Applies new settings.
@@ -180,8 +180,8 @@ impl Replication {
 
     /// Returns the data needed to decide which replicas are in sync: this master's state, and the names and
     /// acknowledged offsets of the online replicas.
-    pub fn round(&self, is_busy: bool) -> (ReviewContext, Vec<(String, u64)>) {
-        let round = ReviewContext {
+    pub fn round(&self, is_busy: bool) -> (RosterReviewContext, Vec<(String, u64)>) {
+        let round = RosterReviewContext {
             now_ms: clock::steady_ms(),
             log_end: self.data.log().end(),
             asked_offset: self.in_sync.asked_offset.load(Relaxed),
@@ -284,7 +284,7 @@ impl Replication {
     }
 
     /// Copies this node's in-sync status from the bus state machine.
-    pub fn set_standing_in_shard(&self, machine: &cluster_bus::Machine) {
+    pub fn set_standing_in_shard(&self, machine: &cluster_bus::BusStateMachine) {
         self.in_sync.must_keep_data.store(machine.must_keep_data(), SeqCst);
         if self.in_sync.is_intact.swap(machine.is_intact(), Relaxed) != machine.is_intact() {
             self.recorder.notify();

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 pub const READS_JSON_MARKS: &str = "balas-json-marks";
 
 #[derive(Default)]
-pub(crate) struct JsonReaders {
+pub(crate) struct ValkeyReaderTracker {
     /// The number of live [`ValkeyReaderGuard`] handles.
     of_valkey: Arc<AtomicUsize>,
     /// One more than the offset of the last write that requires Valkey semantics, or 0 if there is none.
@@ -38,7 +38,7 @@ impl Drop for ValkeyReaderGuard {
     }
 }
 
-impl JsonReaders {
+impl ValkeyReaderTracker {
     /// Whether a write at or after `offset` requires Valkey semantics.
     pub(crate) fn has_valkey_only_from(&self, offset: u64) -> bool {
         offset < self.valkey_only_end.load(Relaxed)

@@ -1,6 +1,6 @@
 //! Replication: this node's links to its master and its replicas.
 //!
-//! [`Replication`] holds the state for both roles. [`Master`] identifies the server to follow, and [`Replica`]
+//! [`Replication`] holds the state for both roles. [`MasterEndpoint`] identifies the server to follow, and [`ConnectedReplica`]
 //! describes a connected replica. Start with [`Replication::run_link`] for the replica's side, and
 //! [`Replication::serve_request`] for the master's. `docs/internals/newest-data.md` explains how nodes find the newest
 //! copy of the dataset after restarts.
@@ -51,23 +51,23 @@ mod pings;
 mod roll_call;
 
 pub use backup_pause::BACKUP_PAUSE_MAX_MS;
-pub use failover::FailoverPlan;
+pub use failover::FailoverOptions;
 pub use in_sync::CommitRule;
 pub use json_marks::{READS_JSON_MARKS, ValkeyReaderGuard};
-pub use log_entries::{EntryKind, LogEntry, all_entries};
+pub use log_entries::{LogEntry, LogEntryScope, all_entries};
 pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
-pub use replica::{Replica, replica_label};
-pub use sentinel_monitoring::SentinelMonitoring;
-pub use target::Master;
+pub use replica::{ConnectedReplica, replica_label};
+pub use sentinel_monitoring::SentinelWatchHandle;
+pub use target::MasterEndpoint;
 
 use arc_swap::ArcSwap;
 use config::{Config, Settings};
 use crossbeam_utils::atomic::AtomicCell;
 use disk::Disk;
-use os::{Tls, clock, log};
+use os::{ReloadableTlsContext, clock, log};
 use parking_lot::{Condvar, Mutex};
-use protocol::{Reply, ReplyError};
-use session::{Conn, Gate, Mail, Mailboxes, ReplicaFeed, SharedHandles, reader};
+use protocol::{ReplyError, ReplyWriter};
+use session::{Conn, IoThreadGate, IoThreadMessage, Mailboxes, ReplicaFeed, SharedHandles, reader};
 use stats::{Stats, ThreadStats};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,14 +82,14 @@ pub struct Replication {
     data: Arc<Dataset>,
     config: Arc<Config>,
     stats: Arc<Stats>,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     mailboxes: Arc<Mailboxes>,
     disk: Arc<Disk>,
-    tls: Arc<Tls>,
+    tls: Arc<ReloadableTlsContext>,
     link_state: AtomicCell<LinkState>,
     /// The number of replicas whose last acknowledgment is recent enough for `min-replicas-to-write`.
     good_replicas: AtomicUsize,
-    replicas: ComponentMutex<BTreeMap<u64, Replica>>,
+    replicas: ComponentMutex<BTreeMap<u64, ConnectedReplica>>,
     /// The streams to the replicas. Changed only while `replicas` is locked.
     feeds: ArcSwap<Vec<Arc<ReplicaFeed>>>,
     has_replicas: AtomicBool,
@@ -129,7 +129,7 @@ pub struct Replication {
     recorder: recorder::RestartRecorder,
     in_sync: in_sync::InSyncState,
     dialects: dialects::ReplicaDialects,
-    failover: failover::Failover,
+    failover: failover::FailoverCoordinator,
     failovers: Mutex<cluster_bus::FailoverStats>,
     full_syncs: full_sync::FullSyncScheduler,
     backup_pause: Mutex<Option<backup_pause::BackupPause>>,
@@ -158,7 +158,7 @@ pub enum LinkState {
 }
 
 impl Replication {
-    reader!(failover: &failover::Failover);
+    reader!(failover: &failover::FailoverCoordinator);
     reader!(full_syncs: &full_sync::FullSyncScheduler);
     reader!(atomic good_replicas: usize);
     reader!(atomic link: u64);
@@ -166,7 +166,12 @@ impl Replication {
     reader!(atomic unapplied_bytes: u64);
     reader!(atomic link_down_since_ms: i64);
 
-    pub fn new(shared: &SharedHandles, data: Arc<Dataset>, disk: Arc<Disk>, tls: Arc<Tls>) -> Replication {
+    pub fn new(
+        shared: &SharedHandles,
+        data: Arc<Dataset>,
+        disk: Arc<Disk>,
+        tls: Arc<ReloadableTlsContext>,
+    ) -> Replication {
         let recorder = recorder::RestartRecorder::open(&shared.config);
         let settings = shared.config.settings_shared();
         let configured = settings.replicaof.as_ref().map(|(host, port)| sentinel::Address::new(host, *port));
@@ -234,7 +239,7 @@ impl Replication {
     }
 
     /// Returns how many replicas are online and meet a condition.
-    fn count_online(&self, counts: impl Fn(&Replica) -> bool) -> usize {
+    fn count_online(&self, counts: impl Fn(&ConnectedReplica) -> bool) -> usize {
         self.replicas.lock().values().filter(|replica| replica.is_online() && counts(replica)).count()
     }
 
@@ -248,7 +253,7 @@ impl Replication {
     }
 
     /// Returns the replicas in the order in which they connected.
-    pub fn replicas(&self) -> Vec<Replica> {
+    pub fn replicas(&self) -> Vec<ConnectedReplica> {
         self.replicas.lock().values().cloned().collect()
     }
 
@@ -290,7 +295,7 @@ impl Replication {
     /// Changes the list of feeds, after a replica was added or removed.
     fn change_feeds(
         &self,
-        replicas: &OrderedGuard<'_, BTreeMap<u64, Replica>>,
+        replicas: &OrderedGuard<'_, BTreeMap<u64, ConnectedReplica>>,
         change: impl FnOnce(&mut Vec<Arc<ReplicaFeed>>),
     ) {
         let mut feeds = Vec::clone(&self.feeds.load());
@@ -366,7 +371,7 @@ impl Replication {
 
     /// Closes a client connection, on whichever thread owns it.
     fn kill(&self, client: u64) {
-        self.mailboxes.post_all(|| Mail::Kill { client });
+        self.mailboxes.post_all(|| IoThreadMessage::Kill { client });
     }
 
     /// Sends acknowledgments or pings, and checks timeouts. Runs about once a second.
@@ -377,7 +382,7 @@ impl Replication {
         if self.is_replica() {
             let link = self.link();
             if link != 0 {
-                self.mailboxes.post(0, Mail::Push { client: link, bytes: self.acknowledgement() });
+                self.mailboxes.post(0, IoThreadMessage::Push { client: link, bytes: self.acknowledgement() });
                 // Use a shorter timeout if the master's address has changed: the link to the old address may be dead
                 // without having been closed.
                 let max_silence_ms = match self.target.lock().has_moved {
@@ -386,7 +391,7 @@ impl Replication {
                 };
                 if now_ms - self.master_io_ms.load(Ordering::Relaxed) > max_silence_ms {
                     log::warning("MASTER timeout: no data nor PING received...");
-                    self.mailboxes.post(0, Mail::Kill { client: link });
+                    self.mailboxes.post(0, IoThreadMessage::Kill { client: link });
                 }
             }
         } else if self.has_replicas() && second.is_multiple_of(settings.repl_ping_period_seconds.max(1)) {
@@ -432,7 +437,7 @@ impl Replication {
 }
 
 /// Writes the reply to WAITAOF.
-pub fn reply_on_disks(reply: &mut Reply<'_>, own: usize, replicas: usize) {
+pub fn reply_on_disks(reply: &mut ReplyWriter<'_>, own: usize, replicas: usize) {
     reply.array(2);
     reply.integer(own as i64);
     reply.integer(replicas as i64);

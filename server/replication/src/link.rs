@@ -1,20 +1,20 @@
 //! The replica's side of replication: the thread that connects to the master.
 
-use crate::attempt::{LinkAttempt, sync_error};
+use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::master_check::{
     CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheckResult, PERSISTS_NOTHING, READS_RDB_17,
 };
 use crate::payload::{MARK_LEN, SnapshotFileError};
-use crate::target::{Master, SyncConsent};
-use crate::transfer::FullSync;
+use crate::target::{MasterEndpoint, SyncConsent};
+use crate::transfer::AnnouncedFullSync;
 use crate::wire::keeping_alive;
-use crate::{LinkState, Replication, SentinelMonitoring};
+use crate::{LinkState, Replication, SentinelWatchHandle};
 use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::PeerConnection;
 use protocol::json_rules::JsonWriteOrigin;
 use protocol::lineage::Lineage;
-use session::{Conn, Mail, Session};
+use session::{Conn, IoThreadMessage, Session};
 use socket2::SockRef;
 use std::io;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl Replication {
         let stats = self.stats.thread();
         loop {
             let (generation, master) = self.wait_for_work();
-            let attempt = LinkAttempt { replication: self, generation, master, stats: stats.clone() };
+            let attempt = MasterLinkAttempt { replication: self, generation, master, stats: stats.clone() };
             self.link_state.store(LinkState::Connecting);
             let Err(error) = attempt.sync() else { continue };
             let in_snapshot = self.link_state() == LinkState::Sync;
@@ -50,7 +50,7 @@ impl Replication {
     }
 
     /// Waits until a master is configured, the link is down, and any backoff has elapsed.
-    fn wait_for_work(&self) -> (u64, Master) {
+    fn wait_for_work(&self) -> (u64, MasterEndpoint) {
         let mut target = self.target.lock();
         loop {
             let pause = target.pause_after_failure();
@@ -113,7 +113,7 @@ pub(crate) fn announce_address(wire: &mut PeerConnection<'_>, settings: &Setting
     Ok(())
 }
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Logs a routine connection step. Uses a lower log level while this replica refuses to sync from a master that has
     /// lost data, because one warning covers all those attempts.
     fn log_step(&self, text: &str) {
@@ -188,7 +188,7 @@ impl LinkAttempt<'_> {
             return Err(sync_error("This replica is a failover candidate, so it keeps its data."));
         }
         let own_indexes = self.replication.data.indexes().current().catalog.clone();
-        let sync = FullSync { position, verdict, is_balas, own_indexes };
+        let sync = AnnouncedFullSync { position, verdict, is_balas, own_indexes };
         let leftover = self.transfer(&mut wire, &sync);
         self.report_lost_indexes(&sync);
         let leftover = leftover?;
@@ -292,8 +292,8 @@ impl LinkAttempt<'_> {
             self.replication.end_failover();
             self.replication
                 .watched()
-                .filter(SentinelMonitoring::is_watched)
-                .inspect(SentinelMonitoring::ask_for_info);
+                .filter(SentinelWatchHandle::is_watched)
+                .inspect(SentinelWatchHandle::ask_for_info);
             return Ok(());
         }
         let exclusive = self.replication.gate.enter_exclusive();
@@ -348,7 +348,7 @@ impl LinkAttempt<'_> {
         writer: JsonWriteOrigin,
     ) -> io::Result<()> {
         let replication = self.replication;
-        let Master { host, port, .. } = &self.master;
+        let MasterEndpoint { host, port, .. } = &self.master;
         let (socket, unread) = wire.into_parts();
         leftover.extend(unread);
         let local =
@@ -369,7 +369,7 @@ impl LinkAttempt<'_> {
         replication.link_state.store(LinkState::Up);
         replication.ever_synced.store(true, Ordering::Relaxed);
         replication.stats.connected.fetch_add(1, Ordering::Relaxed);
-        replication.mailboxes.post(0, Mail::Connection(conn));
+        replication.mailboxes.post(0, IoThreadMessage::Connection(conn));
         drop(target);
         Ok(())
     }

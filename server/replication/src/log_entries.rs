@@ -1,7 +1,7 @@
 //! Reads the [write log](WriteLog) as entries instead of bytes. An entry is one command.
 
 use command_table::{Flags, table};
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{Argv, Slot};
 use std::ops::Range;
 use write_log::WriteLog;
@@ -18,7 +18,7 @@ pub struct LogEntry<'a> {
 
 /// What an entry changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum EntryKind {
+pub enum LogEntryScope {
     /// Changes no data: PING, SELECT, MULTI, EXEC or a Pub/Sub message.
     WithoutData,
     /// Changes keys in a single slot.
@@ -29,21 +29,21 @@ pub enum EntryKind {
 }
 
 impl LogEntry<'_> {
-    pub fn kind(&self) -> EntryKind {
+    pub fn kind(&self) -> LogEntryScope {
         let argv = self.argv;
         let Some(command) = table().resolve(argv).or_else(|| table().find_logged(argv)) else {
-            return EntryKind::Global;
+            return LogEntryScope::Global;
         };
         if command.has(Flags::LOGGED_WITHOUT_DATA) {
-            return EntryKind::WithoutData;
+            return LogEntryScope::WithoutData;
         }
         let mut kind = None;
         let add_key = |at, _| {
-            let own = EntryKind::Slot(Slot::of(argv.get(at)));
-            kind = Some(if kind.is_none_or(|kind| kind == own) { own } else { EntryKind::Global });
+            let own = LogEntryScope::Slot(Slot::of(argv.get(at)));
+            kind = Some(if kind.is_none_or(|kind| kind == own) { own } else { LogEntryScope::Global });
         };
         let has_keys = command.spec.arity_fits(argv) && command.spec.each_key(argv, add_key).is_ok();
-        kind.filter(|_| has_keys).unwrap_or(EntryKind::Global)
+        kind.filter(|_| has_keys).unwrap_or(LogEntryScope::Global)
     }
 }
 
@@ -80,7 +80,7 @@ fn test_whole_entries(
     in_transaction: &mut bool,
     test: &mut impl FnMut(LogEntry<'_>) -> bool,
 ) -> Option<usize> {
-    let limits = Limits { bulk_max: i64::from(u32::MAX), unauthenticated: false };
+    let limits = RequestLimits { bulk_max: i64::from(u32::MAX), unauthenticated: false };
     let mut passes = |argv: Argv<'_>| {
         let is = |name: &[u8]| argv.name().eq_ignore_ascii_case(name);
         *in_transaction = is(b"MULTI") || *in_transaction && !is(b"EXEC");
@@ -90,12 +90,12 @@ fn test_whole_entries(
     loop {
         let mut progress = RequestParser::default();
         let consumed = match progress.resume(rest, &limits).ok()? {
-            ParseStep::Command { consumed } => {
+            ParseOutcome::Command { consumed } => {
                 passes(Argv::new(rest, &progress.ranges)).and(Some(consumed))?
             }
-            ParseStep::Inline { consumed, args } => passes(args.as_argv()).and(Some(consumed))?,
-            ParseStep::Nothing { consumed } => consumed,
-            ParseStep::NeedMore => return Some(stream.len() - rest.len()),
+            ParseOutcome::Inline { consumed, args } => passes(args.as_argv()).and(Some(consumed))?,
+            ParseOutcome::Nothing { consumed } => consumed,
+            ParseOutcome::NeedMore => return Some(stream.len() - rest.len()),
         };
         rest = &rest[consumed..];
     }

@@ -1,41 +1,41 @@
 //! The master's side of replication. For a master, a replica is a connection with a cursor in the write log.
 
-use crate::full_sync::{SnapshotKind, WaitingReplica};
-use crate::replica::{Replica, ReplicaState, STOP_MARK, announced_ip, replica_label};
-use crate::{Replication, SentinelMonitoring};
-use disk::Recipient;
+use crate::full_sync::{SnapshotRequirements, WaitingReplica};
+use crate::replica::{ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip, replica_label};
+use crate::{Replication, SentinelWatchHandle};
+use disk::SnapshotRecipient;
 use os::{Socket, clock, log};
-use session::{Conn, ConnRequest, FeedState, Mail, ReplicaFeed, ReplicaHandshake};
+use session::{Conn, DeferredConnAction, IoThreadMessage, ReplicaFeed, ReplicaFeedState, ReplicaHandshake};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
-use write_log::{BacklogState, Cursor, WriteLog};
+use write_log::{BacklogState, LogCursor, WriteLog};
 
 impl Replication {
     /// Handles the part of PSYNC, SYNC and REPLCONF that needs the connection.
-    pub fn serve_request(self: &Arc<Self>, conn: &mut Conn, request: ConnRequest) {
+    pub fn serve_request(self: &Arc<Self>, conn: &mut Conn, request: DeferredConnAction) {
         match request {
-            ConnRequest::Feed(cursor) => self.start_feed(conn, Some(cursor), true),
-            ConnRequest::FullSync { needs_length, expects_fullresync } => {
+            DeferredConnAction::Feed(cursor) => self.start_feed(conn, Some(cursor), true),
+            DeferredConnAction::FullSync { needs_length, expects_fullresync } => {
                 self.start_full_sync(conn, needs_length, expects_fullresync)
             }
-            ConnRequest::Ack { offset, on_disk, safe } => {
+            DeferredConnAction::Ack { offset, on_disk, safe } => {
                 if let Some(feed) = conn.feed() {
                     feed.acknowledged();
                 }
                 self.acked(conn.session().id(), offset, on_disk, safe);
                 // Wake all I/O threads, because any of them may have clients waiting for this acknowledgment.
-                self.mailboxes.post_all(|| Mail::LogMoved);
+                self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
             }
             // Bypass the reply buffer, which is discarded after each command from the master.
-            ConnRequest::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
+            DeferredConnAction::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
             // The caller handles these requests, which are unrelated to replication.
-            ConnRequest::Debug
-            | ConnRequest::ShareSocket(_)
-            | ConnRequest::UserChanged
-            | ConnRequest::SendStrings(_)
-            | ConnRequest::AwaitIndexes(_)
-            | ConnRequest::LoginFailed { .. } => {}
+            DeferredConnAction::Debug
+            | DeferredConnAction::ShareSocket(_)
+            | DeferredConnAction::UserChanged
+            | DeferredConnAction::SendStrings(_)
+            | DeferredConnAction::AwaitIndexes(_)
+            | DeferredConnAction::LoginFailed { .. } => {}
         }
     }
 
@@ -46,10 +46,10 @@ impl Replication {
         let functions_only = handshake.is_some_and(|said| said.functions_only);
         // Stream a functions-only snapshot directly, because a file without keys must not become this node's RDB file.
         let diskless = !needs_length && (functions_only || self.settings().repl_diskless_sync);
-        let kind = SnapshotKind {
+        let kind = SnapshotRequirements {
             diskless,
             functions_only,
-            recipient: handshake.map_or(Recipient::OwnFiles, recipient),
+            recipient: handshake.map_or(SnapshotRecipient::OwnFiles, recipient),
         };
         let label = replica_label(handshake, conn.session().peer());
         let client = conn.session().id();
@@ -65,32 +65,33 @@ impl Replication {
                 conn.close_asap();
             }
             match (conn.feed(), self.data.log().cursor_at(offset)) {
-                (Some(feed), Ok(cursor)) => feed.start_snapshot(cursor, FeedState::WaitsForFile),
+                (Some(feed), Ok(cursor)) => feed.start_snapshot(cursor, ReplicaFeedState::WaitsForFile),
                 _ => conn.close_asap(),
             }
         }
     }
 
-    fn start_feed(self: &Arc<Self>, conn: &mut Conn, cursor: Option<Cursor>, acknowledges: bool) {
+    fn start_feed(self: &Arc<Self>, conn: &mut Conn, cursor: Option<LogCursor>, acknowledges: bool) {
         // Flush first, because the replication stream must not overtake the reply to PSYNC.
         if conn.flush().is_err() || !conn.output().is_empty() {
             conn.close_asap();
         }
         let Some(socket) = second_handle(conn) else { return };
         let handshake = conn.session().replica().cloned().unwrap_or_default();
-        let state = if cursor.is_some() { ReplicaState::Online } else { ReplicaState::WaitsForSnapshot };
+        let state =
+            if cursor.is_some() { ReplicaSyncState::Online } else { ReplicaSyncState::WaitsForSnapshot };
         let address = replica_label(Some(&handshake), conn.session().peer());
         if cursor.is_none() {
             self.dialects.forget_version(&address);
         }
-        let replica = Replica {
+        let replica = ConnectedReplica {
             ip: announced_ip(Some(&handshake), conn.session().peer()).to_owned(),
             port: handshake.listening_port,
             state,
             name: handshake.node_id.clone().unwrap_or_else(|| address.clone()),
             safe_offset: None,
             has_data: cursor.is_some(),
-            acked_offset: cursor.as_ref().map_or(0, Cursor::get),
+            acked_offset: cursor.as_ref().map_or(0, LogCursor::get),
             on_disk_offset: None,
             acked_ms: clock::steady_ms(),
             acknowledges,
@@ -116,7 +117,7 @@ impl Replication {
                 self.target.lock().remember_peer(sentinel::Address::parse(&address));
             }
             // Let the Sentinels discover this replica now, because a failover does not reconfigure unknown replicas.
-            self.watched().filter(SentinelMonitoring::is_watched).inspect(SentinelMonitoring::ask_for_info);
+            self.watched().filter(SentinelWatchHandle::is_watched).inspect(SentinelWatchHandle::ask_for_info);
         }
         self.recorder.notify();
         conn.become_replica(feed);
@@ -177,7 +178,7 @@ impl Replication {
     }
 
     /// Records that a replica is receiving its snapshot, or has received it.
-    pub(crate) fn set_replica_state(&self, client: u64, state: ReplicaState) {
+    pub(crate) fn set_replica_state(&self, client: u64, state: ReplicaSyncState) {
         if let Some(replica) = self.replicas.lock().get_mut(&client) {
             replica.state = state;
             if replica.is_online() {
@@ -212,7 +213,7 @@ impl Replication {
         address: &str,
         replid: &[u8],
         offset: i64,
-    ) -> Option<Cursor> {
+    ) -> Option<LogCursor> {
         let history = self.data.history().ids();
         let end = self.data.log().end() as i64;
         let known = replid == history.replid.as_bytes() && offset <= end + 1
@@ -228,12 +229,13 @@ impl Replication {
     }
 }
 
-fn recipient(said: &ReplicaHandshake) -> Recipient {
+fn recipient(said: &ReplicaHandshake) -> SnapshotRecipient {
     if said.is_balas && said.dialect == Some(persistence::Dialect::Redis812) {
-        return Recipient::Balas;
+        return SnapshotRecipient::Balas;
     }
-    let unnamed = if said.listening_port == 0 { Recipient::OwnFiles } else { Recipient::Redis7 };
-    said.dialect.map_or(unnamed, Recipient::Named)
+    let unnamed =
+        if said.listening_port == 0 { SnapshotRecipient::OwnFiles } else { SnapshotRecipient::Redis7 };
+    said.dialect.map_or(unnamed, SnapshotRecipient::Named)
 }
 
 /// Duplicates the handle of a replica's socket. On an error, the connection is closed.

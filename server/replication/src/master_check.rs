@@ -18,12 +18,12 @@
 //! A replica whose data [outranks](Lineage::outranks) its master's refuses to sync, and waits to be promoted.
 
 use crate::Replication;
-use crate::attempt::{LinkAttempt, sync_error};
+use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::recorder::OBJECTION_MS;
-use crate::target::{Master, SyncConsent};
+use crate::target::{MasterEndpoint, SyncConsent};
 use os::log;
 use peers::PeerConnection;
-use protocol::lineage::{FileOrigin, Lineage, Term};
+use protocol::lineage::{FileOrigin, Lineage, LineageTerm};
 use std::io::{self, Read};
 use std::sync::atomic::Ordering;
 
@@ -115,7 +115,7 @@ impl Replication {
     }
 }
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Checks a Balas master. If this node is ahead only by pings, it rewinds its log so that a partial resync is
     /// possible.
     pub(crate) fn check_balas(&self, wire: &mut PeerConnection<'_>) -> io::Result<MasterCheckResult> {
@@ -199,8 +199,10 @@ impl LinkAttempt<'_> {
         {
             empty_start_lineage(replid)
         } else {
-            let terms =
-                previous.map(|(id, end)| Term::new(id, end)).into_iter().chain([Term::new(replid, offset)]);
+            let terms = previous
+                .map(|(id, end)| LineageTerm::new(id, end))
+                .into_iter()
+                .chain([LineageTerm::new(replid, offset)]);
             Lineage { terms: terms.collect(), has_keys, ..Lineage::default() }
         };
         Some((lineage, replid.to_owned()))
@@ -260,7 +262,7 @@ impl LinkAttempt<'_> {
     }
 
     fn log_refusal(&self, is_restored: bool, master: &Lineage) {
-        let Master { host, port, .. } = &self.master;
+        let MasterEndpoint { host, port, .. } = &self.master;
         let command = self.master.command_to_accept();
         let why = match (is_restored, master.has_keys) {
             (true, _) => "does not have the restored backup",
@@ -277,7 +279,7 @@ impl LinkAttempt<'_> {
 
     /// In a cluster: fails unless `found` is the master's expected node ID.
     fn check_node_id(&self, found: Option<&str>) -> io::Result<()> {
-        let Master { host, port, node_id: Some(expected), .. } = &self.master else { return Ok(()) };
+        let MasterEndpoint { host, port, node_id: Some(expected), .. } = &self.master else { return Ok(()) };
         if found == Some(expected) {
             return Ok(());
         }
@@ -313,7 +315,7 @@ impl LinkAttempt<'_> {
 
 /// Returns the lineage of a server that has started without data.
 fn empty_start_lineage(replid: &str) -> Lineage {
-    Lineage { terms: vec![Term::provisional(replid, 0)], ..Lineage::default() }
+    Lineage { terms: vec![LineageTerm::provisional(replid, 0)], ..Lineage::default() }
 }
 
 /// Builds a lineage for an older Balas master, which reports only its `loss` and the offset at which the term `replid`
@@ -321,12 +323,14 @@ fn empty_start_lineage(replid: &str) -> Lineage {
 fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Lineage {
     let terms = match (loss, left_at) {
         ("empty", _) => return empty_start_lineage("-"),
-        ("crashed", _) => {
-            left_at.map(|end| Term::new(replid, end)).into_iter().chain([Term::provisional("-", 0)]).collect()
-        }
-        (_, Some(end)) => vec![Term::new(replid, end), Term::new("-", 0)],
+        ("crashed", _) => left_at
+            .map(|end| LineageTerm::new(replid, end))
+            .into_iter()
+            .chain([LineageTerm::provisional("-", 0)])
+            .collect(),
+        (_, Some(end)) => vec![LineageTerm::new(replid, end), LineageTerm::new("-", 0)],
         // The master is still in this term, or the two lineages cannot be compared.
-        (_, None) => vec![Term::new(replid, u64::MAX)],
+        (_, None) => vec![LineageTerm::new(replid, u64::MAX)],
     };
     Lineage { terms, has_keys: true, start: FileOrigin::Unknown, is_blank: false }
 }

@@ -4,14 +4,14 @@
 //! from its files can be behind its replicas. Likewise, a former master may have logged some that its successor never
 //! received.
 
-use crate::attempt::LinkAttempt;
-use crate::log_entries::{EntryKind, all_logged};
+use crate::attempt::MasterLinkAttempt;
+use crate::log_entries::{LogEntryScope, all_logged};
 use std::io;
 
 /// The maximum length of stream to scan. A longer range is assumed to contain writes.
 const MAX_BYTES: u64 = 16 << 20;
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Truncates the log to `offset`, if no writes follow it.
     pub(crate) fn go_back_to(&self, offset: u64) -> io::Result<()> {
         let replication = self.replication;
@@ -25,7 +25,7 @@ impl LinkAttempt<'_> {
         let quiet = replication.recorder.quiet();
         let from = if quiet.contains(&offset) { quiet.end } else { offset };
         if log.end() - from > MAX_BYTES
-            || !all_logged(log, from..log.end(), |entry| entry.kind() == EntryKind::WithoutData)
+            || !all_logged(log, from..log.end(), |entry| entry.kind() == LogEntryScope::WithoutData)
         {
             return Ok(());
         }

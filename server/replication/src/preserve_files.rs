@@ -1,23 +1,23 @@
 //! Preserves a node's data files before its master's data replaces them.
 //!
 //! **Invariant:** a node that started as a master never discards the files that it loaded. Even if it was demoted by
-//! mistake, an operator can restore them. [`LinkAttempt::keep_files`] runs before each sync.
+//! mistake, an operator can restore them. [`MasterLinkAttempt::keep_files`] runs before each sync.
 
 use crate::Replication;
-use crate::attempt::{LinkAttempt, sync_error};
-use crate::recorder::LoadedFiles;
+use crate::attempt::{MasterLinkAttempt, sync_error};
+use crate::recorder::LoadedFileFlags;
 use crate::target::SyncConsent;
 use config::strerror;
 use disk::{BACKUP_MARK, FileRetention};
 use os::log;
-use protocol::lineage::{FileOrigin, Lineage, Relation};
+use protocol::lineage::{FileOrigin, Lineage, LineageRelation};
 use std::io::{self, ErrorKind};
 use threads::ExclusiveProof;
 
 /// The facts that decide whether a node preserves its files before a sync.
 #[derive(Clone, Copy)]
 struct PreSyncState {
-    loaded: LoadedFiles,
+    loaded: LoadedFileFlags,
     start: FileOrigin,
     master: DatasetComparison,
     is_master_blank: bool,
@@ -89,7 +89,7 @@ impl PreserveReason {
     }
 }
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Sets the data files aside if the upcoming sync would discard them. `master` is empty if the master's lineage is
     /// unknown.
     pub(crate) fn keep_files(&self, master: &Lineage, is_full_sync: bool) -> io::Result<()> {
@@ -104,10 +104,12 @@ impl LinkAttempt<'_> {
             master: match own.compare(master) {
                 _ if !is_full_sync => DatasetComparison::HasAllWrites,
                 _ if master.terms.is_empty() => DatasetComparison::Unknown,
-                Relation::Equal | Relation::Behind if has_common_term => DatasetComparison::HasAllWrites,
+                LineageRelation::Equal | LineageRelation::Behind if has_common_term => {
+                    DatasetComparison::HasAllWrites
+                }
                 // Without a replication ID in common, the comparison proves nothing: files that have no ID compare as
                 // behind every dataset, even an unrelated one.
-                Relation::Equal | Relation::Behind => DatasetComparison::Unknown,
+                LineageRelation::Equal | LineageRelation::Behind => DatasetComparison::Unknown,
                 _ => DatasetComparison::LacksWrites,
             },
             is_master_blank: master.is_blank,
@@ -211,7 +213,7 @@ mod tests {
         ] {
             let has = |fact| facts.contains(fact);
             let before = |master| PreSyncState {
-                loaded: LoadedFiles {
+                loaded: LoadedFileFlags {
                     as_master: has("as-master"),
                     are_foreign: has("foreign"),
                     have_new_writes: has("written"),

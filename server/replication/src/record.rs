@@ -5,7 +5,7 @@
 //! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
 //! the format.
 
-use protocol::lineage::{FileOrigin, Lineage, Term};
+use protocol::lineage::{FileOrigin, Lineage, LineageTerm};
 use sentinel::{Address, RestartRules};
 use std::fmt;
 use store::StartupFiles;
@@ -30,7 +30,7 @@ pub(crate) struct RestartRecord {
     /// The files contain every write that this node acknowledged in its synchronous shard, even after a power failure.
     pub is_intact: bool,
     /// The replication ID and offset of the data files. `None` for an AOF that is still being written.
-    pub files_at: Option<Term>,
+    pub files_at: Option<LineageTerm>,
     /// The size and checksum of the RDB file at a clean shutdown. Used to recognize a file that contains no replication
     /// offset.
     pub dump_digest: Option<String>,
@@ -39,7 +39,7 @@ pub(crate) struct RestartRecord {
     pub end: ShutdownKind,
     pub rules: Option<RestartRules>,
     /// The last replication position at which a master's dataset was seen to be empty.
-    pub empty_at: Option<Term>,
+    pub empty_at: Option<LineageTerm>,
     /// The Unix time at which this node last served as a master. Cleared when it syncs from another master.
     pub served_ms: Option<i64>,
     /// This node is a master, or is a former master that has not accepted another master's data.
@@ -61,7 +61,7 @@ pub(crate) struct RestartRecord {
     /// messages while the server waits for them.
     pub replicas: Vec<Address>,
     /// This node's `requirepass` is also valid on its master, so it can stand in for an unset `masterauth`.
-    /// [`SentinelMonitoring::note_login`](super::SentinelMonitoring::note_login) explains when that holds.
+    /// [`SentinelWatchHandle::note_login`](super::SentinelWatchHandle::note_login) explains when that holds.
     pub shares_password: bool,
 }
 
@@ -172,7 +172,7 @@ impl RestartRecord {
     }
 
     /// Returns the files' replication position. An RDB file contains none if offsets were not being tracked.
-    pub(crate) fn point_of(&self, files: &StartupFiles) -> Option<Term> {
+    pub(crate) fn point_of(&self, files: &StartupFiles) -> Option<LineageTerm> {
         match files {
             StartupFiles::Missing => None,
             StartupFiles::Dump { point } => {
@@ -183,13 +183,13 @@ impl RestartRecord {
     }
 
     /// Whether nonempty files at `point` differ from the ones that the previous process wrote.
-    fn was_replaced(&self, is_aof: bool, point: Option<&Term>) -> bool {
+    fn was_replaced(&self, is_aof: bool, point: Option<&LineageTerm>) -> bool {
         if self.end != ShutdownKind::Open {
             return point != self.files_at.as_ref();
         }
         // Also accept a file that is newer than the recorded position: the process may have crashed after a save, but
         // before updating this record.
-        let is_own = |point: &Term| match &self.files_at {
+        let is_own = |point: &LineageTerm| match &self.files_at {
             Some(known) if known == point => true,
             Some(known) if self.is_before(point, known) => false,
             _ => self.lineage.find(&point.replid).is_some(),
@@ -198,8 +198,8 @@ impl RestartRecord {
     }
 
     /// Whether `point` precedes `later`. A position outside the lineage precedes all positions in it.
-    fn is_before(&self, point: &Term, later: &Term) -> bool {
-        let place = |point: &Term| Some((self.lineage.find(&point.replid)?, point.end));
+    fn is_before(&self, point: &LineageTerm, later: &LineageTerm) -> bool {
+        let place = |point: &LineageTerm| Some((self.lineage.find(&point.replid)?, point.end));
         place(point) < place(later)
     }
 
@@ -221,14 +221,14 @@ impl RestartRecord {
             promoted_at: field("promoted-at").and_then(|offset| offset.parse().ok()).unwrap_or(0),
             may_lack_data: field("may-lack-data").is_some(),
             is_intact: field("intact").is_some(),
-            files_at: field("files-at").and_then(Term::parse),
+            files_at: field("files-at").and_then(LineageTerm::parse),
             end: match field("stopped") {
                 None => ShutdownKind::Open,
                 Some("saved") => ShutdownKind::Saved,
                 Some(_) => ShutdownKind::Unsaved,
             },
             rules: field("sentinels").and_then(RestartRules::parse),
-            empty_at: field("empty-at").and_then(Term::parse),
+            empty_at: field("empty-at").and_then(LineageTerm::parse),
             served_ms: field("served").and_then(|ms| ms.parse::<u64>().ok()?.try_into().ok()),
             was_master: field("was-master").is_some(),
             has_final_replicas: field("final-replicas").is_some(),
@@ -251,12 +251,15 @@ impl RestartRecord {
         let words: Vec<&str> = state.strip_suffix('\n').unwrap_or_default().splitn(6, ' ').collect();
         let [role, _created, replid, replid2, second_offset, rest @ ..] = &words[..] else { return record };
         let previous = second_offset.parse::<u64>().ok().and_then(|offset| offset.checked_sub(1));
-        let terms = previous.map(|end| Term::new(*replid2, end)).into_iter().chain([Term::new(*replid, 0)]);
+        let terms = previous
+            .map(|end| LineageTerm::new(*replid2, end))
+            .into_iter()
+            .chain([LineageTerm::new(*replid, 0)]);
         RestartRecord {
             lineage: Lineage { terms: terms.collect(), ..Lineage::default() },
             source: rest.first().filter(|_| *role == "replica").map(|name| (*name).to_owned()),
             // Treat an RDB file without an offset as older than any replica's data.
-            files_at: Some(Term::provisional("-", 0)),
+            files_at: Some(LineageTerm::provisional("-", 0)),
             ..record
         }
     }
@@ -276,7 +279,7 @@ impl fmt::Display for RestartRecord {
             ("promoted-at", (self.promoted_at > 0).then(|| self.promoted_at.to_string())),
             ("may-lack-data", flag(self.may_lack_data)),
             ("intact", flag(self.is_intact)),
-            ("files-at", self.files_at.as_ref().map(Term::to_string)),
+            ("files-at", self.files_at.as_ref().map(LineageTerm::to_string)),
             ("stopped", stopped),
             ("sentinels", self.rules.map(|rules| rules.to_string().trim_end().to_owned())),
             ("was-master", flag(self.was_master)),
@@ -289,7 +292,7 @@ impl fmt::Display for RestartRecord {
             ("overruled", Address::list(&self.overruled)),
             ("replicas", Address::list(&self.replicas)),
             ("shared-password", flag(self.shares_password)),
-            ("empty-at", self.empty_at.as_ref().map(Term::to_string)),
+            ("empty-at", self.empty_at.as_ref().map(LineageTerm::to_string)),
             ("served", self.served_ms.map(|ms| ms.to_string())),
         ];
         writeln!(f, "{FIRST_LINE}")?;
@@ -312,17 +315,21 @@ mod tests {
     }
 
     fn dump(point: &str) -> StartupFiles {
-        StartupFiles::Dump { point: Term::parse(point) }
+        StartupFiles::Dump { point: LineageTerm::parse(point) }
     }
 
     fn aof(point: &str, is_sealed: bool) -> StartupFiles {
-        StartupFiles::Aof { point: Term::parse(point), quiet: is_sealed.then_some(0..0), is_damaged: false }
+        StartupFiles::Aof {
+            point: LineageTerm::parse(point),
+            quiet: is_sealed.then_some(0..0),
+            is_damaged: false,
+        }
     }
 
     /// Returns the lineage that a master reports after this restart, with `n` as its new term.
     fn reported(record: &RestartRecord, files: &StartupFiles, has_keys: bool) -> String {
         let RestartAssessment { mut lineage, is_provisional, .. } = record.restart(files, has_keys);
-        lineage.push(Term { is_provisional, ..Term::new("n", 0) });
+        lineage.push(LineageTerm { is_provisional, ..LineageTerm::new("n", 0) });
         lineage.to_string()
     }
 

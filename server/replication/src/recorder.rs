@@ -8,16 +8,16 @@
 //! node acknowledged under synchronous replication.
 
 use crate::Replication;
-use crate::dump_id::DumpId;
+use crate::dump_id::RdbFingerprint;
 use crate::record::{ADDRESSES_MAX, RestartRecord, ShutdownKind};
 use crate::record_file::RecordFile;
 use config::{Config, Settings};
 use disk::RestoreMarker;
 use os::{clock, log, random};
 use parking_lot::Mutex;
-use protocol::lineage::{FileOrigin, Lineage, Term};
+use protocol::lineage::{FileOrigin, Lineage, LineageTerm};
 use sentinel::{Address, PLANNED_START_MS, RestartRules};
-use session::HoldOwner;
+use session::PauseOwner;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +33,7 @@ const IDLE_PERIOD: Duration = Duration::from_secs(60);
 
 /// Describes the data files that were loaded at startup. Each flag is false if the files had no data, and is cleared by a sync.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct LoadedFiles {
+pub(crate) struct LoadedFileFlags {
     /// This node started as a master, or as a former master that had not accepted another master's data.
     pub as_master: bool,
     /// The files do not belong to a replication history that this node has recorded.
@@ -71,7 +71,7 @@ struct RecorderState {
     objected_ms: Option<i64>,
     /// The last replication position at which this master's dataset was seen to be empty, and the dataset's change
     /// count at that position.
-    empty: Option<(Term, u64)>,
+    empty: Option<(LineageTerm, u64)>,
     /// The Sentinels' restart rules, as last saved.
     saved_rules: Option<RestartRules>,
     /// When the files were loaded, as a [`clock::steady_ms`] timestamp.
@@ -99,7 +99,7 @@ impl RestartRecorder {
         last.has_other_dump = last
             .dump_digest
             .as_ref()
-            .is_some_and(|known| DumpId::Content.read(&settings).is_some_and(|now| now != *known));
+            .is_some_and(|known| RdbFingerprint::Content.read(&settings).is_some_and(|now| now != *known));
         let notes = Mutex::new(RecorderState {
             saved_rules: last.rules,
             sync_file: last.sync_file.clone(),
@@ -165,11 +165,12 @@ impl RestartRecorder {
 
     /// Records that a full sync has replaced the RDB file.
     pub(crate) fn note_sync_file(&self, settings: &Settings) {
-        self.notes.lock().sync_file = DumpId::Modified.read(settings).filter(|_| !settings.persists());
+        self.notes.lock().sync_file =
+            RdbFingerprint::Modified.read(settings).filter(|_| !settings.persists());
     }
 
     fn has_sync_file(&self, settings: &Settings) -> bool {
-        self.last.sync_file.is_some() && self.last.sync_file == DumpId::Modified.read(settings)
+        self.last.sync_file.is_some() && self.last.sync_file == RdbFingerprint::Modified.read(settings)
     }
 
     /// Whether the loaded files contained all of the previous process's writes.
@@ -257,7 +258,7 @@ impl Replication {
         // AOF may then contain writes from an unrecorded term, so add a placeholder for that term.
         let was_replica = last.source.is_some() && last.promoted_at == 0;
         if was_replica && !self.is_replica() && matches!(files, StartupFiles::Aof { quiet: None, .. }) {
-            restart.lineage.push(Term::new(random::hex(40), 0));
+            restart.lineage.push(LineageTerm::new(random::hex(40), 0));
         }
         let point = last
             .point_of(files)
@@ -271,7 +272,7 @@ impl Replication {
             self.disk.saves().set_dump_point(point.unwrap_or_else(|| self.data.history().uncounted_point()));
         }
         let mut target = self.target.lock();
-        target.loaded = LoadedFiles {
+        target.loaded = LoadedFileFlags {
             as_master: has_data && (!self.is_replica() || last.was_master && settings.persists()),
             are_foreign: has_data && (!is_known || last.lineage.is_blank),
             have_new_writes: false,
@@ -412,8 +413,8 @@ impl Replication {
         }
         let holds = self.data.holds();
         self.recorder.notes.lock().has_served
-            && holds.is_deferred(HoldOwner::Lease)
-            && holds.is_deferred(HoldOwner::Members)
+            && holds.is_deferred(PauseOwner::Lease)
+            && holds.is_deferred(PauseOwner::Members)
     }
 
     /// Records a FLUSHALL, so that replicas do not mistake the empty dataset for data loss.
@@ -437,7 +438,8 @@ impl Replication {
         let newest = self.lineage().terms.pop();
         let changes = self.data.changes();
         if let Some(term) = newest.filter(|_| !self.has_data()) {
-            self.recorder.notes.lock().empty = Some((Term::new(term.replid, term.end + ahead), changes));
+            self.recorder.notes.lock().empty =
+                Some((LineageTerm::new(term.replid, term.end + ahead), changes));
         }
     }
 
@@ -464,7 +466,7 @@ impl Replication {
         // Do not settle while writes are paused for the Sentinels' confirmation, because this node's role is still
         // undecided.
         if has_written
-            && !self.data.holds().has(HoldOwner::Sentinels)
+            && !self.data.holds().has(PauseOwner::Sentinels)
             && now_ms - *notes.first_write_ms.get_or_insert(now_ms) >= objection_ms
             && notes.objected_ms.is_none_or(|objected_ms| now_ms - objected_ms > objection_ms)
         {
@@ -556,7 +558,7 @@ impl Replication {
         }
         let may_lack_data = self.may_lack_data();
         let mut target = self.target.lock();
-        let has_lease = self.data.holds().is_deferred(HoldOwner::Lease);
+        let has_lease = self.data.holds().is_deferred(PauseOwner::Lease);
         if self.data.history().is_shared() && has_lease {
             target.served_ms = Some(clock::stable_wall_ms());
             target.linked_ms = None;
@@ -574,7 +576,10 @@ impl Replication {
         let history = self.data.history();
         let replid = history.ids().replid;
         if lineage.find(&replid).is_none() {
-            lineage.push(Term { is_provisional: history.is_provisional(), ..Term::new(replid, 0) });
+            lineage.push(LineageTerm {
+                is_provisional: history.is_provisional(),
+                ..LineageTerm::new(replid, 0)
+            });
         }
         if let Some(term) = lineage.terms.last_mut() {
             term.end = 0;
@@ -656,7 +661,7 @@ impl Replication {
             record.files_at = self.data.position(proof).map(|position| position.point());
         }
         if !settings.appendonly && record.files_at.as_ref().is_some_and(|point| point.end == 0) {
-            record.dump_digest = DumpId::Content.read(&settings);
+            record.dump_digest = RdbFingerprint::Content.read(&settings);
         }
         file.store(&settings, Some(record));
     }

@@ -10,7 +10,7 @@ pub(crate) const STOP_MARK: &[u8] = b"*0";
 /// The progress of a replica's full sync. After a partial resync, it is online immediately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum ReplicaState {
+pub enum ReplicaSyncState {
     #[strum(serialize = "wait_bgsave")]
     WaitsForSnapshot,
     /// The snapshot is complete and is being sent.
@@ -21,10 +21,10 @@ pub enum ReplicaState {
 
 /// The status of one of this node's replicas. Other crates receive clones.
 #[derive(Clone, Debug)]
-pub struct Replica {
+pub struct ConnectedReplica {
     pub ip: String,
     pub port: u16,
-    pub state: ReplicaState,
+    pub state: ReplicaSyncState,
     /// The replica's node ID in a cluster, and otherwise its address.
     pub(crate) name: String,
     /// The offset that the replica has confirmed for [synchronous replication](super::in_sync). `None` before its first
@@ -48,9 +48,9 @@ pub struct Replica {
     pub(crate) ignores_json_marks: bool,
 }
 
-impl Replica {
+impl ConnectedReplica {
     pub fn is_online(&self) -> bool {
-        self.state == ReplicaState::Online
+        self.state == ReplicaSyncState::Online
     }
 
     /// Returns the replica's address as `ip:port`, the same as [`replica_label`].

@@ -15,7 +15,7 @@
 //! of the IDs, which skips this check.
 
 use crate::link::announce_address;
-use crate::{Replication, SentinelMonitoring};
+use crate::{Replication, SentinelWatchHandle};
 use peers::{ConnectOptions, PeerConnection};
 use sentinel::Address;
 use std::io;
@@ -98,7 +98,7 @@ impl Replication {
         if replids == OWN_MASTER || is_related && is_expected {
             self.watched()
                 .filter(|watched| watched.server_waits(address))
-                .inspect(SentinelMonitoring::ask_for_info);
+                .inspect(SentinelWatchHandle::ask_for_info);
         }
     }
 }

@@ -7,8 +7,10 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::CloseKind;
 use protocol::restart_wait::RestartWaitReason;
-use sentinel::{Address, Hello, Notice, RestartRules, SentinelWatch, StartRole, WatchState};
-use session::{ClientMode, Conn, HoldOwner, Session, SessionFlags};
+use sentinel::{
+    Address, HelloMessage, MonitoredServerStatus, RestartRules, SentinelNotice, SentinelWatch, StartRole,
+};
+use session::{ClientMode, Conn, PauseOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -21,7 +23,7 @@ const HANDOVER_POLL: Duration = Duration::from_millis(5);
 
 /// A handle to a server's Sentinel-related state.
 #[derive(Clone, Copy)]
-pub struct SentinelMonitoring<'a> {
+pub struct SentinelWatchHandle<'a> {
     replication: &'a Arc<Replication>,
     watch: &'a Mutex<SentinelWatch>,
 }
@@ -35,8 +37,8 @@ pub(crate) fn new_watch(config: &Config, rules: Option<RestartRules>) -> Option<
 
 impl Replication {
     /// Returns this server's Sentinel-related state, or `None` in cluster and Sentinel mode.
-    pub fn watched(self: &Arc<Self>) -> Option<SentinelMonitoring<'_>> {
-        self.watched.as_ref().map(|watch| SentinelMonitoring { replication: self, watch })
+    pub fn watched(self: &Arc<Self>) -> Option<SentinelWatchHandle<'_>> {
+        self.watched.as_ref().map(|watch| SentinelWatchHandle { replication: self, watch })
     }
 
     /// Returns the rules that the Sentinels have set for how this server behaves after a restart.
@@ -67,7 +69,7 @@ impl Replication {
     }
 }
 
-impl SentinelMonitoring<'_> {
+impl SentinelWatchHandle<'_> {
     /// Tells the state machine in which role this server starts. Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
         let recorder = &self.replication.recorder;
@@ -143,7 +145,7 @@ impl SentinelMonitoring<'_> {
     /// Prompts Balas Sentinels to request INFO immediately.
     pub(crate) fn ask_for_info(&self) {
         let state = self.watch.lock().state(clock::steady_ms(), None);
-        self.replication.data.publish(false, Hello::CHANNEL.as_bytes(), state.to_string().as_bytes());
+        self.replication.data.publish(false, HelloMessage::CHANNEL.as_bytes(), state.to_string().as_bytes());
     }
 
     /// Registers a client that has identified itself as a Sentinel.
@@ -163,7 +165,7 @@ impl SentinelMonitoring<'_> {
     }
 
     /// Processes a Sentinel's message about this server's role, and returns the reply.
-    pub fn notice(&self, notice: Notice, session: &Session, acl: &Acl) -> WatchState {
+    pub fn notice(&self, notice: SentinelNotice, session: &Session, acl: &Acl) -> MonitoredServerStatus {
         if !self.replication.is_replica() && !self.replication.failover.is_under_way() {
             self.note_login(session);
         }
@@ -196,7 +198,7 @@ impl SentinelMonitoring<'_> {
 
     /// Whether writes are paused until the Sentinels confirm this server's role.
     pub fn is_holding(&self) -> bool {
-        self.replication.data.holds().has(HoldOwner::Sentinels)
+        self.replication.data.holds().has(PauseOwner::Sentinels)
     }
 
     /// Returns why writes are paused after a restart, or `None` if they are not.
@@ -213,7 +215,7 @@ impl SentinelMonitoring<'_> {
         self.watch.lock().restart_rules().is_some()
     }
 
-    pub fn state(&self, acl: &Acl) -> WatchState {
+    pub fn state(&self, acl: &Acl) -> MonitoredServerStatus {
         let saved = self.replication.recorder.saved_rules();
         let mut watch_state = self.watch.lock().state(clock::steady_ms(), saved);
         let replication = self.replication;
@@ -302,7 +304,7 @@ impl SentinelMonitoring<'_> {
         }
         let is_overdue = now_ms - held_since_ms.load(Relaxed) >= RestartWaitReason::TIMEOUT_MS;
         holds.set_overdue(watch.restart_wait(now_ms).filter(|_| is_overdue));
-        holds.set_writes_held(HoldOwner::Sentinels, is_holding);
+        holds.set_writes_held(PauseOwner::Sentinels, is_holding);
         match (was_holding, is_holding) {
             (false, true) => {
                 log::notice("Writes wait until the Sentinels have confirmed that this server is the master");

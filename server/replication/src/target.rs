@@ -2,7 +2,7 @@
 //! for election.
 
 use crate::record::{ADDRESSES_MAX, RestartRecord};
-use crate::recorder::LoadedFiles;
+use crate::recorder::LoadedFileFlags;
 use crate::recovery::RecoveryState;
 use crate::replica::STOP_MARK;
 use crate::{LinkState, Replication};
@@ -21,7 +21,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// The address and identity of a master to replicate from.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Master {
+pub struct MasterEndpoint {
     pub host: String,
     pub port: u16,
     /// The master's node ID, in a cluster.
@@ -30,10 +30,10 @@ pub struct Master {
     pub own_node_id: Option<String>,
 }
 
-impl Master {
+impl MasterEndpoint {
     /// Returns a standalone (non-cluster) master at this address.
-    pub fn at(host: &str, port: u16) -> Master {
-        Master { host: host.to_owned(), port, node_id: None, own_node_id: None }
+    pub fn at(host: &str, port: u16) -> MasterEndpoint {
+        MasterEndpoint { host: host.to_owned(), port, node_id: None, own_node_id: None }
     }
 
     /// Returns the master's identifier: its node ID in a cluster, and otherwise its address.
@@ -55,7 +55,7 @@ impl Master {
 pub(crate) struct ReplicationTarget {
     /// Incremented whenever the target changes, which invalidates any connection attempt in progress.
     pub generation: u64,
-    pub master: Option<Master>,
+    pub master: Option<MasterEndpoint>,
     /// On a replica, the name of the master whose dataset this node has a copy of: either the master that it synced
     /// from, or that master's successor. On a master, the name of its [predecessor](Replication::predecessor).
     pub source: Option<String>,
@@ -66,7 +66,7 @@ pub(crate) struct ReplicationTarget {
     /// [`clock::stable_wall_ms`], and are cleared by a sync.
     pub served_ms: Option<i64>,
     pub linked_ms: Option<i64>,
-    pub loaded: LoadedFiles,
+    pub loaded: LoadedFileFlags,
     pub recoveries: RecoveryState,
     /// The data files have already been set aside for the upcoming sync.
     pub has_kept_files: bool,
@@ -152,9 +152,9 @@ impl ReplicationTarget {
     }
 
     /// Records that a full sync or a partial resync with `master` has succeeded.
-    pub(crate) fn synced(&mut self, master: &Master) {
+    pub(crate) fn synced(&mut self, master: &MasterEndpoint) {
         self.source = self.master.is_some().then(|| master.name());
-        (self.was_master, self.loaded) = (false, LoadedFiles::default());
+        (self.was_master, self.loaded) = (false, LoadedFileFlags::default());
         self.served_ms = None;
         self.linked_ms = None;
         self.has_kept_files = false;
@@ -172,7 +172,7 @@ impl ReplicationTarget {
     }
 
     /// Sets or clears the master, and resets the state that was specific to the previous master.
-    fn replace(&mut self, master: Option<Master>) {
+    fn replace(&mut self, master: Option<MasterEndpoint>) {
         // Keep the failure when switching masters: a dataset that lacks writes stays incomplete, whichever master this
         // node follows.
         let failure = self.failure.take().filter(|_| master.is_some());
@@ -285,7 +285,7 @@ impl Replication {
     ///
     /// `is_successor` means that `master` has replaced this node or this node's master, so the local dataset counts as
     /// a copy of the new master's.
-    pub fn follow(&self, exclusive: &mut dyn ExclusiveAccess, master: Master, is_successor: bool) {
+    pub fn follow(&self, exclusive: &mut dyn ExclusiveAccess, master: MasterEndpoint, is_successor: bool) {
         if self.change_address(&master) {
             return;
         }
@@ -328,7 +328,7 @@ impl Replication {
         self.begin_role(proof, true);
         self.link_state.store(LinkState::Down);
         self.ever_synced.store(false, Ordering::Relaxed);
-        log::set_role(log::Role::Replica);
+        log::set_role(log::ProcessRole::Replica);
         self.role_changed();
         if master.node_id.is_none() {
             self.config.note_master(proof, Some((&master.host, master.port)));
@@ -355,7 +355,7 @@ impl Replication {
     }
 
     /// If `master` is already the current master, updates its address and returns true.
-    fn change_address(&self, master: &Master) -> bool {
+    fn change_address(&self, master: &MasterEndpoint) -> bool {
         let mut target = self.target.lock();
         let Some(current) = target.master.as_mut().filter(|current| current.name() == master.name()) else {
             return false;
@@ -387,7 +387,7 @@ impl Replication {
             return;
         }
         self.count_failover();
-        let old_master = target.master.as_ref().map(Master::name);
+        let old_master = target.master.as_ref().map(MasterEndpoint::name);
         target.replace(None);
         // Remember the last contact with the old master. If that master is reelected before this node starts serving,
         // this node must remain eligible to replace it.
@@ -400,7 +400,7 @@ impl Replication {
         self.begin_role(proof, false);
         self.link_state.store(LinkState::Down);
         self.link_down_since_ms.store(0, Ordering::Relaxed);
-        log::set_role(log::Role::Master);
+        log::set_role(log::ProcessRole::Master);
         if !self.is_link(0) {
             log::notice("Connection with master lost.");
         }
@@ -490,7 +490,7 @@ impl Replication {
         self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);
         self.link_state.store(LinkState::Down);
         self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
-        let master = target.master.as_ref().map(Master::name);
+        let master = target.master.as_ref().map(MasterEndpoint::name);
         log::event!(Notice, "master_lost", "Connection with master lost.", master);
         log::notice("Caching the disconnected master state.");
         self.target_changed.notify_all();

@@ -11,7 +11,7 @@
 //! valid. After a later error, only its files remain. A successfully loaded snapshot file becomes this node's RDB file.
 
 use crate::Replication;
-use crate::attempt::{LinkAttempt, sync_error};
+use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::master_check::MasterCheckResult;
 use crate::payload::{MARK_LEN, PrefixHookReader, SnapshotFileError, receive_exactly, receive_until};
 use crate::target::SyncConsent;
@@ -20,16 +20,16 @@ use config::{DisklessLoad, strerror};
 use disk::{LoadError, RdbMetadata, StagedDataset};
 use os::{log, memory, random, supervised};
 use peers::PeerConnection;
-use persistence::index_catalog::{Catalog, RecordKind};
+use persistence::index_catalog::{IndexCatalog, RecordKind};
 use persistence::storage::{TemporaryFile, sync_dir};
 use scripting::LibrarySet;
-use session::Exclusive;
+use session::ExclusiveGuard;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use store::{Position, lazyfree};
-use threads::SoleAccess;
+use store::{ReplicationPosition, lazyfree};
+use threads::SoleAccessProof;
 
 /// The maximum memory usage at which a small snapshot is loaded without waiting for the old dataset to be freed.
 const SMALL_DATASET_BYTES: u64 = 32 << 20;
@@ -62,24 +62,28 @@ impl Replication {
 }
 
 /// A full sync that the master has announced.
-pub(crate) struct FullSync {
+pub(crate) struct AnnouncedFullSync {
     /// The snapshot's replication ID and offset. `None` after SYNC, because only the reply to PSYNC includes them.
     pub position: Option<(String, u64)>,
     pub verdict: MasterCheckResult,
     pub is_balas: bool,
     /// The search indexes of this node before the transfer.
-    pub own_indexes: Catalog,
+    pub own_indexes: IndexCatalog,
 }
 
 /// How to find the end of the snapshot.
-enum PayloadEnd {
+enum PayloadFraming {
     Length(u64),
     Marker(Vec<u8>),
 }
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Replaces the dataset with the master's. Returns bytes of the stream that were read after the snapshot.
-    pub(crate) fn transfer(&self, wire: &mut PeerConnection<'_>, sync: &FullSync) -> io::Result<Vec<u8>> {
+    pub(crate) fn transfer(
+        &self,
+        wire: &mut PeerConnection<'_>,
+        sync: &AnnouncedFullSync,
+    ) -> io::Result<Vec<u8>> {
         self.check_keys(sync, true)?;
         if sync.verdict != MasterCheckResult::Unknown {
             self.lock_target()?.was_in_sync = false;
@@ -88,7 +92,7 @@ impl LinkAttempt<'_> {
         let progress = &self.replication.stats.transfer;
         progress.begin(0, 0);
         let payload_end = self.payload_end(wire, if directly { "parser" } else { "disk" })?;
-        let total_bytes = if let PayloadEnd::Length(len) = payload_end { len } else { 0 };
+        let total_bytes = if let PayloadFraming::Length(len) = payload_end { len } else { 0 };
         progress.begin(total_bytes, wire.input.buffer().len());
         keeping_alive(wire, |wire| {
             if directly {
@@ -102,7 +106,7 @@ impl LinkAttempt<'_> {
     }
 
     /// Fails if the snapshot shows that the master has lost its data.
-    fn check_keys(&self, sync: &FullSync, has_keys: bool) -> io::Result<()> {
+    fn check_keys(&self, sync: &AnnouncedFullSync, has_keys: bool) -> io::Result<()> {
         match &sync.position {
             Some((replid, offset)) if sync.verdict == MasterCheckResult::Unknown => {
                 self.check_snapshot(replid, *offset, has_keys)
@@ -113,7 +117,7 @@ impl LinkAttempt<'_> {
 
     /// Validates the snapshot before the old dataset is removed, if the master is not Balas or its data has failed to
     /// apply before. Redis and Valkey can send RDB versions and types that Balas does not support.
-    fn check_file(&self, path: &Path, sync: &FullSync) -> io::Result<()> {
+    fn check_file(&self, path: &Path, sync: &AnnouncedFullSync) -> io::Result<()> {
         let replication = self.replication;
         if replication.data.keyspace().is_empty() || sync.is_balas && replication.failure().is_none() {
             return Ok(());
@@ -153,7 +157,7 @@ impl LinkAttempt<'_> {
 
     /// Reads the transfer header, which contains either the snapshot's length or its EOF marker. `destination` is used
     /// only in log messages.
-    fn payload_end(&self, wire: &mut PeerConnection<'_>, destination: &str) -> io::Result<PayloadEnd> {
+    fn payload_end(&self, wire: &mut PeerConnection<'_>, destination: &str) -> io::Result<PayloadFraming> {
         let head = wire.line()?;
         if let Some(error) = head.strip_prefix('-') {
             return Err(sync_error(format!("MASTER aborted replication with an error: {error}")));
@@ -166,7 +170,7 @@ impl LinkAttempt<'_> {
                 log::notice(&format!(
                     "MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to {destination}"
                 ));
-                Ok(PayloadEnd::Marker(mark.as_bytes().to_vec()))
+                Ok(PayloadFraming::Marker(mark.as_bytes().to_vec()))
             }
             Some(_) => Err(sync_error("bad end mark from MASTER")),
             None => {
@@ -175,17 +179,21 @@ impl LinkAttempt<'_> {
                 log::notice(&format!(
                     "MASTER <-> REPLICA sync: receiving {len} bytes from master to {destination}"
                 ));
-                Ok(PayloadEnd::Length(len))
+                Ok(PayloadFraming::Length(len))
             }
         }
     }
 
     /// Reads the snapshot into a file. The old dataset stays valid meanwhile.
-    fn receive(&self, wire: &mut PeerConnection<'_>, payload_end: PayloadEnd) -> io::Result<TemporaryFile> {
+    fn receive(
+        &self,
+        wire: &mut PeerConnection<'_>,
+        payload_end: PayloadFraming,
+    ) -> io::Result<TemporaryFile> {
         let mut file = self.replication.create_received_file()?;
         let len = match payload_end {
-            PayloadEnd::Marker(mark) => receive_until(wire, &mut file, &mark)?,
-            PayloadEnd::Length(len) => receive_exactly(wire, &mut file, len)?,
+            PayloadFraming::Marker(mark) => receive_until(wire, &mut file, &mark)?,
+            PayloadFraming::Length(len) => receive_exactly(wire, &mut file, len)?,
         };
         log::notice(&format!("MASTER <-> REPLICA sync: received {len} bytes from master"));
         Ok(file)
@@ -196,7 +204,7 @@ impl LinkAttempt<'_> {
     /// A small snapshot is loaded with exclusive access, so clients wait instead of getting a LOADING error. This
     /// matches Redis, which serves no clients until it has loaded `loading-process-events-interval-bytes`. The old
     /// dataset must be small too, because this path does not wait for its memory to be freed.
-    fn load(&self, file: TemporaryFile, sync: &FullSync) -> io::Result<()> {
+    fn load(&self, file: TemporaryFile, sync: &AnnouncedFullSync) -> io::Result<()> {
         let replication = self.replication;
         let settings = replication.settings();
         let is_small = settings.key_load_delay_micros == 0
@@ -256,7 +264,7 @@ impl LinkAttempt<'_> {
 
     /// Prepares to discard the dataset. Until a new one is loaded, commands fail with LOADING, the AOF is off, and this
     /// node has no replication offset and cannot be elected.
-    fn give_up_dataset(&self, exclusive: &mut Exclusive<'_>) -> SoleAccess<'_> {
+    fn give_up_dataset(&self, exclusive: &mut ExclusiveGuard<'_>) -> SoleAccessProof<'_> {
         let replication = self.replication;
         let data = &replication.data;
         log::notice("MASTER <-> REPLICA sync: Flushing old data");
@@ -276,7 +284,7 @@ impl LinkAttempt<'_> {
 
     /// Removes all keys, indexes and functions. If `waits` is true, blocks until their memory is freed, so that a full
     /// sync does not need room for two datasets.
-    fn free_dataset(&self, sole: &SoleAccess<'_>, waits: bool) {
+    fn free_dataset(&self, sole: &SoleAccessProof<'_>, waits: bool) {
         let data = &self.replication.data;
         data.empty(sole);
         self.replication.disk.scripts().libraries.replace(sole, LibrarySet::default());
@@ -291,8 +299,8 @@ impl LinkAttempt<'_> {
     fn load_stream(
         &self,
         wire: &mut PeerConnection<'_>,
-        payload_end: PayloadEnd,
-        sync: &FullSync,
+        payload_end: PayloadFraming,
+        sync: &AnnouncedFullSync,
     ) -> io::Result<Vec<u8>> {
         let replication = self.replication;
         let own = replication.data.history().ids().replid;
@@ -344,14 +352,14 @@ impl LinkAttempt<'_> {
     /// read.
     ///
     /// Requires: exclusive access.
-    fn keep_own_indexes(&self, sync: &FullSync) {
+    fn keep_own_indexes(&self, sync: &AnnouncedFullSync) {
         if !sync.is_balas && !sync.own_indexes.is_empty() {
             self.replication.data.indexes().add_loaded(sync.own_indexes.clone());
             self.replication.replace_dump_soon();
         }
     }
 
-    pub(crate) fn report_lost_indexes(&self, sync: &FullSync) {
+    pub(crate) fn report_lost_indexes(&self, sync: &AnnouncedFullSync) {
         let set = self.replication.data.indexes().current();
         for (name, _) in sync.own_indexes.iter(RecordKind::Index).filter(|(name, _)| set.get(name).is_none())
         {
@@ -364,7 +372,12 @@ impl LinkAttempt<'_> {
     }
 
     /// Continues the master's replication history at the offset of the snapshot.
-    fn take_over_history(&self, exclusive: &mut Exclusive<'_>, sync: &FullSync, loaded: &RdbMetadata) {
+    fn take_over_history(
+        &self,
+        exclusive: &mut ExclusiveGuard<'_>,
+        sync: &AnnouncedFullSync,
+        loaded: &RdbMetadata,
+    ) {
         let replication = self.replication;
         let position = sync.position.clone().or_else(|| loaded.replication.point());
         let (replid, offset) = position.unwrap_or_else(|| (random::hex(40), 0));
@@ -372,7 +385,7 @@ impl LinkAttempt<'_> {
         replication.recorder.forget_files();
         replication.disk.remove_dump_if_kept();
         replication.dialects.forget_history();
-        let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
+        let position = ReplicationPosition { replid, offset, stream_db: loaded.replication.stream_db };
         replication.data.take_over_history(exclusive.proof(), position);
         self.adopt_lineage(&sync.verdict);
         forget_offsets(exclusive, offset);
@@ -398,15 +411,15 @@ impl LinkAttempt<'_> {
 
 /// Loads a snapshot from the connection into a new keyspace. Also returns the bytes that were read after it.
 fn read_staged(
-    attempt: &LinkAttempt<'_>,
+    attempt: &MasterLinkAttempt<'_>,
     wire: &mut PeerConnection<'_>,
-    payload_end: &PayloadEnd,
+    payload_end: &PayloadFraming,
     after_head: &mut dyn FnMut() -> io::Result<()>,
 ) -> io::Result<(StagedDataset, RdbMetadata, Vec<u8>)> {
     let len = match payload_end {
-        PayloadEnd::Length(len) => *len,
+        PayloadFraming::Length(len) => *len,
         // No read limit is needed: the master sends nothing after the marker until this node acknowledges the snapshot.
-        PayloadEnd::Marker(_) => u64::MAX,
+        PayloadFraming::Marker(_) => u64::MAX,
     };
     let failed = |error: &str| {
         sync_error(format!("Failed trying to load the MASTER synchronization DB from socket: {error}"))
@@ -416,7 +429,7 @@ fn read_staged(
         .disk
         .load_staged(PrefixHookReader::new(Read::take(&mut wire.input, len), after_head));
     let (staged, loaded, mut leftover) = read.map_err(|error| attempt.unloadable(&error, " from socket"))?;
-    if let PayloadEnd::Marker(mark) = payload_end {
+    if let PayloadFraming::Marker(mark) = payload_end {
         let mut found = leftover.drain(..leftover.len().min(mark.len())).collect::<Vec<u8>>();
         let read = found.len();
         found.resize(mark.len(), 0);
@@ -432,7 +445,7 @@ fn read_staged(
 
 /// Releases the client replies that are waiting on offsets in the old replication history. Called when a new history
 /// begins at `offset`.
-pub(crate) fn forget_offsets(exclusive: &mut Exclusive<'_>, offset: u64) {
+pub(crate) fn forget_offsets(exclusive: &mut ExclusiveGuard<'_>, offset: u64) {
     for (_, conn) in exclusive.threads.iter_mut().flat_map(|state| state.iter_mut()) {
         conn.forget_offsets(offset);
     }

@@ -1,6 +1,6 @@
 //! Connecting to the master, and keeping the connection alive until an IO thread takes it over.
 
-use crate::attempt::LinkAttempt;
+use crate::attempt::MasterLinkAttempt;
 use parking_lot::Mutex;
 use peers::{ConnectOptions, PeerConnection, TimeoutPolicy};
 use std::io::{self, Write};
@@ -11,7 +11,7 @@ use std::time::Duration;
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
 /// Gives up after `repl-timeout` without data, or when the master changes.
-impl TimeoutPolicy for LinkAttempt<'_> {
+impl TimeoutPolicy for MasterLinkAttempt<'_> {
     fn left(&self, silence: Duration) -> io::Result<Duration> {
         self.still_follows()?;
         Duration::from_secs(self.replication.config.settings().repl_timeout_seconds).left(silence)
@@ -23,7 +23,7 @@ impl TimeoutPolicy for LinkAttempt<'_> {
     }
 }
 
-impl LinkAttempt<'_> {
+impl MasterLinkAttempt<'_> {
     /// Connects to the master. Fails immediately if the master changes.
     ///
     /// A DNS lookup cannot be interrupted, so the connection is made on a helper thread, which is abandoned if the
@@ -37,7 +37,7 @@ impl LinkAttempt<'_> {
         let stats = self.stats.clone();
         let settings = replication.settings();
         std::thread::Builder::new().name("connect".into()).spawn(move || {
-            let attempt = LinkAttempt { replication: &replication, generation, master, stats };
+            let attempt = MasterLinkAttempt { replication: &replication, generation, master, stats };
             let route = ConnectOptions::to_node(&attempt.master.host, attempt.master.port, &settings);
             let socket = route.connect(&settings, &replication.tls, &attempt);
             let _target = replication.target.lock();

@@ -16,32 +16,32 @@ const EVICTABLE_MAX: usize = 500;
 
 /// The SHA1 of a script, as 40 hex digits in lower case.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Sha([u8; 40]);
+pub struct ScriptSha([u8; 40]);
 
 /// Hashes only the first 16 hex digits, which provide enough entropy.
-impl Hash for Sha {
+impl Hash for ScriptSha {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let (first, _) = self.0.split_first_chunk::<16>().expect("40 digits");
         state.write_u128(u128::from_ne_bytes(*first));
     }
 }
 
-impl Sha {
-    pub fn of(body: &[u8]) -> Sha {
-        Sha::finish(Sha1::new_with_prefix(body))
+impl ScriptSha {
+    pub fn of(body: &[u8]) -> ScriptSha {
+        ScriptSha::finish(Sha1::new_with_prefix(body))
     }
 
-    pub fn finish(hasher: Sha1) -> Sha {
+    pub fn finish(hasher: Sha1) -> ScriptSha {
         let mut hex = [0; 40];
         base16ct::lower::encode(&hasher.finalize(), &mut hex).expect("two digits for each byte");
-        Sha(hex)
+        ScriptSha(hex)
     }
 
     /// Parses a command argument. Returns `None` unless it is 40 bytes long.
-    pub fn parse(text: &[u8]) -> Option<Sha> {
+    pub fn parse(text: &[u8]) -> Option<ScriptSha> {
         let mut hex: [u8; 40] = text.try_into().ok()?;
         hex.make_ascii_lowercase();
-        Some(Sha(hex))
+        Some(ScriptSha(hex))
     }
 
     pub fn as_bytes(&self) -> &[u8] {
@@ -50,7 +50,7 @@ impl Sha {
 }
 
 pub struct Script {
-    pub sha: Sha,
+    pub sha: ScriptSha,
     pub body: Box<[u8]>,
     pub flags: ScriptFlags,
     /// The length of the shebang line, or 0 if there is none.
@@ -64,7 +64,7 @@ pub struct Script {
 }
 
 impl Script {
-    pub fn new(body: &[u8], sha: Sha) -> Result<Script, Vec<u8>> {
+    pub fn new(body: &[u8], sha: ScriptSha) -> Result<Script, Vec<u8>> {
         let (flags, head_len) = flags::flags_of_script(body)?;
         let reach = OnceLock::new();
         let may_search = names_search_command(body);
@@ -87,7 +87,7 @@ impl Script {
 
 /// How long a script stays in the cache.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Retention {
+pub enum ScriptRetention {
     /// Until SCRIPT FLUSH.
     Pinned,
     /// Until evicted in LRU order, when evictable scripts exceed [`EVICTABLE_MAX`] in number or `limit_bytes` in size.
@@ -97,7 +97,7 @@ pub enum Retention {
 
 #[derive(Default)]
 pub struct ScriptCache {
-    entries: RwLock<Entries>,
+    entries: RwLock<ScriptCacheEntries>,
     /// The logical clock for LRU eviction. It advances when an evictable script is used.
     uses: AtomicU64,
     /// Incremented by each flush. Threads then drop the scripts they have compiled.
@@ -108,14 +108,14 @@ pub struct ScriptCache {
 }
 
 #[derive(Default)]
-struct Entries {
-    by_sha: HashMap<Sha, Arc<Script>>,
+struct ScriptCacheEntries {
+    by_sha: HashMap<ScriptSha, Arc<Script>>,
     evictable: Vec<Arc<Script>>,
 }
 
 impl ScriptCache {
     /// Returns a script, and marks it as recently used.
-    pub fn get(&self, sha: &Sha) -> Option<Arc<Script>> {
+    pub fn get(&self, sha: &ScriptSha) -> Option<Arc<Script>> {
         let script = self.entries.read().by_sha.get(sha).cloned()?;
         let last_use = script.last_use.load(Ordering::Relaxed);
         if last_use != 0 && last_use != self.uses.load(Ordering::Relaxed) {
@@ -129,24 +129,24 @@ impl ScriptCache {
     }
 
     /// Returns a script without marking it as recently used.
-    pub fn peek(&self, sha: &Sha) -> Option<Arc<Script>> {
+    pub fn peek(&self, sha: &ScriptSha) -> Option<Arc<Script>> {
         self.entries.read().by_sha.get(sha).cloned()
     }
 
-    pub fn flags_of(&self, sha: &Sha) -> Option<ScriptFlags> {
+    pub fn flags_of(&self, sha: &ScriptSha) -> Option<ScriptFlags> {
         self.entries.read().by_sha.get(sha).map(|script| script.flags)
     }
 
     /// Adds a script. If it is already cached, the only effect is to pin it if requested.
-    pub fn add(&self, script: Arc<Script>, retention: Retention) {
+    pub fn add(&self, script: Arc<Script>, retention: ScriptRetention) {
         let mut entries = self.entries.write();
         if entries.by_sha.contains_key(&script.sha) {
-            if retention == Retention::Pinned {
+            if retention == ScriptRetention::Pinned {
                 entries.evictable.retain(|other| other.sha != script.sha);
             }
             return;
         }
-        if let Retention::Evictable { limit_bytes } = retention {
+        if let ScriptRetention::Evictable { limit_bytes } = retention {
             let bytes_with = |others: &[Arc<Script>]| {
                 others.iter().chain([&script]).map(|script| script.memory_bytes()).sum::<u64>()
             };
@@ -165,7 +165,7 @@ impl ScriptCache {
     }
 
     /// Removes the evictable script that was used least recently.
-    fn evict(&self, entries: &mut Entries) {
+    fn evict(&self, entries: &mut ScriptCacheEntries) {
         let last_use = |&at: &usize| entries.evictable[at].last_use.load(Ordering::Relaxed);
         let Some(oldest) = (0..entries.evictable.len()).min_by_key(last_use) else { return };
         let script = entries.evictable.swap_remove(oldest);

@@ -4,41 +4,41 @@ use crate::ScriptingState;
 use crate::cache::Script;
 use crate::libraries::{FunctionSpec, Library};
 use crate::lua::Interpreter;
-use protocol::{Argv, Reply, ReplyError, Resp};
+use protocol::{Argv, ReplyError, ReplyWriter, RespVersion};
 use session::Debugger;
 use std::cell::RefCell;
 use std::sync::Arc;
 
 /// How a run ended.
-pub enum RunResult {
+pub enum ScriptOutcome {
     /// The reply has been written.
     Replied,
     /// The script failed. `text` has no leading `-`. If `counted` is set, the error statistics already include the
     /// error.
     Failed { text: Vec<u8>, counted: bool },
-    /// The host ended the run ([`TickResult::Abort`]) while the script was at this `chunk:line`.
+    /// The host ended the run ([`ScriptControlFlow::Abort`]) while the script was at this `chunk:line`.
     Aborted { at: Option<String> },
 }
 
 /// The code to run, with KEYS and ARGV.
 pub struct ScriptInvocation<'a> {
-    pub code: Callable<'a>,
+    pub code: ScriptOrFunction<'a>,
     pub keys: Argv<'a>,
     pub args: Argv<'a>,
 }
 
 #[derive(Clone, Copy)]
-pub enum Callable<'a> {
+pub enum ScriptOrFunction<'a> {
     Script(&'a Arc<Script>),
     Function(&'a Arc<Library>, &'a [u8]),
 }
 
-impl<'a> Callable<'a> {
+impl<'a> ScriptOrFunction<'a> {
     /// Returns the SHA1 of a script or the name of a function.
     pub fn name(self) -> &'a [u8] {
         match self {
-            Callable::Script(script) => script.sha.as_bytes(),
-            Callable::Function(_, name) => name,
+            ScriptOrFunction::Script(script) => script.sha.as_bytes(),
+            ScriptOrFunction::Function(_, name) => name,
         }
     }
 }
@@ -52,14 +52,14 @@ pub struct LoadedLibrary {
 
 /// Whether a script may continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TickResult {
+pub enum ScriptControlFlow {
     Continue,
     Abort,
 }
 
 /// The result of a command that a script has called.
-pub enum CallResult {
-    /// The reply is in [`Host::reply`] until [`Host::forget_reply`] is called.
+pub enum RedisCallOutcome {
+    /// The reply is in [`ScriptHost::reply`] until [`ScriptHost::forget_reply`] is called.
     Replied,
     /// The command was rejected without running. The message has no error code prefix, and the error has already been
     /// counted in the statistics.
@@ -70,23 +70,23 @@ pub enum CallResult {
 }
 
 /// The server operations that the interpreter can invoke on behalf of a script.
-pub trait Host {
-    fn call(&mut self, argv: Argv<'_>) -> CallResult;
+pub trait ScriptHost {
+    fn call(&mut self, argv: Argv<'_>) -> RedisCallOutcome;
     /// Returns the reply of the last command.
     fn reply(&self) -> &[u8];
     fn forget_reply(&mut self);
     /// Lets the host abort a running script. Called roughly once per millisecond, or more often.
-    fn tick(&mut self) -> TickResult;
+    fn tick(&mut self) -> ScriptControlFlow;
     /// Serves other clients if the script is slow. Called instead of `tick` while a finished script's garbage is
     /// collected.
     fn serve_others(&mut self);
     /// Returns the writer for the script's reply to its client.
-    fn writer(&mut self) -> Reply<'_>;
+    fn writer(&mut self) -> ReplyWriter<'_>;
     /// Whether the script's reply can grow by `bytes` without exceeding the client's output buffer limit.
     fn has_room_for(&mut self, bytes: usize) -> bool;
     /// `redis.setresp`: sets the protocol version of the command replies that the script receives.
-    fn set_resp(&mut self, resp: Resp);
-    fn resp(&self) -> Resp;
+    fn set_resp(&mut self, resp: RespVersion);
+    fn resp(&self) -> RespVersion;
     /// `redis.set_repl`: selects whether subsequent writes go to the AOF and to replicas.
     fn set_propagated(&mut self, aof: bool, replicas: bool);
     /// Updates the error statistics for a run whose reply contains errors. `uncounted` lists the errors that the script

@@ -10,7 +10,7 @@
 //! that serves clients has its own interpreter, and compiles the scripts that it runs.
 //!
 //! **Invariant:** only `lua/` depends on Lua. The rest of the server uses the interpreter through
-//! [`engine::with`], and the interpreter uses the server through [`engine::Host`].
+//! [`engine::with`], and the interpreter uses the server through [`engine::ScriptHost`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod cache;
@@ -19,7 +19,7 @@ mod flags;
 mod libraries;
 mod lua;
 
-pub use cache::{Retention, Script, Sha};
+pub use cache::{Script, ScriptRetention, ScriptSha};
 pub use flags::{ScriptFlags, flags_of_script};
 pub use libraries::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet};
 pub use lua::key_access::{KeyAccessScope, UNBOUNDED, names_search_command};
@@ -51,10 +51,10 @@ impl ScriptingState {
     }
 
     /// Compiles a script and adds it to the cache. The error message has no error code prefix, such as `ERR`.
-    pub fn load(&self, body: &[u8], retention: Retention) -> Result<Arc<Script>, Vec<u8>> {
-        let sha = Sha::of(body);
+    pub fn load(&self, body: &[u8], retention: ScriptRetention) -> Result<Arc<Script>, Vec<u8>> {
+        let sha = ScriptSha::of(body);
         if let Some(script) = self.cache.get(&sha) {
-            if retention == Retention::Pinned {
+            if retention == ScriptRetention::Pinned {
                 self.cache.add(script.clone(), retention);
             }
             return Ok(script);

@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use threads::SoleAccess;
+use threads::SoleAccessProof;
 
 /// The time limit for running a library's code in a client's FUNCTION LOAD.
 pub const LIBRARY_LOAD_TIMEOUT_MS: u64 = 500;
@@ -128,7 +128,7 @@ impl LibraryRegistry {
     }
 
     /// Replaces the set.
-    pub fn replace(&self, _: &SoleAccess<'_>, set: LibrarySet) {
+    pub fn replace(&self, _: &SoleAccessProof<'_>, set: LibrarySet) {
         *self.set.write() = Arc::new(set);
         self.epoch.fetch_add(1, Ordering::Release);
     }
@@ -144,7 +144,7 @@ impl LibraryRegistry {
     }
 
     /// FUNCTION DELETE. Returns false if there is no such library.
-    pub fn delete(&self, sole: &SoleAccess<'_>, name: &[u8]) -> bool {
+    pub fn delete(&self, sole: &SoleAccessProof<'_>, name: &[u8]) -> bool {
         self.change(sole, |set| set.take(name).ok_or(())).is_ok()
     }
 
@@ -152,7 +152,7 @@ impl LibraryRegistry {
     /// fails.
     fn change<T, E>(
         &self,
-        _: &SoleAccess<'_>,
+        _: &SoleAccessProof<'_>,
         change: impl FnOnce(&mut LibrarySet) -> Result<T, E>,
     ) -> Result<T, E> {
         let result = change(Arc::make_mut(&mut self.set.write()))?;
@@ -178,7 +178,7 @@ impl ScriptingState {
     /// library's name.
     pub fn install_library(
         &self,
-        sole: &SoleAccess<'_>,
+        sole: &SoleAccessProof<'_>,
         body: &[u8],
         replace: bool,
         timeout_ms: Option<u64>,

@@ -5,7 +5,7 @@
 //! Each single-value setting is a row in [`GLOBAL`] or [`PER_MASTER`], which drives both parsing and rewriting.
 
 use crate::address::Address;
-use crate::settings::{Conf, GlobalOptions, MasterConf, MasterOptions};
+use crate::settings::{GlobalOptions, MasterConf, MasterOptions, SentinelConf};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
@@ -238,15 +238,15 @@ const PER_MASTER: [MasterDirective; 9] = [
 ];
 
 /// A setting's entry in the configuration reference.
-pub struct Directive {
+pub struct DirectiveDoc {
     pub name: &'static str,
     pub description: &'static str,
     pub default: Option<String>,
 }
 
 impl MasterOptions {
-    pub fn directives() -> impl Iterator<Item = Directive> {
-        PER_MASTER.iter().map(|row| Directive {
+    pub fn directives() -> impl Iterator<Item = DirectiveDoc> {
+        PER_MASTER.iter().map(|row| DirectiveDoc {
             name: row.name,
             description: row.description,
             default: row.default_value(),
@@ -255,8 +255,8 @@ impl MasterOptions {
 }
 
 impl GlobalOptions {
-    pub fn directives() -> impl Iterator<Item = Directive> {
-        GLOBAL.iter().map(|row| Directive {
+    pub fn directives() -> impl Iterator<Item = DirectiveDoc> {
+        GLOBAL.iter().map(|row| DirectiveDoc {
             name: row.name,
             description: row.description,
             default: (row.show)(&GlobalOptions::default()),
@@ -326,13 +326,13 @@ fn number(word: &str) -> i64 {
 }
 
 /// A `sentinel ...` line. `words` omits the leading `sentinel`.
-struct Statement {
+struct SentinelConfLine {
     line: usize,
     text: String,
     words: Vec<String>,
 }
 
-impl Statement {
+impl SentinelConfLine {
     fn error(&self, problem: ConfErrorKind) -> ConfError {
         ConfError { line: self.line, text: self.text.clone(), problem }
     }
@@ -363,9 +363,9 @@ impl Statement {
     }
 }
 
-impl Conf {
+impl SentinelConf {
     /// Reads the `sentinel` lines of sentinel.conf. `is_executable` returns whether a file exists and can be run.
-    pub fn parse(text: &str, is_executable: impl Fn(&str) -> bool) -> Result<Conf, ConfError> {
+    pub fn parse(text: &str, is_executable: impl Fn(&str) -> bool) -> Result<SentinelConf, ConfError> {
         let mut statements = Vec::new();
         for (at, line) in text.lines().enumerate() {
             let text = line.trim();
@@ -373,13 +373,13 @@ impl Conf {
                 let error = |problem| ConfError { line: at + 1, text: text.to_owned(), problem };
                 let words = words_of(text).map_err(error)?.split_off(1);
                 if !words.is_empty() {
-                    statements.push(Statement { line: at + 1, text: text.to_owned(), words });
+                    statements.push(SentinelConfLine { line: at + 1, text: text.to_owned(), words });
                 }
             }
         }
         remove_superseded(&mut statements);
-        statements.sort_by_key(Statement::phase);
-        let mut conf = Conf::default();
+        statements.sort_by_key(SentinelConfLine::phase);
+        let mut conf = SentinelConf::default();
         for statement in &statements {
             let words: Vec<&str> = statement.words.iter().map(String::as_str).collect();
             conf.apply(&words, &is_executable).map_err(|problem| statement.error(problem))?;
@@ -480,8 +480,8 @@ impl Conf {
 /// Keeps only the last of any duplicate statements above the `current-epoch` line. A rewrite saves all master state
 /// above that line in the main file, but cannot edit files pulled in with `include`. A statement from an included file
 /// then appears twice, and would be rejected as a duplicate.
-fn remove_superseded(statements: &mut Vec<Statement>) {
-    let is_end = |statement: &Statement| statement.words[0].eq_ignore_ascii_case("current-epoch");
+fn remove_superseded(statements: &mut Vec<SentinelConfLine>) {
+    let is_end = |statement: &SentinelConfLine| statement.words[0].eq_ignore_ascii_case("current-epoch");
     let mut later = BTreeSet::new();
     for at in (0..statements.iter().rposition(is_end).unwrap_or_default()).rev() {
         if statements[at].subject().is_some_and(|subject| !later.insert(subject)) {
@@ -618,8 +618,8 @@ impl ConfRewriter {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Conf, ConfError> {
-        Conf::parse(text, |path| path.starts_with("/bin/"))
+    fn parse(text: &str) -> Result<SentinelConf, ConfError> {
+        SentinelConf::parse(text, |path| path.starts_with("/bin/"))
     }
 
     const FILE: &str = "# my Sentinel
@@ -636,7 +636,7 @@ sentinel primary-reboot-down-after-period m 7
 sentinel deny-scripts-reconfig yes
 ";
 
-    fn saved(mut conf: Conf) -> Conf {
+    fn saved(mut conf: SentinelConf) -> SentinelConf {
         conf.masters.iter_mut().for_each(|master| master.is_saved = true);
         conf
     }
@@ -730,6 +730,6 @@ sentinel current-epoch 0
             };
             (row.read)(&mut conf.options, value).expect("a valid value");
         }
-        assert_eq!(Conf::parse(&conf.rewrite(""), |_| true), Ok(saved(conf)));
+        assert_eq!(SentinelConf::parse(&conf.rewrite(""), |_| true), Ok(saved(conf)));
     }
 }

@@ -1,30 +1,30 @@
 //! The fields of INFO that a Sentinel uses.
 
 use crate::address::Address;
-use crate::notice::{NameValueList, WatchState};
+use crate::notice::{MonitoredServerStatus, NameValueList};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum ReportedRole {
     Master,
     Replica,
 }
 
-impl Role {
+impl ReportedRole {
     /// Returns the name that Sentinel events and replies use.
     pub fn name(self) -> &'static str {
         match self {
-            Role::Master => "master",
-            Role::Replica => "slave",
+            ReportedRole::Master => "master",
+            ReportedRole::Replica => "slave",
         }
     }
 }
 
 /// A server's parsed INFO reply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Info {
+pub struct InfoReply {
     pub run_id: Option<String>,
     pub uptime_ms: i64,
-    pub role: Option<Role>,
+    pub role: Option<ReportedRole>,
     pub is_loading: bool,
     pub is_cluster_node: bool,
     pub has_keys: bool,
@@ -51,13 +51,13 @@ pub struct Info {
     /// `master_lost_data`: a Balas replica refuses to sync, because its master lost data in a restart.
     pub master_lost_data: bool,
     /// Additional monitoring state, which only Balas servers report.
-    pub watch_state: Option<WatchState>,
+    pub watch_state: Option<MonitoredServerStatus>,
 }
 
-impl Info {
+impl InfoReply {
     /// Reads the reply to INFO. Unknown fields and invalid values are ignored.
-    pub fn parse(text: &str) -> Info {
-        let mut info = Info::default();
+    pub fn parse(text: &str) -> InfoReply {
+        let mut info = InfoReply::default();
         let mut host = None;
         let mut port = None;
         for line in text.lines() {
@@ -66,8 +66,8 @@ impl Info {
                 "run_id" if value.len() == 40 => info.run_id = Some(value.to_owned()),
                 "role" => {
                     info.role = match value {
-                        "master" => Some(Role::Master),
-                        "slave" => Some(Role::Replica),
+                        "master" => Some(ReportedRole::Master),
+                        "slave" => Some(ReportedRole::Replica),
                         _ => None,
                     }
                 }
@@ -83,7 +83,7 @@ impl Info {
                     info.previous_offset = value.parse().unwrap_or(0u64).saturating_sub(1)
                 }
                 "master_lost_data" => info.master_lost_data = value == "1",
-                WatchState::FIELD => info.watch_state = WatchState::parse(value),
+                MonitoredServerStatus::FIELD => info.watch_state = MonitoredServerStatus::parse(value),
                 "waiting_replicas" => {
                     info.waiting_replicas = value.split(',').filter_map(Address::parse).collect()
                 }
@@ -143,9 +143,9 @@ mod tests {
              slave0:ip=10.0.0.2,port=6380,state=online,offset=14,lag=0\r\nslave1:::1,6381,online\r\n\
              slave2:ip=10.0.0.3,port=0,state=wait_bgsave,offset=0,lag=0\r\n"
         );
-        let info = Info::parse(&text);
+        let info = InfoReply::parse(&text);
         assert_eq!(info.run_id, Some(run_id));
-        assert_eq!(info.role, Some(Role::Master));
+        assert_eq!(info.role, Some(ReportedRole::Master));
         assert_eq!(info.replicas, [Address::new("10.0.0.2", 6380), Address::new("::1", 6381)]);
     }
 
@@ -154,8 +154,8 @@ mod tests {
         let text = "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:6379\r\nmaster_link_status:down\r\n\
                     slave_repl_offset:812\r\nmaster_link_down_since_seconds:7\r\nslave_priority:0\r\n\
                     replica_announced:0\r\n";
-        let info = Info::parse(text);
-        assert_eq!(info.role, Some(Role::Replica));
+        let info = InfoReply::parse(text);
+        assert_eq!(info.role, Some(ReportedRole::Replica));
         assert_eq!(info.master, Some(Address::new("10.0.0.1", 6379)));
         assert!(!info.master_link_up);
         assert_eq!((info.master_link_down_ms, info.replica_offset), (7000, Some(812)));

@@ -1,11 +1,11 @@
 //! The Sentinel logic, without IO: monitors masters, agrees with other Sentinels on failures, and performs failovers.
 //!
-//! * [`Machine`] is the state machine of one Sentinel. Start there: it turns each [`Event`] into [`Action`]s for the
+//! * [`SentinelMachine`] is the state machine of one Sentinel. Start there: it turns each [`SentinelInput`] into [`SentinelAction`]s for the
 //!   caller to execute.
-//! * [`Conf`] is the persistent state in sentinel.conf.
-//! * [`Info`] and [`Hello`] are the parsed INFO replies and hello messages from which a Sentinel discovers instances.
-//! * [`SentinelWatch`] is the state machine of a monitored server, which receives [`Notice`]s and replies with its
-//!   [`WatchState`].
+//! * [`SentinelConf`] is the persistent state in sentinel.conf.
+//! * [`InfoReply`] and [`HelloMessage`] are the parsed INFO replies and hello messages from which a Sentinel discovers instances.
+//! * [`SentinelWatch`] is the state machine of a monitored server, which receives [`SentinelNotice`]s and replies with its
+//!   [`MonitoredServerStatus`].
 //! * [`ScriptQueue`] schedules notification and reconfiguration scripts.
 //! * `sim`, behind the feature of the same name, is a deterministic, single-threaded simulator of Sentinels and
 //!   servers.
@@ -29,13 +29,13 @@ mod scripts;
 pub mod sim;
 
 pub use address::Address;
-pub use conf::{ConfError, ConfErrorKind, Directive};
-pub use hello::Hello;
+pub use conf::{ConfError, ConfErrorKind, DirectiveDoc};
+pub use hello::HelloMessage;
 pub use hosts::HostCache;
-pub use info::{Info, Role};
+pub use info::{InfoReply, ReportedRole};
 pub use machine::*;
-pub use notice::{Notice, RoleState, RoleVerdict, WatchState};
+pub use notice::{AssignedRole, MasterConfirmation, MonitoredServerStatus, SentinelNotice};
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
-pub use settings::{Conf, Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelId};
-pub use timing::Timing;
+pub use settings::{Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelConf, SentinelId};
+pub use timing::TimingConfig;
 pub use watch::{PLANNED_START_MS, RestartRules, SentinelWatch, StartRole};

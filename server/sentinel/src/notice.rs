@@ -1,7 +1,7 @@
 //! The Balas extensions to the protocol between a Sentinel and a monitored server.
 //!
-//! The Sentinel sends a [`Notice`] by publishing it on the hello channel, which every Sentinel's ACL user is already
-//! allowed to do. Instead of delivering the notice to subscribers, the server replies with its [`WatchState`]. Only
+//! The Sentinel sends a [`SentinelNotice`] by publishing it on the hello channel, which every Sentinel's ACL user is already
+//! allowed to do. Instead of delivering the notice to subscribers, the server replies with its [`MonitoredServerStatus`]. Only
 //! servers that report a watch state in INFO get notices.
 //!
 //! Both messages are lists of `name=value` pairs. Unknown names are ignored, for forward compatibility.
@@ -13,7 +13,7 @@ use std::str::FromStr;
 
 /// The role that a Sentinel assigns to a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RoleVerdict {
+pub enum AssignedRole {
     /// The server is the master, and this Sentinel is not involved in any election that could replace the server.
     Master,
     /// The server is the master, but may be about to be replaced.
@@ -22,14 +22,14 @@ pub enum RoleVerdict {
     Replica,
 }
 
-const VERDICTS: [(RoleVerdict, &str); 3] =
-    [(RoleVerdict::Master, "master"), (RoleVerdict::Wait, "wait"), (RoleVerdict::Replica, "replica")];
+const VERDICTS: [(AssignedRole, &str); 3] =
+    [(AssignedRole::Master, "master"), (AssignedRole::Wait, "wait"), (AssignedRole::Replica, "replica")];
 
 /// A Sentinel's message to a server that it monitors.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Notice {
+pub struct SentinelNotice {
     pub sentinel: SentinelId,
-    pub verdict: RoleVerdict,
+    pub verdict: AssignedRole,
     /// The total number of Sentinels that monitor this master.
     pub sentinels: usize,
     /// The number of votes that a failover needs.
@@ -48,13 +48,13 @@ pub struct Notice {
     pub link: Option<EndpointsDigest>,
 }
 
-impl Notice {
+impl SentinelNotice {
     const PREFIX: &str = "balas-notice ";
 
     /// Parses a notice. Returns `None` if the text is not a valid notice.
-    pub fn parse(text: &str) -> Option<Notice> {
+    pub fn parse(text: &str) -> Option<SentinelNotice> {
         let fields = NameValueList(text.strip_prefix(Self::PREFIX)?);
-        Some(Notice {
+        Some(SentinelNotice {
             sentinel: fields.text("sentinel").filter(|id| id.len() <= 40)?.to_owned(),
             verdict: fields.one_of("verdict", &VERDICTS)?,
             sentinels: usize::from(fields.number::<u16>("sentinels")?),
@@ -69,9 +69,9 @@ impl Notice {
     }
 }
 
-impl fmt::Display for Notice {
+impl fmt::Display for SentinelNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Notice { sentinel, sentinels, votes_needed, .. } = self;
+        let SentinelNotice { sentinel, sentinels, votes_needed, .. } = self;
         write!(f, "{}sentinel={sentinel},verdict={}", Self::PREFIX, name_of(self.verdict, &VERDICTS))?;
         let hold = u8::from(self.wants_hold);
         let keep = u8::from(self.wants_data_kept);
@@ -86,7 +86,7 @@ impl fmt::Display for Notice {
 
 /// Whether a server's master role has been confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RoleState {
+pub enum MasterConfirmation {
     /// Too few Sentinels have confirmed the role.
     Unconfirmed,
     /// A majority of the Sentinels reports a different server as the master.
@@ -95,17 +95,17 @@ pub enum RoleState {
     Settled,
 }
 
-const ROLE_STATES: [(RoleState, &str); 3] = [
-    (RoleState::Unconfirmed, "unconfirmed"),
-    (RoleState::Replaced, "replaced"),
-    (RoleState::Settled, "settled"),
+const ROLE_STATES: [(MasterConfirmation, &str); 3] = [
+    (MasterConfirmation::Unconfirmed, "unconfirmed"),
+    (MasterConfirmation::Replaced, "replaced"),
+    (MasterConfirmation::Settled, "settled"),
 ];
 
-/// The status that a server reports to its Sentinels, in the INFO field [`WatchState::FIELD`] and in reply to a notice.
+/// The status that a server reports to its Sentinels, in the INFO field [`MonitoredServerStatus::FIELD`] and in reply to a notice.
 /// A master also publishes it on the hello channel to prompt an immediate INFO request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WatchState {
-    pub role: RoleState,
+pub struct MonitoredServerStatus {
+    pub role: MasterConfirmation,
     /// The server has held back all writes since startup.
     pub is_holding: bool,
     /// The RDB or AOF that this master (or former master) loaded may be missing its last writes.
@@ -139,13 +139,13 @@ pub struct WatchState {
     pub link: Option<EndpointsDigest>,
 }
 
-impl WatchState {
+impl MonitoredServerStatus {
     pub const FIELD: &str = "sentinel_watch";
 
     /// Parses a watch state. Returns `None` if it is malformed.
-    pub fn parse(text: &str) -> Option<WatchState> {
+    pub fn parse(text: &str) -> Option<MonitoredServerStatus> {
         let fields = NameValueList(text);
-        Some(WatchState {
+        Some(MonitoredServerStatus {
             role: fields.one_of("role", &ROLE_STATES)?,
             is_holding: fields.flag("holding"),
             may_lack_data: fields.flag("may_lack_data"),
@@ -164,13 +164,13 @@ impl WatchState {
 
     /// Returns the state to report to one Sentinel. `link` identifies that Sentinel's direct connection to this server,
     /// if any.
-    pub fn for_sentinel(self, link: Option<EndpointsDigest>) -> WatchState {
+    pub fn for_sentinel(self, link: Option<EndpointsDigest>) -> MonitoredServerStatus {
         let link = link.filter(|_| self.allows_fast_failover);
-        WatchState { allows_fast_failover: link.is_some(), link, ..self }
+        MonitoredServerStatus { allows_fast_failover: link.is_some(), link, ..self }
     }
 }
 
-impl fmt::Display for WatchState {
+impl fmt::Display for MonitoredServerStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [holding, empty, early, leaving] =
             [self.is_holding, self.started_empty, self.allows_fast_failover, self.is_leaving].map(u8::from);
@@ -239,19 +239,19 @@ mod tests {
     #[test]
     fn texts_and_back() {
         let text = "balas-notice sentinel=5e1f,verdict=wait,sentinels=3,votes=2,hold=1,guard=0";
-        let notice = Notice::parse(&format!("{text},later=1")).expect("a notice");
+        let notice = SentinelNotice::parse(&format!("{text},later=1")).expect("a notice");
         assert_eq!(
             (notice.verdict, notice.votes_needed, notice.wants_data_kept),
-            (RoleVerdict::Wait, 2, false)
+            (AssignedRole::Wait, 2, false)
         );
         assert_eq!((notice.replicas, notice.down_after_ms, notice.link), (0, 0, None));
         let text = format!("{text},replicas=2,down_after_ms=5000,link=77");
-        assert_eq!(Notice::parse(&text).expect("a notice").to_string(), text);
-        assert_eq!(Notice::parse("10.0.0.9,26379,0123abc,7,mymaster,10.0.0.1,6379,5"), None);
+        assert_eq!(SentinelNotice::parse(&text).expect("a notice").to_string(), text);
+        assert_eq!(SentinelNotice::parse("10.0.0.9,26379,0123abc,7,mymaster,10.0.0.1,6379,5"), None);
 
         let text = "role=replaced,holding=1,started_empty=0,early_failover=1,leaving=0,offset=7,stream_ended_ms=20,link=77";
-        let watch_state = WatchState::parse(text).expect("a state");
-        assert_eq!((watch_state.role, watch_state.stream_ended_ms), (RoleState::Replaced, Some(20)));
+        let watch_state = MonitoredServerStatus::parse(text).expect("a state");
+        assert_eq!((watch_state.role, watch_state.stream_ended_ms), (MasterConfirmation::Replaced, Some(20)));
         assert_eq!(watch_state.to_string(), text);
     }
 }

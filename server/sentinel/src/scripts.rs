@@ -1,4 +1,4 @@
-//! Schedules the user scripts requested by the state machine ([`Action::RunScript`](crate::Action::RunScript)).
+//! Schedules the user scripts requested by the state machine ([`SentinelAction::RunScript`](crate::SentinelAction::RunScript)).
 //!
 //! ```text
 //!              Start                          exit code 0 or from 2 on, or the tenth attempt
@@ -9,7 +9,7 @@
 //!
 //! A script that runs for more than a minute is killed, and then retried like any other script terminated by a signal.
 
-use crate::timing::Timing;
+use crate::timing::TimingConfig;
 use std::collections::VecDeque;
 
 const MAX_RUNNING: usize = 16;
@@ -52,29 +52,29 @@ pub struct PendingScript {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum ScriptJobState {
     Scheduled { not_before_ms: i64 },
     Running { since_ms: i64, is_killed: bool },
 }
 
-struct Job {
+struct ScriptJob {
     id: ScriptId,
     path: String,
     args: Vec<String>,
     attempts: u32,
-    state: State,
+    state: ScriptJobState,
 }
 
-impl Job {
+impl ScriptJob {
     fn is_running(&self) -> bool {
-        matches!(self.state, State::Running { .. })
+        matches!(self.state, ScriptJobState::Running { .. })
     }
 }
 
 /// The running and scheduled scripts, oldest first.
 #[derive(Default)]
 pub struct ScriptQueue {
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<ScriptJob>,
     added: u64,
 }
 
@@ -82,8 +82,8 @@ impl ScriptQueue {
     /// Adds a script. If the queue is full, drops the oldest script that is not running.
     pub fn push(&mut self, now_ms: i64, path: String, args: Vec<String>) {
         self.added += 1;
-        let state = State::Scheduled { not_before_ms: now_ms };
-        self.jobs.push_back(Job { id: ScriptId(self.added), path, args, attempts: 0, state });
+        let state = ScriptJobState::Scheduled { not_before_ms: now_ms };
+        self.jobs.push_back(ScriptJob { id: ScriptId(self.added), path, args, attempts: 0, state });
         if self.jobs.len() > MAX_QUEUED
             && let Some(oldest) = self.jobs.iter().position(|job| !job.is_running())
         {
@@ -92,19 +92,21 @@ impl ScriptQueue {
     }
 
     /// Starts scripts that are due, and kills those that have timed out. Must be called on every tick.
-    pub fn tick(&mut self, now_ms: i64, timing: &Timing, out: &mut Vec<ScriptAction>) {
+    pub fn tick(&mut self, now_ms: i64, timing: &TimingConfig, out: &mut Vec<ScriptAction>) {
         let mut running = self.running();
         for job in &mut self.jobs {
             match &mut job.state {
-                State::Scheduled { not_before_ms } if *not_before_ms <= now_ms && running < MAX_RUNNING => {
+                ScriptJobState::Scheduled { not_before_ms }
+                    if *not_before_ms <= now_ms && running < MAX_RUNNING =>
+                {
                     running += 1;
                     job.attempts += 1;
-                    job.state = State::Running { since_ms: now_ms, is_killed: false };
+                    job.state = ScriptJobState::Running { since_ms: now_ms, is_killed: false };
                     let path = job.path.clone();
                     let args = job.args.clone();
                     out.push(ScriptAction::Start { script: job.id, path, args });
                 }
-                State::Running { since_ms, is_killed }
+                ScriptJobState::Running { since_ms, is_killed }
                     if !*is_killed && now_ms - *since_ms > timing.script_runtime_ms =>
                 {
                     *is_killed = true;
@@ -119,7 +121,7 @@ impl ScriptQueue {
     pub fn ended(
         &mut self,
         now_ms: i64,
-        timing: &Timing,
+        timing: &TimingConfig,
         script: ScriptId,
         exit: ScriptExit,
         out: &mut Vec<ScriptAction>,
@@ -129,7 +131,7 @@ impl ScriptQueue {
         let wants_retry = matches!(exit, ScriptExit::Code(1) | ScriptExit::Signal(_));
         if wants_retry && job.attempts < MAX_ATTEMPTS {
             let pause_ms = timing.script_retry_ms << (job.attempts.max(1) - 1);
-            job.state = State::Scheduled { not_before_ms: now_ms + pause_ms };
+            job.state = ScriptJobState::Scheduled { not_before_ms: now_ms + pause_ms };
             return;
         }
         let (signal, code) = match exit {
@@ -150,13 +152,13 @@ impl ScriptQueue {
 
     /// SENTINEL PENDING-SCRIPTS.
     pub fn pending(&self, now_ms: i64) -> Vec<PendingScript> {
-        let view = |job: &Job| PendingScript {
+        let view = |job: &ScriptJob| PendingScript {
             id: job.id,
             argv: std::iter::once(&job.path).chain(&job.args).cloned().collect(),
             is_running: job.is_running(),
             time_ms: match job.state {
-                State::Scheduled { not_before_ms } => (not_before_ms - now_ms).max(0),
-                State::Running { since_ms, .. } => now_ms - since_ms,
+                ScriptJobState::Scheduled { not_before_ms } => (not_before_ms - now_ms).max(0),
+                ScriptJobState::Running { since_ms, .. } => now_ms - since_ms,
             },
             attempts: job.attempts,
         };
@@ -170,14 +172,14 @@ mod tests {
 
     fn tick(queue: &mut ScriptQueue, now_ms: i64) -> Vec<ScriptAction> {
         let mut out = Vec::new();
-        queue.tick(now_ms, &Timing::default(), &mut out);
+        queue.tick(now_ms, &TimingConfig::default(), &mut out);
         out
     }
 
     fn end(queue: &mut ScriptQueue, now_ms: i64, exit: ScriptExit) -> Vec<ScriptAction> {
         let mut out = Vec::new();
         let id = queue.pending(now_ms)[0].id;
-        queue.ended(now_ms, &Timing::default(), id, exit, &mut out);
+        queue.ended(now_ms, &TimingConfig::default(), id, exit, &mut out);
         out
     }
 

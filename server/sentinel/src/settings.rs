@@ -16,7 +16,7 @@ pub(crate) fn is_sentinel_id(text: &str) -> bool {
 
 /// A Sentinel's persistent state and settings.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Conf {
+pub struct SentinelConf {
     /// This Sentinel's ID, or `None` until one is generated at the first startup.
     pub my_id: Option<SentinelId>,
     pub current_epoch: Epoch,

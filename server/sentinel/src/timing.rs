@@ -2,7 +2,7 @@
 
 /// A Sentinel's intervals and timeouts, in milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Timing {
+pub struct TimingConfig {
     /// How often masters and replicas are asked for INFO.
     pub info_ms: i64,
     /// The maximum interval between pings to an instance.
@@ -31,9 +31,9 @@ pub struct Timing {
     pub script_retry_ms: i64,
 }
 
-impl Default for Timing {
-    fn default() -> Timing {
-        Timing {
+impl Default for TimingConfig {
+    fn default() -> TimingConfig {
+        TimingConfig {
             info_ms: 10_000,
             ping_ms: 1000,
             ask_ms: 1000,
@@ -51,7 +51,7 @@ impl Default for Timing {
     }
 }
 
-impl Timing {
+impl TimingConfig {
     /// Returns the names and values, in the same order as Redis.
     fn rows(&mut self) -> [(&'static str, &mut i64); 13] {
         [

@@ -17,7 +17,7 @@
 //! Every wait has a time limit, so a server whose Sentinels are gone works like one that never had any.
 
 use crate::address::Address;
-use crate::notice::{NameValueList, Notice, RoleState, RoleVerdict, WatchState};
+use crate::notice::{AssignedRole, MasterConfirmation, MonitoredServerStatus, NameValueList, SentinelNotice};
 use crate::settings::SentinelId;
 use protocol::link::{CloseKind, EndpointsDigest, grace_period_ms, indicates_peer_exit};
 use protocol::restart_wait::RestartWaitReason;
@@ -95,7 +95,7 @@ pub enum StartRole {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Phase {
+enum ConfirmationPhase {
     Loading,
     Unconfirmed(WriteHold),
     Settled,
@@ -179,7 +179,7 @@ impl WriteHold {
 /// The latest notice received from one Sentinel.
 #[derive(Debug)]
 struct ReceivedNotice {
-    notice: Notice,
+    notice: SentinelNotice,
     at_ms: i64,
     /// The notice's connection has closed in a way that the Sentinel may interpret as this process exiting.
     has_evidence: bool,
@@ -188,7 +188,7 @@ struct ReceivedNotice {
 /// A monitored server's state machine, which tracks its Sentinels and their confirmations. All times are monotonic.
 #[derive(Debug)]
 pub struct SentinelWatch {
-    phase: Phase,
+    phase: ConfirmationPhase,
     is_leaving: bool,
     notices: BTreeMap<SentinelId, ReceivedNotice>,
     /// The Sentinels that have named this server as the master since its role was set.
@@ -215,7 +215,7 @@ impl SentinelWatch {
     /// Creates the state machine with the restart rules saved by the previous process.
     pub fn new(rules: Option<RestartRules>) -> SentinelWatch {
         SentinelWatch {
-            phase: Phase::Loading,
+            phase: ConfirmationPhase::Loading,
             is_leaving: false,
             notices: BTreeMap::new(),
             named_by: BTreeSet::new(),
@@ -232,10 +232,10 @@ impl SentinelWatch {
 
     /// Records that the server has loaded its data, and is about to accept commands.
     pub fn loaded(&mut self, now_ms: i64, role: StartRole) {
-        debug_assert_eq!(self.phase, Phase::Loading);
+        debug_assert_eq!(self.phase, ConfirmationPhase::Loading);
         self.rules_ms = now_ms;
         self.phase = match role {
-            StartRole::Master { candidates } => Phase::Unconfirmed(WriteHold {
+            StartRole::Master { candidates } => ConfirmationPhase::Unconfirmed(WriteHold {
                 start_until_ms: if candidates.as_ref().is_none_or(|list| !list.is_empty())
                     && self.rules.is_some()
                 {
@@ -246,14 +246,14 @@ impl SentinelWatch {
                 candidates,
                 ..WriteHold::new(now_ms, self.rules, true)
             }),
-            StartRole::Replica => Phase::Settled,
+            StartRole::Replica => ConfirmationPhase::Settled,
         };
     }
 
     /// Records that REPLICAOF has set the role, which ends any hold.
     pub fn role_was_set(&mut self) {
-        if self.phase != Phase::Loading {
-            self.phase = Phase::Settled;
+        if self.phase != ConfirmationPhase::Loading {
+            self.phase = ConfirmationPhase::Settled;
             self.has_new_evidence = false;
             self.named_by.clear();
         }
@@ -266,7 +266,7 @@ impl SentinelWatch {
 
     /// Returns whether any Sentinel reports a different server as the master.
     pub fn has_successor(&self) -> bool {
-        self.notices().any(|notice| notice.verdict == RoleVerdict::Replica)
+        self.notices().any(|notice| notice.verdict == AssignedRole::Replica)
     }
 
     /// Records a Sentinel's new connection. `link` is this server's view of its endpoints.
@@ -287,7 +287,7 @@ impl SentinelWatch {
 
     /// Returns whether this server is a master whose role is not confirmed.
     pub fn is_unconfirmed(&self) -> bool {
-        matches!(self.phase, Phase::Unconfirmed(_))
+        matches!(self.phase, ConfirmationPhase::Unconfirmed(_))
     }
 
     /// Returns whether this server is monitored, but has recently heard from fewer Sentinels than an election needs.
@@ -322,8 +322,9 @@ impl SentinelWatch {
         self.has_new_evidence &= self.notices.values().any(|heard| heard.has_evidence);
         let is_replaceable = self.rules.is_some_and(|rules| rules.confirmations > 0 && rules.replicas > 0);
         if self.has_new_evidence && is_replaceable && self.supporters(now_ms) < self.confirmations() {
-            let is_unbroken = matches!(&self.phase, Phase::Unconfirmed(hold) if hold.has_held_all(now_ms));
-            self.phase = Phase::Unconfirmed(WriteHold::new(now_ms, self.rules, is_unbroken));
+            let is_unbroken =
+                matches!(&self.phase, ConfirmationPhase::Unconfirmed(hold) if hold.has_held_all(now_ms));
+            self.phase = ConfirmationPhase::Unconfirmed(WriteHold::new(now_ms, self.rules, is_unbroken));
             self.has_new_evidence = false;
         }
     }
@@ -332,7 +333,7 @@ impl SentinelWatch {
     fn supporters(&self, now_ms: i64) -> usize {
         let supports = |heard: &&ReceivedNotice| {
             let valid_ms = heard.notice.down_after_ms.clamp(NOTICE_PERIOD_MS, NOTICE_MS);
-            heard.notice.verdict == RoleVerdict::Master
+            heard.notice.verdict == AssignedRole::Master
                 && !heard.has_evidence
                 && now_ms - heard.at_ms <= valid_ms
         };
@@ -341,13 +342,13 @@ impl SentinelWatch {
 
     /// Returns the minimum number of Sentinels that can block an election.
     fn confirmations(&self) -> usize {
-        let blocking = |notice: &Notice| notice.sentinels.saturating_sub(notice.votes_needed) + 1;
+        let blocking = |notice: &SentinelNotice| notice.sentinels.saturating_sub(notice.votes_needed) + 1;
         self.notices().map(blocking).max().unwrap_or_default()
     }
 
     /// Records that the replica at `address` acknowledged or requested the replication stream at `at_ms`.
     pub fn replica_follows(&mut self, at_ms: i64, address: Address) {
-        let Phase::Unconfirmed(hold) = &mut self.phase else { return };
+        let ConfirmationPhase::Unconfirmed(hold) = &mut self.phase else { return };
         if hold.replicas_until_ms > 0 && at_ms - hold.since_ms >= FOLLOWS_MS {
             hold.followers.insert(address);
             if hold.followers.len() >= hold.expected_replicas {
@@ -358,21 +359,22 @@ impl SentinelWatch {
 
     /// Processes a Sentinel's notice. Returns the notice's link if this server has a connection with the same
     /// endpoints.
-    pub fn notice(&mut self, now_ms: i64, notice: Notice) -> Option<EndpointsDigest> {
+    pub fn notice(&mut self, now_ms: i64, notice: SentinelNotice) -> Option<EndpointsDigest> {
         self.notices.retain(|_, heard| now_ms - heard.at_ms <= NOTICE_MS);
         let last = self.notices.get(&notice.sentinel);
         let is_full = self.notices.len() >= NOTICES_MAX && last.is_none();
         // If this Sentinel's Pub/Sub connection has closed, ignore a notice that still names that connection. The
         // notice was sent before the Sentinel saw the close, which may have changed its verdict.
         let is_outdated = last.is_some_and(|last| last.has_evidence && last.notice.link == notice.link);
-        let is_stale = matches!(&self.phase, Phase::Unconfirmed(hold) if now_ms < hold.hears_from_ms);
-        if self.phase == Phase::Loading || is_full || is_outdated || is_stale {
+        let is_stale =
+            matches!(&self.phase, ConfirmationPhase::Unconfirmed(hold) if now_ms < hold.hears_from_ms);
+        if self.phase == ConfirmationPhase::Loading || is_full || is_outdated || is_stale {
             return None;
         }
         let verdict = notice.verdict;
         let link = notice.link;
         let awaits_loading = notice.awaits_loading;
-        if verdict != RoleVerdict::Replica && self.named_by.len() < NOTICES_MAX {
+        if verdict != AssignedRole::Replica && self.named_by.len() < NOTICES_MAX {
             self.named_by.insert(notice.sentinel.clone());
         }
         self.notices
@@ -383,9 +385,9 @@ impl SentinelWatch {
         // sentinel.conf reports too few Sentinels until it rediscovers its peers.
         let is_confirmed = self.supporters(now_ms) >= self.confirmations().max(self.inherited_confirmations);
         if is_confirmed {
-            self.phase = Phase::Settled;
-        } else if let Phase::Unconfirmed(hold) = &mut self.phase
-            && verdict != RoleVerdict::Master
+            self.phase = ConfirmationPhase::Settled;
+        } else if let ConfirmationPhase::Unconfirmed(hold) = &mut self.phase
+            && verdict != AssignedRole::Master
         {
             if awaits_loading {
                 hold.renewed_ms = now_ms;
@@ -419,11 +421,11 @@ impl SentinelWatch {
     }
 
     /// Returns the number of replicas that this restarted master is waiting for because one of them may have been
-    /// promoted, or 0 if it is not waiting. Reported as [`WatchState::awaited_replicas`].
+    /// promoted, or 0 if it is not waiting. Reported as [`MonitoredServerStatus::awaited_replicas`].
     pub fn awaited_replicas(&self, now_ms: i64) -> usize {
         match &self.phase {
-            Phase::Unconfirmed(hold) => hold.awaited_replicas(now_ms),
-            Phase::Loading | Phase::Settled => 0,
+            ConfirmationPhase::Unconfirmed(hold) => hold.awaited_replicas(now_ms),
+            ConfirmationPhase::Loading | ConfirmationPhase::Settled => 0,
         }
     }
 
@@ -438,11 +440,14 @@ impl SentinelWatch {
     /// writes as it would after a restart.
     pub fn note_service(&mut self, now_ms: i64, is_serving: bool) {
         self.served_ms.get_or_insert(now_ms);
-        if self.has_been_silent(now_ms) && self.phase != Phase::Loading {
+        if self.has_been_silent(now_ms) && self.phase != ConfirmationPhase::Loading {
             self.notices.clear();
             self.rules_ms = now_ms;
             let hold = WriteHold::new(now_ms, self.rules, false);
-            self.phase = Phase::Unconfirmed(WriteHold { hears_from_ms: now_ms + STALE_NOTICES_MS, ..hold });
+            self.phase = ConfirmationPhase::Unconfirmed(WriteHold {
+                hears_from_ms: now_ms + STALE_NOTICES_MS,
+                ..hold
+            });
         }
         if is_serving {
             self.served_ms = Some(now_ms);
@@ -458,10 +463,10 @@ impl SentinelWatch {
     /// Returns whether this master may have been replaced. The result is valid immediately after the process resumes,
     /// even before [`SentinelWatch::note_service`] starts the hold. Unreachable Sentinels alone do not count.
     pub fn may_be_replaced(&self, now_ms: i64) -> bool {
-        self.phase == Phase::Loading
+        self.phase == ConfirmationPhase::Loading
             || now_ms < self.holds_until_ms()
             || self.has_been_silent(now_ms)
-            || self.state(now_ms, None).role == RoleState::Replaced
+            || self.state(now_ms, None).role == MasterConfirmation::Replaced
     }
 
     /// Processes timeouts. `master_lost_data` is true while this replica refuses to sync from a master that has lost
@@ -469,12 +474,14 @@ impl SentinelWatch {
     pub fn tick(&mut self, now_ms: i64, master_lost_data: bool) {
         self.lost_data_since_ms = master_lost_data.then(|| self.lost_data_since_ms.unwrap_or(now_ms));
         match &self.phase {
-            Phase::Loading => return,
-            Phase::Unconfirmed(hold) if now_ms >= hold.limit_ms() => self.phase = Phase::Settled,
+            ConfirmationPhase::Loading => return,
+            ConfirmationPhase::Unconfirmed(hold) if now_ms >= hold.limit_ms() => {
+                self.phase = ConfirmationPhase::Settled
+            }
             _ => {}
         }
         self.hold_if_suspected(now_ms);
-        if self.phase == Phase::Settled && now_ms - self.rules_ms > FORGET_MS {
+        if self.phase == ConfirmationPhase::Settled && now_ms - self.rules_ms > FORGET_MS {
             self.rules = None;
         }
     }
@@ -487,8 +494,8 @@ impl SentinelWatch {
     /// Returns the time until which the server must accept no write, and start no full sync for a replica.
     pub fn holds_until_ms(&self) -> i64 {
         match &self.phase {
-            Phase::Unconfirmed(hold) => hold.until_ms(),
-            Phase::Loading | Phase::Settled => 0,
+            ConfirmationPhase::Unconfirmed(hold) => hold.until_ms(),
+            ConfirmationPhase::Loading | ConfirmationPhase::Settled => 0,
         }
     }
 
@@ -515,26 +522,27 @@ impl SentinelWatch {
 
     /// Returns the status to report to Sentinels, with defaults for the replication fields. `saved` contains the
     /// restart rules currently on disk.
-    pub fn state(&self, now_ms: i64, saved: Option<RestartRules>) -> WatchState {
+    pub fn state(&self, now_ms: i64, saved: Option<RestartRules>) -> MonitoredServerStatus {
         let sentinels = self.notices().map(|notice| notice.sentinels).max().unwrap_or_default();
         // If the role is settled, ignore Sentinels that have never named this server as master. They may not know of
         // its promotion yet.
-        let names_successor = |notice: &&Notice| {
-            notice.verdict == RoleVerdict::Replica
-                && (self.phase != Phase::Settled || self.named_by.contains(&notice.sentinel))
+        let names_successor = |notice: &&SentinelNotice| {
+            notice.verdict == AssignedRole::Replica
+                && (self.phase != ConfirmationPhase::Settled || self.named_by.contains(&notice.sentinel))
         };
         let is_replaced = self.notices().filter(names_successor).count()
             > (sentinels / 2).max(self.inherited_confirmations / 2);
         let (role, is_holding) = match &self.phase {
-            Phase::Loading => (RoleState::Unconfirmed, self.inherited_confirmations > 0),
-            Phase::Unconfirmed(hold) => {
-                let role = if is_replaced { RoleState::Replaced } else { RoleState::Unconfirmed };
+            ConfirmationPhase::Loading => (MasterConfirmation::Unconfirmed, self.inherited_confirmations > 0),
+            ConfirmationPhase::Unconfirmed(hold) => {
+                let role =
+                    if is_replaced { MasterConfirmation::Replaced } else { MasterConfirmation::Unconfirmed };
                 (role, hold.has_held_all(now_ms))
             }
-            Phase::Settled if is_replaced => (RoleState::Replaced, false),
-            Phase::Settled => (RoleState::Settled, false),
+            ConfirmationPhase::Settled if is_replaced => (MasterConfirmation::Replaced, false),
+            ConfirmationPhase::Settled => (MasterConfirmation::Settled, false),
         };
-        WatchState {
+        MonitoredServerStatus {
             role,
             is_holding,
             started_empty: false,
@@ -551,7 +559,7 @@ impl SentinelWatch {
         }
     }
 
-    fn notices(&self) -> impl Iterator<Item = &Notice> {
+    fn notices(&self) -> impl Iterator<Item = &SentinelNotice> {
         self.notices.values().map(|heard| &heard.notice)
     }
 }

@@ -2,7 +2,7 @@
 
 use acl::network;
 use foldhash::HashMap;
-use os::Shrink;
+use os::ShrinkIfSparse;
 use parking_lot::Mutex;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //! events, and accepts new events again.
 
 use crate::Session;
-use acl::{Acl, Denial, Reason, redacted_rules};
+use acl::{Acl, AclLogReason, Denial, redacted_rules};
 use arc_swap::ArcSwapOption;
 use command_table::Command;
 use command_table::secrets::{self, REDACTED, SecretArgs};
@@ -42,19 +42,19 @@ const MODE: u32 = 0o640;
 pub struct AuditLog {
     /// `None` if the audit log is off.
     file: ArcSwapOption<LogFile>,
-    queue: Arc<QueueCounters>,
+    queue: Arc<AuditQueueCounters>,
     /// The channel to the `audit` thread. Both are created when the audit log is first enabled.
-    to_thread: OnceLock<Sender<Message>>,
+    to_thread: OnceLock<Sender<AuditQueueMessage>>,
 }
 
 #[derive(Default)]
-struct QueueCounters {
+struct AuditQueueCounters {
     bytes: AtomicUsize,
     /// The number of events dropped since the queue overflowed. All events are dropped until this count is logged.
     lost: AtomicU64,
 }
 
-enum Message {
+enum AuditQueueMessage {
     Line(Arc<LogFile>, String),
     /// Marks the point at which the queue overflowed, and tells the thread to log the number of dropped events.
     Lost(Arc<LogFile>),
@@ -63,19 +63,20 @@ enum Message {
 }
 
 /// An event under construction: a JSON object without its closing brace.
-pub(crate) struct EventBuilder(String);
+pub(crate) struct AuditEventBuilder(String);
 
-impl EventBuilder {
-    fn new(name: &str) -> EventBuilder {
-        EventBuilder(format!("{{\"time\":\"{}\"", log::iso_timestamp(clock::now_ms()))).field("event", name)
+impl AuditEventBuilder {
+    fn new(name: &str) -> AuditEventBuilder {
+        AuditEventBuilder(format!("{{\"time\":\"{}\"", log::iso_timestamp(clock::now_ms())))
+            .field("event", name)
     }
 
-    fn of_client(name: &str, session: &Session, user: &[u8]) -> EventBuilder {
-        let event = EventBuilder::new(name).field("user", text(user)).field("client", &*session.peer);
+    fn of_client(name: &str, session: &Session, user: &[u8]) -> AuditEventBuilder {
+        let event = AuditEventBuilder::new(name).field("user", text(user)).field("client", &*session.peer);
         event.field("client_id", session.id)
     }
 
-    fn field(mut self, name: &str, value: impl Into<Value>) -> EventBuilder {
+    fn field(mut self, name: &str, value: impl Into<Value>) -> AuditEventBuilder {
         self.0 += &format!(",\"{name}\":{}", value.into());
         self
     }
@@ -103,7 +104,7 @@ impl AuditLog {
         if self.to_thread.get().is_none() {
             let (sender, receiver) = channel();
             let queue = self.queue.clone();
-            let write = move || Writer { queue, unwritten: 0, has_failed: false }.run(&receiver);
+            let write = move || AuditFileWriter { queue, unwritten: 0, has_failed: false }.run(&receiver);
             std::thread::Builder::new().name("audit".into()).spawn(write)?;
             // This cannot fail: the caller has exclusive access, so no other thread can have set `to_thread`.
             let _ = self.to_thread.set(sender);
@@ -120,17 +121,17 @@ impl AuditLog {
     /// Records the start of the server.
     pub fn started(&self) {
         self.record(|| {
-            let event = EventBuilder::new("start").field("pid", std::process::id());
+            let event = AuditEventBuilder::new("start").field("pid", std::process::id());
             event.field("version", os::BALAS_VERSION)
         });
     }
 
     /// Records the server's shutdown, and waits until everything is written.
     pub fn stopped(&self) {
-        self.record(|| EventBuilder::new("stop").field("pid", std::process::id()));
+        self.record(|| AuditEventBuilder::new("stop").field("pid", std::process::id()));
         let Some(to_thread) = self.to_thread.get() else { return };
         let (done, is_done) = channel();
-        if to_thread.send(Message::End(done)).is_ok() {
+        if to_thread.send(AuditQueueMessage::End(done)).is_ok() {
             // Ignore the result, which is always an error: the audit thread signals completion by closing the channel.
             let _ = is_done.recv_timeout(END_TIMEOUT);
         }
@@ -139,8 +140,8 @@ impl AuditLog {
     /// Records that a client has authenticated as `user`, or has tried to.
     pub fn login(&self, acl: &Acl, session: &Session, argv: Argv<'_>, user: &[u8], is_ok: bool) {
         self.record(|| {
-            let event =
-                EventBuilder::of_client("login", session, user).field("command", vec![text(argv.name())]);
+            let event = AuditEventBuilder::of_client("login", session, user)
+                .field("command", vec![text(argv.name())]);
             if is_ok {
                 return event.field("result", "ok");
             }
@@ -157,9 +158,9 @@ impl AuditLog {
 
     /// Records an ACL denial, as in ACL LOG. Failed logins go through `login` instead.
     pub fn denied(&self, session: &Session, command: &Command, argv: Argv<'_>, denial: &Denial) {
-        debug_assert_ne!(denial.reason, Reason::Auth);
+        debug_assert_ne!(denial.reason, AclLogReason::Auth);
         self.record(|| {
-            EventBuilder::of_client("denied", session, &denial.user)
+            AuditEventBuilder::of_client("denied", session, &denial.user)
                 .field("command", shown_args(command, argv))
                 .field("result", "denied")
                 .field("reason", denial.reason.into_str())
@@ -176,8 +177,8 @@ impl AuditLog {
         (command, argv): (&Command, Argv<'_>),
         result: &Result<(), ReplyError>,
     ) {
-        let event =
-            EventBuilder::of_client("command", session, user).field("command", shown_args(command, argv));
+        let event = AuditEventBuilder::of_client("command", session, user)
+            .field("command", shown_args(command, argv));
         let event = match result {
             Ok(()) => event.field("result", "ok"),
             // The error message might echo a password, so log only its code.
@@ -189,22 +190,22 @@ impl AuditLog {
         self.record_in(file, event);
     }
 
-    fn record(&self, event: impl FnOnce() -> EventBuilder) {
+    fn record(&self, event: impl FnOnce() -> AuditEventBuilder) {
         if let Some(file) = self.file() {
             self.record_in(&file, event());
         }
     }
 
     /// Appends an event to the queue.
-    fn record_in(&self, file: &Arc<LogFile>, event: EventBuilder) {
+    fn record_in(&self, file: &Arc<LogFile>, event: AuditEventBuilder) {
         let Some(to_thread) = self.to_thread.get() else { return };
         let line = event.line();
         let queue = &*self.queue;
         let message = if queue.lost.load(Relaxed) == 0 && queue.bytes.load(Relaxed) < QUEUE_BYTES_MAX {
             queue.bytes.fetch_add(line.len(), Relaxed);
-            Message::Line(file.clone(), line)
+            AuditQueueMessage::Line(file.clone(), line)
         } else if queue.lost.fetch_add(1, Relaxed) == 0 {
-            Message::Lost(file.clone())
+            AuditQueueMessage::Lost(file.clone())
         } else {
             return;
         };
@@ -214,27 +215,27 @@ impl AuditLog {
 }
 
 /// The thread that writes the file.
-struct Writer {
-    queue: Arc<QueueCounters>,
+struct AuditFileWriter {
+    queue: Arc<AuditQueueCounters>,
     /// The number of lost events not yet reported in the file.
     unwritten: u64,
     /// Whether the last write failed, in which case the file may end with a partial line.
     has_failed: bool,
 }
 
-impl Writer {
-    fn run(mut self, messages: &Receiver<Message>) {
+impl AuditFileWriter {
+    fn run(mut self, messages: &Receiver<AuditQueueMessage>) {
         for message in messages {
             match message {
-                Message::Line(file, line) => {
+                AuditQueueMessage::Line(file, line) => {
                     self.write(&file, &line, 1);
                     self.queue.bytes.fetch_sub(line.len(), Relaxed);
                 }
-                Message::Lost(file) => {
+                AuditQueueMessage::Lost(file) => {
                     self.unwritten += self.queue.lost.swap(0, Relaxed);
                     self.write(&file, "", 0);
                 }
-                Message::End(done) => drop(done),
+                AuditQueueMessage::End(done) => drop(done),
             }
         }
     }
@@ -243,7 +244,7 @@ impl Writer {
     fn write(&mut self, file: &LogFile, line: &str, events: u64) {
         let lost = match self.unwritten {
             0 => String::new(),
-            count => EventBuilder::new("lost").field("count", count).line(),
+            count => AuditEventBuilder::new("lost").field("count", count).line(),
         };
         let end_of_line = if self.has_failed { "\n" } else { "" };
         match file.write(format!("{end_of_line}{lost}{line}").as_bytes()) {

@@ -9,7 +9,7 @@ mod waiting;
 
 pub use waiting::WaitState;
 
-use crate::large_arguments::LargeInput;
+use crate::large_arguments::IncomingLargeArguments;
 use crate::master_link::MasterLink;
 use crate::uncommitted::UncommittedOutput;
 use crate::{AddressPermit, OutputBuffer, ReplicaFeed, Session, SessionFlags};
@@ -32,7 +32,7 @@ const BYTES_PER_COMMAND: u64 = 1024;
 pub struct Conn {
     socket: Socket,
     pub(crate) session: Box<Session>,
-    /// The connection's index in its thread's [`IoState`](crate::IoState), also used as its poll token.
+    /// The connection's index in its thread's [`ConnectionTable`](crate::ConnectionTable), also used as its poll token.
     pub(crate) token: usize,
     /// The query buffer: input that has been read but not yet executed.
     pub(crate) input: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct Conn {
     /// The parser state for the incomplete command at the start of `input`.
     pub(crate) progress: Option<Box<RequestParser>>,
     /// The large arguments of the first buffered command, which are stored outside `input`.
-    pub(crate) large: Option<Box<LargeInput>>,
+    pub(crate) large: Option<Box<IncomingLargeArguments>>,
     /// The output buffer: replies waiting for the socket to become writable, for an AOF write, or for replica
     /// acknowledgments.
     pub(crate) output: OutputBuffer,

@@ -16,7 +16,7 @@ use os::{Socket, log, write_some};
 use parking_lot::Mutex;
 use stats::ThreadStats;
 use std::io::{self, Write};
-use write_log::{Cursor, OffsetUnavailable, WriteLog};
+use write_log::{LogCursor, OffsetUnavailable, WriteLog};
 
 /// The maximum size of one write to the socket.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -25,7 +25,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 const RETRY_WRITE_BYTES: usize = 4 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FeedState {
+pub enum ReplicaFeedState {
     /// The snapshot has not begun.
     Waits,
     /// The snapshot is being written to a file.
@@ -44,15 +44,15 @@ pub enum FeedState {
 pub struct ReplicaFeed {
     /// The client ID of the connection.
     client: u64,
-    stream: Mutex<FeedInner>,
+    stream: Mutex<ReplicaFeedInner>,
 }
 
-struct FeedInner {
+struct ReplicaFeedInner {
     /// A second handle to the connection's socket, which lets any thread send.
     socket: Socket,
-    state: FeedState,
+    state: ReplicaFeedState,
     /// `None` before the snapshot and after closing.
-    cursor: Option<Cursor>,
+    cursor: Option<LogCursor>,
     /// The replica has loaded its snapshot.
     has_acknowledged: bool,
     /// Whether the last write to the socket was partial.
@@ -66,9 +66,9 @@ impl ReplicaFeed {
     reader!(client: u64);
 
     /// Creates a feed that resumes at `cursor` (partial resync), or waits for a snapshot if `cursor` is `None`.
-    pub fn new(client: u64, socket: Socket, cursor: Option<Cursor>) -> ReplicaFeed {
-        let state = if cursor.is_some() { FeedState::Online } else { FeedState::Waits };
-        let stream = FeedInner {
+    pub fn new(client: u64, socket: Socket, cursor: Option<LogCursor>) -> ReplicaFeed {
+        let state = if cursor.is_some() { ReplicaFeedState::Online } else { ReplicaFeedState::Waits };
+        let stream = ReplicaFeedInner {
             socket,
             state,
             cursor,
@@ -81,24 +81,24 @@ impl ReplicaFeed {
     }
 
     /// Sets the cursor to the offset of the snapshot.
-    pub fn start_snapshot(&self, cursor: Cursor, state: FeedState) {
+    pub fn start_snapshot(&self, cursor: LogCursor, state: ReplicaFeedState) {
         let mut stream = self.stream.lock();
-        if stream.state != FeedState::Closed {
+        if stream.state != ReplicaFeedState::Closed {
             stream.cursor = Some(cursor);
             stream.state = state;
         }
     }
 
-    pub fn set_state(&self, state: FeedState) {
+    pub fn set_state(&self, state: ReplicaFeedState) {
         let mut stream = self.stream.lock();
-        if stream.state != FeedState::Closed {
+        if stream.state != ReplicaFeedState::Closed {
             stream.state = state;
         }
         stream.begin_if_loaded();
     }
 
     /// Handles an acknowledgment, which shows that the replica has seen the snapshot's EOF marker. The acknowledgment
-    /// can arrive before the `snapshot` thread has set the state to [`FeedState::Marked`].
+    /// can arrive before the `snapshot` thread has set the state to [`ReplicaFeedState::Marked`].
     pub fn acknowledged(&self) {
         let mut stream = self.stream.lock();
         stream.has_acknowledged = true;
@@ -114,13 +114,13 @@ impl ReplicaFeed {
     /// shutting down cleanly. Omits the mark if the socket is full.
     pub fn end_with(&self, write_log: &WriteLog, mark: &[u8]) {
         let mut stream = self.stream.lock();
-        if stream.state == FeedState::Online
+        if stream.state == ReplicaFeedState::Online
             && stream.send(write_log, write_log.end()).is_ok()
             && !stream.is_full
         {
             // Ignore errors: without the mark, the replica just treats the disconnect as a crash.
             let _ = write_some(&mut stream.socket, mark);
-            stream.state = FeedState::Closed;
+            stream.state = ReplicaFeedState::Closed;
         }
     }
 
@@ -137,7 +137,7 @@ impl ReplicaFeed {
     /// Sends an empty line to a replica that waits for its snapshot, to show that the master is alive.
     pub fn keep_alive(&self) {
         let mut stream = self.stream.lock();
-        if matches!(stream.state, FeedState::Waits | FeedState::WaitsForFile) {
+        if matches!(stream.state, ReplicaFeedState::Waits | ReplicaFeedState::WaitsForFile) {
             // Ignore errors. If the socket is full, the replica is not reading, so a keepalive would not help.
             let _ = stream.socket.write(b"\n");
         }
@@ -152,7 +152,7 @@ impl ReplicaFeed {
             stats.output_limit_disconnections.add(1);
             return stream.close();
         }
-        if stream.state != FeedState::Online {
+        if stream.state != ReplicaFeedState::Online {
             return;
         }
         match stream.send(write_log, end) {
@@ -162,15 +162,15 @@ impl ReplicaFeed {
     }
 }
 
-impl FeedInner {
+impl ReplicaFeedInner {
     fn begin_if_loaded(&mut self) {
-        if self.state == FeedState::Marked && self.has_acknowledged {
-            self.state = FeedState::Online;
+        if self.state == ReplicaFeedState::Marked && self.has_acknowledged {
+            self.state = ReplicaFeedState::Online;
         }
     }
 
     fn close(&mut self) {
-        self.state = FeedState::Closed;
+        self.state = ReplicaFeedState::Closed;
         self.cursor = None;
         self.socket.shutdown();
     }
@@ -244,7 +244,7 @@ mod tests {
             while let Ok(bytes) = replica.read(&mut piece) {
                 received += bytes as u64;
             }
-            assert_eq!(stream.cursor.as_ref().map(Cursor::get), Some(received));
+            assert_eq!(stream.cursor.as_ref().map(LogCursor::get), Some(received));
             assert!(received < log.end() && stream.piece.capacity() <= PIECE_BYTES / 4);
         }
         while received < log.end() {

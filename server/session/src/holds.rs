@@ -14,7 +14,7 @@ pub const UNTIL_RELEASED: i64 = i64::MAX;
 
 /// The subsystem that requested a pause. Each owner has at most one hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::EnumCount)]
-pub enum HoldOwner {
+pub enum PauseOwner {
     ClientPause,
     /// FAILOVER or CLUSTER FAILOVER, while a replica catches up.
     Failover,
@@ -46,7 +46,7 @@ pub enum PauseScope {
 pub struct PauseHolds {
     /// A bitmask of the owners that have a hold. While the mask is zero, commands need not read the clock.
     owners: AtomicU8,
-    by_owner: [PauseHold; HoldOwner::COUNT],
+    by_owner: [PauseHold; PauseOwner::COUNT],
     /// Incremented whenever the set of slots paused for migration changes. The set itself is in the routing table.
     slot_changes: AtomicU64,
     /// If a hold has lasted too long, the reason for that hold. While this is set, writes fail instead of waiting.
@@ -68,7 +68,7 @@ pub struct PauseSummary {
     pub left_ms: i64,
 }
 
-impl HoldOwner {
+impl PauseOwner {
     fn bit(self) -> u8 {
         1 << self as u8
     }
@@ -114,14 +114,14 @@ impl PauseHolds {
     }
 
     /// Begins a hold. If the owner already has one, that hold can only be extended or widened.
-    pub fn hold(&self, owner: HoldOwner, scope: PauseScope, until_ms: i64) {
+    pub fn hold(&self, owner: PauseOwner, scope: PauseScope, until_ms: i64) {
         let hold = &self.by_owner[owner as usize];
         hold.scope.store(scope.max(hold.scope_at(clock::steady_ms())));
         hold.until_ms.fetch_max(until_ms, Relaxed);
         self.owners.fetch_or(owner.bit(), Relaxed);
     }
 
-    pub fn release(&self, owner: HoldOwner) {
+    pub fn release(&self, owner: PauseOwner) {
         if self.has(owner) {
             self.owners.fetch_and(!owner.bit(), Relaxed);
             self.shorten(owner, |hold| hold.until_ms.store(0, Relaxed));
@@ -129,12 +129,12 @@ impl PauseHolds {
     }
 
     /// Holds writes until further notice, or releases them.
-    pub fn set_writes_held(&self, owner: HoldOwner, is_held: bool) {
+    pub fn set_writes_held(&self, owner: PauseOwner, is_held: bool) {
         if is_held { self.hold(owner, PauseScope::Writes, UNTIL_RELEASED) } else { self.release(owner) }
     }
 
     /// Sets the time before which an owner's current and future holds have no effect.
-    pub fn defer(&self, owner: HoldOwner, from_ms: i64) {
+    pub fn defer(&self, owner: PauseOwner, from_ms: i64) {
         if self.by_owner[owner as usize].from_ms.load(Relaxed) != from_ms {
             self.shorten(owner, |hold| hold.from_ms.store(from_ms, Relaxed));
         }
@@ -142,7 +142,7 @@ impl PauseHolds {
 
     /// Changes a hold's start or end time. If this lifts the hold, wakes the IO threads to resume their waiting
     /// clients.
-    fn shorten(&self, owner: HoldOwner, change: impl FnOnce(&PauseHold)) {
+    fn shorten(&self, owner: PauseOwner, change: impl FnOnce(&PauseHold)) {
         let hold = &self.by_owner[owner as usize];
         let now_ms = clock::steady_ms();
         let before = hold.scope_at(now_ms);
@@ -153,17 +153,17 @@ impl PauseHolds {
     }
 
     /// Whether an owner has an unreleased hold, even one that has expired or is deferred.
-    pub fn has(&self, owner: HoldOwner) -> bool {
+    pub fn has(&self, owner: PauseOwner) -> bool {
         self.owners.load(Relaxed) & owner.bit() != 0
     }
 
     /// Whether `owner`'s hold is currently pausing commands.
-    pub fn is_in_effect(&self, owner: HoldOwner) -> bool {
+    pub fn is_in_effect(&self, owner: PauseOwner) -> bool {
         self.by_owner[owner as usize].scope_at(clock::steady_ms()) != PauseScope::Nothing
     }
 
     /// Whether the start time set by [`PauseHolds::defer`] is in the future.
-    pub fn is_deferred(&self, owner: HoldOwner) -> bool {
+    pub fn is_deferred(&self, owner: PauseOwner) -> bool {
         clock::steady_ms() < self.by_owner[owner as usize].from_ms.load(Relaxed)
     }
 
@@ -188,9 +188,9 @@ impl PauseHolds {
     pub fn summary(&self) -> PauseSummary {
         let now_ms = clock::steady_ms();
         let named = [
-            (HoldOwner::ClientPause, "client_pause"),
-            (HoldOwner::Failover, "failover_in_progress"),
-            (HoldOwner::Shutdown, "shutdown_in_progress"),
+            (PauseOwner::ClientPause, "client_pause"),
+            (PauseOwner::Failover, "failover_in_progress"),
+            (PauseOwner::Shutdown, "shutdown_in_progress"),
         ];
         let (scope, until_ms, owner, reason) = named
             .map(|(owner, reason)| {
@@ -200,7 +200,7 @@ impl PauseHolds {
             .into_iter()
             .max_by_key(|&(scope, until_ms, ..)| (scope, until_ms))
             .expect("there are owners");
-        let left_ms = if owner == HoldOwner::Shutdown { 0 } else { until_ms - now_ms };
+        let left_ms = if owner == PauseOwner::Shutdown { 0 } else { until_ms - now_ms };
         match scope {
             PauseScope::Nothing => PauseSummary { reason: "none", actions: "none", left_ms: 0 },
             PauseScope::Writes => PauseSummary { reason, actions: "write", left_ms },
@@ -216,19 +216,19 @@ mod tests {
     #[test]
     fn a_pause_ends_with_its_last_hold() {
         let holds = PauseHolds::new(Arc::default());
-        holds.defer(HoldOwner::Lease, i64::MAX);
-        holds.set_writes_held(HoldOwner::Lease, true);
+        holds.defer(PauseOwner::Lease, i64::MAX);
+        holds.set_writes_held(PauseOwner::Lease, true);
         assert_eq!(holds.scope(), PauseScope::Nothing);
-        holds.hold(HoldOwner::ClientPause, PauseScope::All, UNTIL_RELEASED);
-        holds.hold(HoldOwner::ClientPause, PauseScope::Writes, 0);
-        holds.set_writes_held(HoldOwner::Sentinels, true);
+        holds.hold(PauseOwner::ClientPause, PauseScope::All, UNTIL_RELEASED);
+        holds.hold(PauseOwner::ClientPause, PauseScope::Writes, 0);
+        holds.set_writes_held(PauseOwner::Sentinels, true);
         assert_eq!((holds.scope(), holds.summary().reason), (PauseScope::All, "client_pause"));
-        holds.release(HoldOwner::ClientPause);
+        holds.release(PauseOwner::ClientPause);
         assert_eq!((holds.scope(), holds.summary().reason), (PauseScope::Writes, "none"));
-        holds.defer(HoldOwner::Lease, 0);
-        holds.release(HoldOwner::Sentinels);
+        holds.defer(PauseOwner::Lease, 0);
+        holds.release(PauseOwner::Sentinels);
         assert_eq!(holds.scope(), PauseScope::Writes);
-        holds.release(HoldOwner::Lease);
+        holds.release(PauseOwner::Lease);
         assert_eq!(holds.scope(), PauseScope::Nothing);
     }
 }

@@ -1,21 +1,21 @@
 //! The connections of the IO threads.
 
-use crate::{Conn, Exclusive};
+use crate::{Conn, ExclusiveGuard};
 use foldhash::HashMap;
-use os::Shrink;
+use os::ShrinkIfSparse;
 use threads::ProvesExclusive;
 
-/// The connections of one IO thread, protected by that thread's lock in the exclusive-access [`Gate`](crate::Gate).
+/// The connections of one IO thread, protected by that thread's lock in the exclusive-access [`IoThreadGate`](crate::IoThreadGate).
 #[derive(Default)]
-pub struct IoState {
+pub struct ConnectionTable {
     /// The connections, indexed by poll token. An entry is `None` if it is free or its connection is being served.
     conns: Vec<Option<Box<Conn>>>,
     free: Vec<usize>,
     by_id: HashMap<u64, usize>,
 }
 
-impl IoState {
-    /// Assigns a token to a connection. The caller must then insert the connection with [`IoState::put`].
+impl ConnectionTable {
+    /// Assigns a token to a connection. The caller must then insert the connection with [`ConnectionTable::put`].
     pub fn reserve(&mut self, conn: &mut Conn) {
         conn.token = self.free.pop().unwrap_or_else(|| {
             self.conns.push(None);
@@ -84,14 +84,14 @@ impl IoState {
     }
 }
 
-/// Exclusive access for commands with the flag [`EXCLUSIVE`](command_table::Flags::EXCLUSIVE).
+/// Gives a command flagged `EXCLUSIVE` mutable access to the connections of every IO thread.
 pub trait ExclusiveAccess: ProvesExclusive {
     /// Returns the connections of all IO threads.
-    fn threads(&mut self) -> Vec<&mut IoState>;
+    fn threads(&mut self) -> Vec<&mut ConnectionTable>;
 }
 
-impl ExclusiveAccess for Exclusive<'_> {
-    fn threads(&mut self) -> Vec<&mut IoState> {
+impl ExclusiveAccess for ExclusiveGuard<'_> {
+    fn threads(&mut self) -> Vec<&mut ConnectionTable> {
         self.threads.iter_mut().map(|guard| &mut **guard).collect()
     }
 }

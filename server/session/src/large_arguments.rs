@@ -150,7 +150,7 @@ impl LargeArguments {
 
 /// The large arguments received so far for the first command in a connection's query buffer.
 #[derive(Default)]
-pub(crate) struct LargeInput {
+pub(crate) struct IncomingLargeArguments {
     pub(crate) whole: LargeArguments,
     arriving: Option<PartialArgument>,
 }
@@ -161,7 +161,7 @@ struct PartialArgument {
     at: usize,
 }
 
-impl LargeInput {
+impl IncomingLargeArguments {
     /// Begins receiving an argument of `len` bytes at request offset `at`.
     pub(crate) fn begin(&mut self, at: usize, len: usize) {
         self.arriving = Some(PartialArgument { bytes: Vec::new(), len, at });
@@ -253,11 +253,11 @@ mod tests {
     use os::Socket;
     use protocol::Argv;
     use protocol::reply::write_command;
-    use protocol::request::{Limits, ParseStep};
+    use protocol::request::{ParseOutcome, RequestLimits};
     use std::io::{Read, Write};
     use std::mem;
 
-    const LIMITS: Limits = Limits { bulk_max: 512 << 20, unauthenticated: false };
+    const LIMITS: RequestLimits = RequestLimits { bulk_max: 512 << 20, unauthenticated: false };
 
     fn connection() -> Conn {
         let (ours, _) = UnixStream::pair().expect("two sockets");
@@ -273,11 +273,11 @@ mod tests {
         let input = mem::take(&mut conn.input);
         let mut progress = conn.progress.take().unwrap_or_default();
         let mut at = 0;
-        while let ParseStep::Command { consumed } = progress.resume(&input[at..], &LIMITS).unwrap() {
+        while let ParseOutcome::Command { consumed } = progress.resume(&input[at..], &LIMITS).unwrap() {
             let bytes = &input[at..at + consumed];
             let large = conn.large.take().map(|large| large.whole).unwrap_or_default();
             large.mark(&mut progress.ranges);
-            assert_eq!(progress.resume(&input[at..], &LIMITS), Ok(ParseStep::Command { consumed }));
+            assert_eq!(progress.resume(&input[at..], &LIMITS), Ok(ParseOutcome::Command { consumed }));
             large.mark(&mut progress.ranges);
             let argv = Argv::new(bytes, &progress.ranges).with_large(&large);
             let mut whole = Vec::new();
@@ -365,7 +365,7 @@ mod tests {
     fn an_argument_is_read_up_to_its_end() {
         let (mut client, mut server) = std::os::unix::net::UnixStream::pair().expect("two sockets");
         let text: Vec<u8> = (0..AHEAD_BYTES + 70_000).map(|i| (i % 251) as u8).collect();
-        let mut input = LargeInput::default();
+        let mut input = IncomingLargeArguments::default();
         assert!(input.read_from(&server).is_none());
         input.begin(7, text.len());
         let mut parts = text.chunks(10_000);
@@ -401,7 +401,7 @@ mod tests {
 
     #[test]
     fn an_argument_is_known_by_its_place_in_memory() {
-        let mut input = LargeInput::default();
+        let mut input = IncomingLargeArguments::default();
         for (at, letter) in [(10, b'a'), (20, b'b')] {
             input.begin(at, LARGE_ARGUMENT_BYTES);
             assert_eq!(input.receive(&vec![letter; LARGE_ARGUMENT_BYTES + 1]), [letter]);

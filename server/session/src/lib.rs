@@ -6,12 +6,12 @@
 //!
 //! A [`Conn`] and its [`Session`] are modified only through `&mut`, by one of the following:
 //!
-//! - The IO thread whose [`IoState`] contains the connection. Commands get access only to the session.
-//! - A thread with [`Exclusive`] access, while all IO threads are stopped.
+//! - The IO thread whose [`ConnectionTable`] contains the connection. Commands get access only to the session.
+//! - A thread with [`ExclusiveGuard`] access, while all IO threads are stopped.
 //! - Before an IO thread takes it over: the acceptor or replication thread that created it, or a thread that replies
 //!   BUSY during a slow script.
 //!
-//! All other threads post [`Mail`]. Only a replica's [`ReplicaFeed`] and the [WATCH flag](Session::watch_flag) are shared.
+//! All other threads post [`IoThreadMessage`]. Only a replica's [`ReplicaFeed`] and the [WATCH flag](Session::watch_flag) are shared.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 #[macro_use]
@@ -46,19 +46,21 @@ pub use audit::{AuditLog, check_audit_file};
 pub use client_type::{ClientType, has_memory_limit};
 pub use conn::{Conn, REPLIES_BYTES, SMALL_REPLIES_BYTES, WaitState};
 pub use debugger::{Debugger, DebuggerAction};
-pub use feed::{FeedState, ReplicaFeed};
-pub use holds::{HoldOwner, PauseHolds, PauseScope, UNTIL_RELEASED};
-pub use io_state::{ExclusiveAccess, IoState};
+pub use feed::{ReplicaFeed, ReplicaFeedState};
+pub use holds::{PauseHolds, PauseOwner, PauseScope, UNTIL_RELEASED};
+pub use io_state::{ConnectionTable, ExclusiveAccess};
 pub use large_arguments::LargeArguments;
-pub use mail::{Delivery, Invalidation, Mail, Reassignment};
+pub use mail::{InvalidationMessage, IoThreadMessage, PubSubDelivery, ReassignmentRequest};
 pub use mailboxes::Mailboxes;
 pub use memory::ClientMemory;
-pub use monitor::{Monitors, append_quoted};
+pub use monitor::{MonitorClients, append_quoted};
 pub use output::{OutputBuffer, SharedString};
 pub use queue::{CommandQueue, MultiState, QueuedCommand};
-pub use receipt::{Receipt, Receipts};
-pub use request::{ConnRequest, ReplicaHandshake};
-pub use session::{ClientMode, CommandFailure, JsonEvidence, ReplyMode, Session, SessionFlags, Waiter};
+pub use receipt::{InvalidationReceipt, InvalidationReceipts};
+pub use request::{DeferredConnAction, ReplicaHandshake};
+pub use session::{
+    BlockedCommand, ClientMode, CommandFailure, JsonDialectEvidence, ReplyMode, Session, SessionFlags,
+};
 pub use subscriptions::{SubscriptionKind, Subscriptions};
 pub use tracking::{CachingMode, TrackingOptions};
 pub use uncommitted::CommitTicket;
@@ -71,15 +73,15 @@ use std::sync::Arc;
 pub struct SharedHandles {
     pub config: Arc<config::Config>,
     pub stats: Arc<stats::Stats>,
-    pub gate: Arc<Gate>,
+    pub gate: Arc<IoThreadGate>,
     pub mailboxes: Arc<Mailboxes>,
 }
 
 /// The mailbox of an IO thread.
-pub type Mailbox = threads::Mailbox<Mail>;
+pub type Mailbox = threads::Mailbox<IoThreadMessage>;
 
 /// One lock per IO thread, each protecting that thread's connections. Holding all of them gives exclusive access.
-pub type Gate = threads::Gate<IoState>;
+pub type IoThreadGate = threads::IoThreadGate<ConnectionTable>;
 
 /// Exclusive access to the connections of all IO threads.
-pub type Exclusive<'a> = threads::Exclusive<'a, IoState>;
+pub type ExclusiveGuard<'a> = threads::ExclusiveGuard<'a, ConnectionTable>;

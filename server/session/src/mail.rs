@@ -1,21 +1,21 @@
 //! The messages between threads.
 
 use crate::output::{OutputBuffer, SharedString};
-use crate::receipt::{Receipt, Receipts};
+use crate::receipt::{InvalidationReceipt, InvalidationReceipts};
 use crate::subscriptions::SubscriptionKind;
 use crate::uncommitted::CommitTicket;
 use crate::{Conn, Session};
 use keyspace::SharedObject;
 use os::work_memory::{MemoryCharge, QUEUED};
-use protocol::Resp;
+use protocol::RespVersion;
 use std::sync::{Arc, Weak};
 
 /// A message to an IO thread.
-pub enum Mail {
+pub enum IoThreadMessage {
     /// A new connection for this thread.
     Connection(Box<Conn>),
     /// Asks the thread to move connections to other threads after its batch.
-    Reassign(Reassignment),
+    Reassign(ReassignmentRequest),
     /// Wakes the thread, because it has work left or one of its waiting clients may be able to continue.
     Wake,
     /// Another thread has moved the client's connection to the receiving thread.
@@ -26,21 +26,21 @@ pub enum Mail {
     /// the key, such as XREADGROUP.
     KeyReady { db: usize, key: Box<[u8]> },
     /// A Pub/Sub message. The clients in `served` have received it already.
-    Deliver { delivery: Box<Delivery>, served: Vec<u64> },
+    Deliver { delivery: Box<PubSubDelivery>, served: Vec<u64> },
     /// A shard channel has moved to another node, so the subscriptions of these clients end.
     ShardChannelGone { name: Arc<[u8]>, clients: Arc<Vec<u64>> },
     /// Output that is not a reply, such as an acknowledgment.
     Push { client: u64, bytes: Vec<u8> },
     /// An invalidation message for a client with client-side caching.
-    Invalidate { client: u64, invalidation: Invalidation },
+    Invalidate { client: u64, invalidation: InvalidationMessage },
     /// An invalidation message for the target of CLIENT TRACKING REDIRECT. `origin` is the tracking client's ID and
     /// thread.
-    Redirected { client: u64, origin: (u64, usize), keys: Arc<[u8]>, receipts: Receipts },
+    Redirected { client: u64, origin: (u64, usize), keys: Arc<[u8]>, receipts: InvalidationReceipts },
     /// Asks the thread to send its pending invalidations to the clients that track in BCAST mode.
     Broadcast,
-    /// Sent before a blocked client's reply, which must wait until this [`Receipt`] confirms that the command's
+    /// Sent before a blocked client's reply, which must wait until this [`InvalidationReceipt`] confirms that the command's
     /// invalidation messages were sent.
-    AwaitReceipt { client: u64, receipt: Weak<Receipt> },
+    AwaitReceipt { client: u64, receipt: Weak<InvalidationReceipt> },
     /// The invalidation messages for the client's writes have been sent, so its replies can follow.
     Confirmed { client: u64 },
     /// The client's CLIENT TRACKING REDIRECT target has disconnected.
@@ -64,26 +64,26 @@ pub enum Mail {
     ReleaseMemory(Arc<dyn Send + Sync>),
 }
 
-impl Mail {
+impl IoThreadMessage {
     /// Creates a message that unblocks a client with a reply that does not depend on any key.
-    pub fn unblock(client: u64, reply: Vec<u8>) -> Mail {
-        Mail::Unblock { client, reply, write_offset: None, ticket: CommitTicket::default() }
+    pub fn unblock(client: u64, reply: Vec<u8>) -> IoThreadMessage {
+        IoThreadMessage::Unblock { client, reply, write_offset: None, ticket: CommitTicket::default() }
     }
 
     /// Returns the client that the message is for, if it is for exactly one.
     #[inline]
     pub fn client(&self) -> Option<u64> {
         match *self {
-            Mail::Arrived { client }
-            | Mail::Unblock { client, .. }
-            | Mail::Push { client, .. }
-            | Mail::Invalidate { client, .. }
-            | Mail::Redirected { client, .. }
-            | Mail::AwaitReceipt { client, .. }
-            | Mail::Confirmed { client }
-            | Mail::RedirectBroke { client, .. }
-            | Mail::Monitored { client, .. }
-            | Mail::Kill { client } => Some(client),
+            IoThreadMessage::Arrived { client }
+            | IoThreadMessage::Unblock { client, .. }
+            | IoThreadMessage::Push { client, .. }
+            | IoThreadMessage::Invalidate { client, .. }
+            | IoThreadMessage::Redirected { client, .. }
+            | IoThreadMessage::AwaitReceipt { client, .. }
+            | IoThreadMessage::Confirmed { client }
+            | IoThreadMessage::RedirectBroke { client, .. }
+            | IoThreadMessage::Monitored { client, .. }
+            | IoThreadMessage::Kill { client } => Some(client),
             _ => None,
         }
     }
@@ -92,7 +92,7 @@ impl Mail {
 /// A request to move connections to other threads. A parked (inactive) thread becomes active again when it receives
 /// connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reassignment {
+pub enum ReassignmentRequest {
     /// The thread hands thread `to` connections that account for `percent` percent of its load.
     Share { to: usize, percent: u64 },
     /// The thread spreads all its connections over the first `threads` threads, and parks if it is not one of them.
@@ -101,7 +101,7 @@ pub enum Reassignment {
 
 /// A Pub/Sub message for the subscribers on one thread.
 #[derive(Clone)]
-pub struct Delivery {
+pub struct PubSubDelivery {
     pub thread: usize,
     pub clients: Arc<Vec<u64>>,
     pub space: SubscriptionKind,
@@ -117,11 +117,11 @@ pub struct Delivery {
     pub ticket: CommitTicket,
 }
 
-impl Delivery {
+impl PubSubDelivery {
     /// Excludes the memory of the message and its mailbox entry from `maxmemory`.
     pub fn charge(&mut self) {
         let message_bytes = self.message.unshared_bytes() + size_of::<keyspace::Object>();
-        self.charge.set(message_bytes + size_of::<Delivery>() + 3 * size_of::<Mail>());
+        self.charge.set(message_bytes + size_of::<PubSubDelivery>() + 3 * size_of::<IoThreadMessage>());
     }
 
     /// Appends the message to `out` if the client is still subscribed.
@@ -150,31 +150,31 @@ impl Delivery {
 }
 
 /// Returns the RESP type byte of a Pub/Sub message: array in RESP2, push in RESP3.
-fn first_byte(resp: Resp) -> u8 {
-    if resp == Resp::V3 { b'>' } else { b'*' }
+fn first_byte(resp: RespVersion) -> u8 {
+    if resp == RespVersion::V3 { b'>' } else { b'*' }
 }
 
 /// An invalidation message.
 #[derive(Clone)]
-pub struct Invalidation {
+pub struct InvalidationMessage {
     /// The keys as a RESP array; `None` means that all keys are invalid.
     pub keys: Option<Arc<[u8]>>,
     /// In BCAST mode, the individual keys, so that they can be filtered by ACL. The client never read these keys and
     /// may lack permission to see them.
     pub unread: Option<Arc<Vec<Arc<[u8]>>>>,
-    pub receipts: Receipts,
+    pub receipts: InvalidationReceipts,
     _charge: MemoryCharge,
 }
 
-impl Invalidation {
+impl InvalidationMessage {
     pub fn new(
         keys: Option<Arc<[u8]>>,
         unread: Option<Arc<Vec<Arc<[u8]>>>>,
-        receipts: Receipts,
-    ) -> Invalidation {
+        receipts: InvalidationReceipts,
+    ) -> InvalidationMessage {
         /// The mailbox entry, doubled to allow for spare capacity, plus allocation headers.
-        const OVERHEAD_BYTES: usize = 2 * size_of::<Mail>() + 64;
+        const OVERHEAD_BYTES: usize = 2 * size_of::<IoThreadMessage>() + 64;
         let key_bytes = keys.as_ref().map_or(0, |keys| keys.len()) * (1 + usize::from(unread.is_some()));
-        Invalidation { keys, unread, receipts, _charge: QUEUED.charge(OVERHEAD_BYTES + key_bytes) }
+        InvalidationMessage { keys, unread, receipts, _charge: QUEUED.charge(OVERHEAD_BYTES + key_bytes) }
     }
 }

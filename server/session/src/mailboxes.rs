@@ -3,11 +3,11 @@
 //! A sender addresses a client by its last known thread. If the connection has since moved, the message is routed to
 //! its current thread. Messages to one client stay in order during a move.
 
-use crate::Delivery;
-use crate::receipt::{Receipt, ReceiptNotifier};
-use crate::{Conn, Mail, Mailbox, Session};
+use crate::PubSubDelivery;
+use crate::receipt::{InvalidationReceipt, ReceiptNotifier};
+use crate::{Conn, IoThreadMessage, Mailbox, Session};
 use foldhash::{HashMap, HashSet};
-use os::Shrink;
+use os::ShrinkIfSparse;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -37,19 +37,19 @@ impl Default for Mailboxes {
 
 impl ReceiptNotifier for Mailboxes {
     fn confirm(&self, thread: usize, client: u64) {
-        self.post(thread, Mail::Confirmed { client });
+        self.post(thread, IoThreadMessage::Confirmed { client });
     }
 }
 
 impl Mailboxes {
-    pub fn new_receipt(self: &Arc<Self>, session: &Session) -> Arc<Receipt> {
-        Arc::new(Receipt { to: self.clone(), client: session.id, thread: session.thread })
+    pub fn new_receipt(self: &Arc<Self>, session: &Session) -> Arc<InvalidationReceipt> {
+        Arc::new(InvalidationReceipt { to: self.clone(), client: session.id, thread: session.thread })
     }
 
     /// Returns a client's receipt, creating one if needed. A receipt holds back the client's replies until the
     /// invalidation messages for its writes have been sent. Returns `None` for the master and the AOF, which get no
     /// replies.
-    pub fn receipt_of(self: &Arc<Self>, session: &mut Session) -> Option<Arc<Receipt>> {
+    pub fn receipt_of(self: &Arc<Self>, session: &mut Session) -> Option<Arc<InvalidationReceipt>> {
         if session.must_obey() {
             return None;
         }
@@ -73,25 +73,25 @@ impl Mailboxes {
         self.last_client_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub fn post(&self, thread: usize, mail: Mail) {
+    pub fn post(&self, thread: usize, mail: IoThreadMessage) {
         let Some(client) = mail.client() else { return self.post_to(thread, mail) };
         let moved = self.moved.read();
         self.post_to(moved.get(&client).copied().unwrap_or(thread), mail);
     }
 
-    fn post_to(&self, thread: usize, mail: Mail) {
+    fn post_to(&self, thread: usize, mail: IoThreadMessage) {
         if let Some(mailbox) = self.by_thread[thread].get() {
             mailbox.post(mail);
         }
     }
 
-    /// Sends a message to all active threads. `Mail::ReleaseMemory` also goes to parked threads.
-    pub fn post_all(&self, mail: impl Fn() -> Mail) {
+    /// Sends a message to all active threads. `IoThreadMessage::ReleaseMemory` also goes to parked threads.
+    pub fn post_all(&self, mail: impl Fn() -> IoThreadMessage) {
         let _no_moves = self.moved.read();
         let in_use = self.in_use.load(Ordering::Relaxed);
         for (thread, mailbox) in self.by_thread.iter().map_while(OnceLock::get).enumerate() {
             let mail = mail();
-            if thread >= in_use && !matches!(mail, Mail::ReleaseMemory(_)) {
+            if thread >= in_use && !matches!(mail, IoThreadMessage::ReleaseMemory(_)) {
                 break;
             }
             mailbox.post(mail);
@@ -101,7 +101,7 @@ impl Mailboxes {
     /// Wakes all active threads, so that they recheck their waiting clients.
     pub fn wake_all(&self) {
         for thread in 0..self.in_use.load(Ordering::Relaxed) {
-            self.post_to(thread, Mail::Wake);
+            self.post_to(thread, IoThreadMessage::Wake);
         }
     }
 
@@ -109,16 +109,19 @@ impl Mailboxes {
     ///
     /// Requires: no connection has changed threads since `deliveries` was built. A move takes every IO thread's lock in
     /// the
-    /// [`Gate`](crate::Gate), so holding any one of those locks ensures this.
-    pub fn deliver(&self, deliveries: Vec<Delivery>) {
+    /// [`IoThreadGate`](crate::IoThreadGate), so holding any one of those locks ensures this.
+    pub fn deliver(&self, deliveries: Vec<PubSubDelivery>) {
         for delivery in deliveries {
-            self.post_to(delivery.thread, Mail::Deliver { delivery: Box::new(delivery), served: Vec::new() });
+            self.post_to(
+                delivery.thread,
+                IoThreadMessage::Deliver { delivery: Box::new(delivery), served: Vec::new() },
+            );
         }
     }
 
-    /// Like [`Mailboxes::deliver`], for a caller that holds no `Gate` lock. `address` builds the deliveries, and no
+    /// Like [`Mailboxes::deliver`], for a caller that holds no `IoThreadGate` lock. `address` builds the deliveries, and no
     /// connection can move while it runs.
-    pub fn address_and_deliver(&self, address: impl FnOnce(&mut Vec<Delivery>)) {
+    pub fn address_and_deliver(&self, address: impl FnOnce(&mut Vec<PubSubDelivery>)) {
         let _no_moves = self.moved.read();
         let mut deliveries = Vec::new();
         address(&mut deliveries);
@@ -130,7 +133,7 @@ impl Mailboxes {
     pub fn deliver_posted(&self, session: &mut Session, out: &mut Vec<u8>) {
         let Some(mailbox) = self.by_thread[session.thread].get() else { return };
         mailbox.inspect(|mail| {
-            if let Mail::Deliver { delivery, served } = mail
+            if let IoThreadMessage::Deliver { delivery, served } = mail
                 && delivery.clients.contains(&session.id)
                 && !served.contains(&session.id)
             {
@@ -144,8 +147,8 @@ impl Mailboxes {
     /// Removes the new connections from the mailbox of a thread that is busy.
     pub fn take_connections(&self, thread: usize, mut take: impl FnMut(Box<Conn>)) {
         let Some(mailbox) = self.by_thread[thread].get() else { return };
-        for mail in mailbox.take_where(|mail| matches!(mail, Mail::Connection(_))) {
-            if let Mail::Connection(conn) = mail {
+        for mail in mailbox.take_where(|mail| matches!(mail, IoThreadMessage::Connection(_))) {
+            if let IoThreadMessage::Connection(conn) = mail {
                 take(conn);
             }
         }
@@ -155,20 +158,22 @@ impl Mailboxes {
     /// dropped.
     ///
     /// Requires: called by thread `from`, between batches.
-    pub fn begin_moves<'a>(&'a self, _: ExclusiveProof<'_>, from: usize) -> MoveGuard<'a> {
+    pub fn begin_moves<'a>(&'a self, _: ExclusiveProof<'_>, from: usize) -> ConnectionMoveGuard<'a> {
         let moved = self.moved.write();
         let source = self.by_thread[from].get().expect("the thread was started");
         let mut staying = HashSet::default();
         source.inspect(|mail| match mail {
             // Keep these clients on this thread. `Kill` and `Unblock` may have been sent to all threads, so forwarding
             // them could deliver them twice.
-            Mail::Kill { client } | Mail::Unblock { client, .. } | Mail::Arrived { client } => {
+            IoThreadMessage::Kill { client }
+            | IoThreadMessage::Unblock { client, .. }
+            | IoThreadMessage::Arrived { client } => {
                 staying.insert(*client);
             }
-            Mail::ShardChannelGone { clients, .. } => staying.extend(clients.iter()),
+            IoThreadMessage::ShardChannelGone { clients, .. } => staying.extend(clients.iter()),
             _ => {}
         });
-        MoveGuard { mailboxes: self, source, moved, staying, targets: HashMap::default() }
+        ConnectionMoveGuard { mailboxes: self, source, moved, staying, targets: HashMap::default() }
     }
 
     /// Removes the routing entry of a connection that is being closed.
@@ -182,7 +187,7 @@ impl Mailboxes {
 }
 
 /// A guard for moving connections away from one thread. Dropping it forwards their unread messages.
-pub struct MoveGuard<'a> {
+pub struct ConnectionMoveGuard<'a> {
     mailboxes: &'a Mailboxes,
     source: &'a Mailbox,
     moved: RwLockWriteGuard<'a, HashMap<u64, usize>>,
@@ -192,7 +197,7 @@ pub struct MoveGuard<'a> {
     targets: HashMap<u64, usize>,
 }
 
-impl MoveGuard<'_> {
+impl ConnectionMoveGuard<'_> {
     /// Whether a connection can be moved now.
     pub fn allows(&self, conn: &Conn) -> bool {
         conn.is_movable() && !self.staying.contains(&conn.session.id)
@@ -205,11 +210,11 @@ impl MoveGuard<'_> {
         conn.has_moved = true;
         self.moved.insert(client, to);
         self.targets.insert(client, to);
-        self.mailboxes.post_to(to, Mail::Arrived { client });
+        self.mailboxes.post_to(to, IoThreadMessage::Arrived { client });
     }
 
     /// Splits a Pub/Sub delivery, and forwards the moving subscribers' share to their new threads.
-    fn divide(&self, delivery: &mut Delivery, served: &[u64]) {
+    fn divide(&self, delivery: &mut PubSubDelivery, served: &[u64]) {
         let mut by_thread: BTreeMap<usize, Vec<u64>> = BTreeMap::new();
         for &client in delivery.clients.iter() {
             let thread = self.targets.get(&client).copied().unwrap_or(delivery.thread);
@@ -217,19 +222,20 @@ impl MoveGuard<'_> {
         }
         delivery.clients = Arc::new(by_thread.remove(&delivery.thread).unwrap_or_default());
         for (thread, clients) in by_thread {
-            let delivery = Box::new(Delivery { thread, clients: Arc::new(clients), ..delivery.clone() });
-            self.mailboxes.post_to(thread, Mail::Deliver { delivery, served: served.to_vec() });
+            let delivery =
+                Box::new(PubSubDelivery { thread, clients: Arc::new(clients), ..delivery.clone() });
+            self.mailboxes.post_to(thread, IoThreadMessage::Deliver { delivery, served: served.to_vec() });
         }
     }
 }
 
-impl Drop for MoveGuard<'_> {
+impl Drop for ConnectionMoveGuard<'_> {
     fn drop(&mut self) {
         let mut unread = Vec::new();
         let mut kept = Vec::new();
         self.source.take(&mut unread);
         for mut mail in unread {
-            if let Mail::Deliver { delivery, served } = &mut mail {
+            if let IoThreadMessage::Deliver { delivery, served } = &mut mail {
                 self.divide(delivery, served);
             }
             match mail.client().and_then(|client| self.targets.get(&client)) {

@@ -2,7 +2,7 @@
 
 use crate::LargeArguments;
 use protocol::json_rules::{self, SemanticsMark};
-use write_log::{Audience, RangeHandling, WriteLog};
+use write_log::{LogAudience, RangeHandling, WriteLog};
 
 /// The capacity to which the transaction buffer shrinks after use.
 const KEPT_BYTES: usize = 64 * 1024;
@@ -75,7 +75,7 @@ impl MasterLink {
             log.append_transient(&self.held);
         } else {
             let parts =
-                self.unstored.iter().map(|range| (range.clone(), RangeHandling::For(Audience::Replicas)));
+                self.unstored.iter().map(|range| (range.clone(), RangeHandling::For(LogAudience::Replicas)));
             log.append_stream_parts(&self.held, parts);
         }
         self.unstored.clear();

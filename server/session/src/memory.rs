@@ -11,7 +11,7 @@
 
 use crate::ClientType;
 use crate::subscriptions::SubscriptionKind;
-use crate::{Conn, IoState, Session};
+use crate::{Conn, ConnectionTable, Session};
 use crossbeam_utils::CachePadded;
 use stats::Counter;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -124,7 +124,7 @@ impl ClientMemory {
         self.threads[..self.started.load(Relaxed)].iter()
     }
 
-    /// Remeasures a connection of `thread`. Requires: the caller holds that thread's lock in the [`Gate`](crate::Gate),
+    /// Remeasures a connection of `thread`. Requires: the caller holds that thread's lock in the [`IoThreadGate`](crate::IoThreadGate),
     /// so each account has a single writer.
     pub fn count(&self, thread: usize, conn: &mut Conn) {
         let counts = matches!(ClientType::of(&conn.session), ClientType::Normal | ClientType::Pubsub);
@@ -158,7 +158,7 @@ impl ClientMemory {
     }
 
     /// Remeasures all connections of a thread, and records the largest buffer sizes for the current second.
-    pub fn count_all(&self, thread: usize, state: &mut IoState, now_ms: i64) {
+    pub fn count_all(&self, thread: usize, state: &mut ConnectionTable, now_ms: i64) {
         let mut input_max = 0;
         let mut output_max = 0;
         for (_, conn) in state.iter_mut() {

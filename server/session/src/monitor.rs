@@ -1,28 +1,28 @@
 //! MONITOR: sends all commands to clients that have requested them.
 
-use crate::{Mail, Session, SessionFlags};
+use crate::{IoThreadMessage, Session, SessionFlags};
 use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 #[derive(Default)]
-pub struct Monitors {
+pub struct MonitorClients {
     /// The client IDs, with their threads.
     clients: RwLock<Vec<(u64, usize)>>,
     is_any: AtomicBool,
 }
 
-impl Monitors {
+impl MonitorClients {
     #[inline]
     pub fn is_any(&self) -> bool {
         self.is_any.load(Relaxed)
     }
 
     /// Sends `line` to every monitor.
-    pub fn send(&self, post: impl Fn(usize, Mail), line: Vec<u8>) {
+    pub fn send(&self, post: impl Fn(usize, IoThreadMessage), line: Vec<u8>) {
         let bytes: Arc<[u8]> = line.into();
         for &(client, thread) in self.clients.read().iter() {
-            post(thread, Mail::Monitored { client, bytes: bytes.clone() });
+            post(thread, IoThreadMessage::Monitored { client, bytes: bytes.clone() });
         }
     }
 

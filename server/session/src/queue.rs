@@ -7,25 +7,25 @@
 //! ```
 
 use crate::large_arguments::LargeArguments;
-use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
+use command_table::{Command, CommandSlots, DbSlot, Flags, collect_slots};
 use protocol::args::{ArgRange, large_range};
 use protocol::{Argv, Slot};
 use std::cell::Cell;
 
 #[derive(Default)]
 pub struct CommandQueue {
-    commands: Vec<Entry>,
+    commands: Vec<CommandQueueEntry>,
     ranges: Vec<ArgRange>,
     bytes: Vec<u8>,
     large: LargeArguments,
 }
 
-struct Entry {
+struct CommandQueueEntry {
     command: &'static Command,
     bytes_at: usize,
     ranges_at: usize,
     argc: u32,
-    target: SlotTarget,
+    target: CommandSlots,
 }
 
 /// A command of a [`CommandQueue`].
@@ -33,7 +33,7 @@ struct Entry {
 pub struct QueuedCommand<'a> {
     pub command: &'static Command,
     pub argv: Argv<'a>,
-    pub target: SlotTarget,
+    pub target: CommandSlots,
 }
 
 impl CommandQueue {
@@ -42,7 +42,7 @@ impl CommandQueue {
         &mut self,
         command: &'static Command,
         argv: Argv<'_>,
-        target: SlotTarget,
+        target: CommandSlots,
         large: Option<&LargeArguments>,
     ) {
         let (bytes_at, ranges_at) = (self.bytes.len(), self.ranges.len());
@@ -51,7 +51,7 @@ impl CommandQueue {
             Some(large) => self.push_large(argv, large),
         }
         let argc = (self.ranges.len() - ranges_at) as u32;
-        self.commands.push(Entry { command, bytes_at, ranges_at, argc, target });
+        self.commands.push(CommandQueueEntry { command, bytes_at, ranges_at, argc, target });
     }
 
     #[cold]
@@ -101,7 +101,7 @@ impl CommandQueue {
 
     /// Returns the memory usage of the queued commands in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.commands.len() * size_of::<Entry>()
+        self.commands.len() * size_of::<CommandQueueEntry>()
             + self.ranges.len() * size_of::<ArgRange>()
             + self.bytes.len()
             + self.large.total_bytes()
@@ -187,9 +187,9 @@ impl MultiState {
         self.places.clear();
         for QueuedCommand { command, argv, target } in self.queue.iter() {
             match target {
-                SlotTarget::None => {}
-                SlotTarget::One(slot) => self.places.push((db, slot)),
-                SlotTarget::Keys => collect_slots(command, argv, db, &mut self.places),
+                CommandSlots::None => {}
+                CommandSlots::One(slot) => self.places.push((db, slot)),
+                CommandSlots::Keys => collect_slots(command, argv, db, &mut self.places),
             }
         }
         self.places.extend(watched.iter().map(|(db, key)| (*db, Slot::of(key))));

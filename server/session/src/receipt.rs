@@ -14,13 +14,13 @@ pub(crate) trait ReceiptNotifier: Send + Sync {
 }
 
 /// Holds back a client's output until dropped.
-pub struct Receipt {
+pub struct InvalidationReceipt {
     pub(crate) to: Arc<dyn ReceiptNotifier>,
     pub(crate) client: u64,
     pub(crate) thread: usize,
 }
 
-impl Drop for Receipt {
+impl Drop for InvalidationReceipt {
     fn drop(&mut self) {
         self.to.confirm(self.thread, self.client);
     }
@@ -28,4 +28,4 @@ impl Drop for Receipt {
 
 /// The receipts of the clients whose writes caused an invalidation message. They must be kept until the message is
 /// sent.
-pub type Receipts = Option<Arc<[Arc<Receipt>]>>;
+pub type InvalidationReceipts = Option<Arc<[Arc<InvalidationReceipt>]>>;

@@ -1,12 +1,12 @@
 //! Follow-up work that a command requests from its client's IO thread.
 
 use crate::output::SharedString;
-use write_log::Cursor;
+use write_log::LogCursor;
 
 /// Work that a command leaves to the IO thread because it needs access to the connection.
-pub enum ConnRequest {
+pub enum DeferredConnAction {
     /// Makes the client a replica whose replication stream resumes at this write log cursor.
-    Feed(Cursor),
+    Feed(LogCursor),
     /// Makes the client a replica that needs a full sync. `needs_length`: the length of the snapshot must be sent
     /// before it. `expects_fullresync`: the replica has sent PSYNC, so it expects `+FULLRESYNC`.
     FullSync { needs_length: bool, expects_fullresync: bool },
@@ -32,10 +32,10 @@ pub enum ConnRequest {
     AwaitIndexes(Box<dyn FnOnce(Vec<u8>) + Send + Sync>),
 }
 
-impl ConnRequest {
+impl DeferredConnAction {
     /// Whether the client becomes a replica.
     pub fn is_sync(&self) -> bool {
-        matches!(self, ConnRequest::Feed(_) | ConnRequest::FullSync { .. })
+        matches!(self, DeferredConnAction::Feed(_) | DeferredConnAction::FullSync { .. })
     }
 }
 

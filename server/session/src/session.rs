@@ -7,14 +7,14 @@ mod interests;
 pub use command_end::ReplyMode;
 
 use crate::{
-    BlockedOn, CommitTicket, ConnRequest, Debugger, MultiState, Receipt, ReplicaHandshake, SharedString,
-    Subscriptions, TrackingOptions,
+    BlockedOn, CommitTicket, Debugger, DeferredConnAction, InvalidationReceipt, MultiState, ReplicaHandshake,
+    SharedString, Subscriptions, TrackingOptions,
 };
 use acl::{Acl, User, UserConnectionGuard};
 use command_table::{Command, DbSlot};
 use os::Socket;
 use protocol::json_rules::{JsonWriteOrigin, SemanticsMark};
-use protocol::{ArgVec, Resp};
+use protocol::{ArgVec, RespVersion};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -120,7 +120,7 @@ pub struct Session {
     /// Includes this connection in its user's connection count. `None` before authentication.
     pub(crate) membership: Option<UserConnectionGuard>,
     pub(crate) db: usize,
-    pub(crate) resp: Resp,
+    pub(crate) resp: RespVersion,
     pub(crate) name: String,
     /// Counts the client in `Stats::monitoring_clients`.
     monitoring_token: Option<Arc<()>>,
@@ -138,7 +138,7 @@ pub struct Session {
     pub(crate) totals: ClientTotals,
     /// The kind of server that originally logged the JSON writes replayed by this session.
     json_writer: JsonWriteOrigin,
-    pub json_evidence: JsonEvidence,
+    pub json_evidence: JsonDialectEvidence,
     /// For each pending JSON write from the master, the mark to apply when propagating it to the AOF and replicas.
     /// Redis and Valkey interpret some JSON commands differently. A mark records which semantics apply, in the letter
     /// case of the command name.
@@ -154,9 +154,9 @@ pub struct Session {
     pub(crate) tracking: Option<Box<TrackingOptions>>,
     /// While this receipt is alive, invalidation messages for the client's writes are still unsent, and its output
     /// waits.
-    receipt: Option<Weak<Receipt>>,
+    receipt: Option<Weak<InvalidationReceipt>>,
     /// Set while the client is blocked on keys.
-    pub(crate) blocked: Option<Arc<Waiter>>,
+    pub(crate) blocked: Option<Arc<BlockedCommand>>,
     /// A liveness token, with which a search on another thread detects that the client has disconnected.
     presence: Option<Arc<()>>,
     /// If the current command had to [wait for search indexing](crate::WaitCondition::Backlog), identifies the keys
@@ -172,7 +172,7 @@ pub struct Session {
     /// Set if the next script will be debugged.
     debugger: Option<Box<Debugger>>,
     /// Work that the last command left to the IO thread because it needs access to the connection.
-    request: Option<Box<ConnRequest>>,
+    request: Option<Box<DeferredConnAction>>,
     /// Earlier replies are waiting in the output buffer of the connection.
     pub(crate) has_queued_output: bool,
     /// Errors from the last command and its nested calls, for sessions whose replies are discarded. The caller must
@@ -212,7 +212,7 @@ pub(crate) struct ClientTotals {
 /// differently, so loading has to guess the writer. Replaying the JSON writes collects this evidence to check the
 /// guess.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct JsonEvidence {
+pub struct JsonDialectEvidence {
     /// Whether another server's semantics might have produced a different document.
     pub is_ambiguous: bool,
     /// Whether any write rules out the assumed server, which could never have logged it.
@@ -227,7 +227,7 @@ impl Session {
     reader!(user: Option<&Arc<User>>);
     reader!(membership: Option<&UserConnectionGuard>);
     reader!(db: usize);
-    reader!(resp: Resp);
+    reader!(resp: RespVersion);
     reader!(name: &str);
     reader!(lib_name: &str);
     reader!(lib_version: &str);
@@ -237,10 +237,10 @@ impl Session {
     reader!(last_used_ms: i64);
     reader!(last_write_offset: u64);
     reader!(ticket: CommitTicket);
-    reader!(receipt: Option<&Weak<Receipt>>);
+    reader!(receipt: Option<&Weak<InvalidationReceipt>>);
     reader!(replica: Option<&ReplicaHandshake>);
     reader!(debugger: Option<&Debugger>);
-    reader!(request: Option<&ConnRequest>);
+    reader!(request: Option<&DeferredConnAction>);
     reader!(has_queued_output: bool);
     reader!(failures: &[CommandFailure]);
     reader!(wants_internal_addresses: bool);
@@ -297,11 +297,11 @@ impl Session {
             | SessionFlags::PEEKS
             | SessionFlags::IMPORT_SOURCE;
         self.multi = None;
-        self.resp = Resp::V2;
+        self.resp = RespVersion::V2;
         self.name.clear();
         self.monitoring_token = None;
         self.log_out(acl);
-        self.ask(ConnRequest::UserChanged);
+        self.ask(DeferredConnAction::UserChanged);
     }
 
     /// Returns a copy of the session, so that another thread can run a command on this client's behalf. The copy
@@ -363,7 +363,7 @@ impl Session {
         self.db = db;
     }
 
-    pub fn speak(&mut self, resp: Resp) {
+    pub fn speak(&mut self, resp: RespVersion) {
         self.resp = resp;
     }
 
@@ -396,12 +396,12 @@ impl Session {
     }
 
     /// Leaves `request` for the IO thread to handle after the current command returns.
-    pub fn ask(&mut self, request: ConnRequest) {
+    pub fn ask(&mut self, request: DeferredConnAction) {
         self.request = Some(Box::new(request));
     }
 
     #[inline]
-    pub fn take_request(&mut self) -> Option<ConnRequest> {
+    pub fn take_request(&mut self) -> Option<DeferredConnAction> {
         self.request.take().map(|request| *request)
     }
 
@@ -409,15 +409,15 @@ impl Session {
     #[inline]
     pub fn send_string(&mut self, at: usize, string: SharedString) {
         match self.request.as_deref_mut() {
-            Some(ConnRequest::SendStrings(strings)) => strings.push((at, string)),
-            _ => self.ask(ConnRequest::SendStrings(vec![(at, string)])),
+            Some(DeferredConnAction::SendStrings(strings)) => strings.push((at, string)),
+            _ => self.ask(DeferredConnAction::SendStrings(vec![(at, string)])),
         }
     }
 
     /// Discards the strings queued after offset `start` of the reply buffer. Must be called when that buffer is
     /// truncated to `start`.
     pub fn discard_strings_after(&mut self, start: usize) {
-        if let Some(ConnRequest::SendStrings(strings)) = self.request.as_deref_mut() {
+        if let Some(DeferredConnAction::SendStrings(strings)) = self.request.as_deref_mut() {
             strings.truncate(strings.partition_point(|(at, _)| *at <= start));
         }
     }
@@ -425,7 +425,7 @@ impl Session {
     /// Returns the total length of the strings that [`Session::send_string`] has queued after offset `start` of the
     /// reply buffer.
     pub fn string_bytes_after(&self, start: usize) -> usize {
-        let Some(ConnRequest::SendStrings(strings)) = self.request.as_deref() else { return 0 };
+        let Some(DeferredConnAction::SendStrings(strings)) = self.request.as_deref() else { return 0 };
         strings.iter().rev().take_while(|(at, _)| *at > start).map(|(_, string)| string.range.len()).sum()
     }
 
@@ -443,7 +443,7 @@ impl Session {
     }
 
     /// Holds the client's output until the receipt is dropped.
-    pub fn await_receipt(&mut self, receipt: Weak<Receipt>) {
+    pub fn await_receipt(&mut self, receipt: Weak<InvalidationReceipt>) {
         self.receipt = Some(receipt);
     }
 
@@ -510,7 +510,7 @@ impl Session {
 }
 
 /// A blocked command.
-pub struct Waiter {
+pub struct BlockedCommand {
     /// The client that sent it.
     pub session: Session,
     pub command: &'static Command,

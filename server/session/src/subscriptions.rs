@@ -1,7 +1,7 @@
 //! The subscriptions of one client.
 
 use foldhash::HashSet;
-use os::Shrink;
+use os::ShrinkIfSparse;
 use std::sync::Arc;
 
 /// The kinds of subscriptions.

@@ -67,7 +67,7 @@ impl<'a> ClientView<'a> {
             |space: SubscriptionKind| s.subscriptions.as_ref().map_or(0, |own| own.of(space).len());
         let events = if held.output > 0 { "rw" } else { "r" };
         let command = s.last_command.map_or("NULL", |command| &command.full_name);
-        let mut line = LineWriter(out);
+        let mut line = ClientInfoWriter(out);
         line.number("id=", s.id);
         line.text(" addr=", &s.peer);
         line.text(" laddr=", &s.local);
@@ -142,9 +142,9 @@ impl<'a> ClientView<'a> {
 }
 
 /// Appends fields to a CLIENT LIST line. It avoids `format!` for speed, because CLIENT LIST blocks all other clients.
-struct LineWriter<'a>(&'a mut String);
+struct ClientInfoWriter<'a>(&'a mut String);
 
-impl LineWriter<'_> {
+impl ClientInfoWriter<'_> {
     fn text(&mut self, label: &str, value: &str) {
         self.0.push_str(label);
         self.0.push_str(value);

@@ -26,7 +26,7 @@ pub enum WaitCondition {
     Stalled,
     /// The command must be retried with exclusive access. It has not changed anything yet.
     Exclusive,
-    /// The client is blocked on the keys of its [`Waiter`](crate::Waiter). The thread that makes a key ready runs the
+    /// The client is blocked on the keys of its [`BlockedCommand`](crate::BlockedCommand). The thread that makes a key ready runs the
     /// command and sends the reply.
     Keys,
     /// The client's user has exceeded a rate limit, such as `limit:ops=…`. Afterwards, the next command runs.

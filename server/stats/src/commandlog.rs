@@ -2,30 +2,30 @@
 
 use command_table::{Command, secrets};
 use config::Settings;
-use os::{Shrink, truncated};
+use os::{ShrinkIfSparse, truncated};
 use parking_lot::Mutex;
 use protocol::Argv;
 use std::collections::VecDeque;
 
 /// Selects one of the three command logs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LogKind {
+pub enum CommandLogKind {
     Slow,
     LargeRequest,
     LargeReply,
 }
 
-impl LogKind {
+impl CommandLogKind {
     fn max_len(self, settings: &Settings) -> usize {
         match self {
-            LogKind::Slow => settings.slowlog_max_len,
-            LogKind::LargeRequest => settings.large_request_log_max_len,
-            LogKind::LargeReply => settings.large_reply_log_max_len,
+            CommandLogKind::Slow => settings.slowlog_max_len,
+            CommandLogKind::LargeRequest => settings.large_request_log_max_len,
+            CommandLogKind::LargeReply => settings.large_reply_log_max_len,
         }
     }
 }
 
-pub struct Entry {
+pub struct CommandLogEntry {
     pub id: i64,
     pub unix_seconds: i64,
     /// The duration in microseconds for the slow log, or the size in bytes for the large request and large reply logs.
@@ -36,15 +36,15 @@ pub struct Entry {
 }
 
 #[derive(Default)]
-struct Log {
+struct CommandLogBuffer {
     next_id: i64,
     /// Newest first.
-    entries: VecDeque<Entry>,
+    entries: VecDeque<CommandLogEntry>,
 }
 
-/// One log per `LogKind`.
+/// One log per `CommandLogKind`.
 #[derive(Default)]
-pub struct CommandLog([Mutex<Log>; 3]);
+pub struct CommandLog([Mutex<CommandLogBuffer>; 3]);
 
 impl CommandLog {
     /// Adds a command, with the address and name of its client. Both are empty if a script called the command.
@@ -55,7 +55,7 @@ impl CommandLog {
         now_ms: i64,
         (command, argv): (&'static Command, Argv<'_>),
         (peer, name): (&str, &str),
-        (kind, amount): (LogKind, u64),
+        (kind, amount): (CommandLogKind, u64),
     ) {
         let max_len = kind.max_len(settings);
         if max_len == 0 {
@@ -67,17 +67,17 @@ impl CommandLog {
         let mut log = self.0[kind as usize].lock();
         let id = log.next_id;
         log.next_id += 1;
-        log.entries.push_front(Entry { id, unix_seconds: now_ms / 1000, amount, args, peer, name });
+        log.entries.push_front(CommandLogEntry { id, unix_seconds: now_ms / 1000, amount, args, peer, name });
         log.entries.truncate(max_len);
         log.entries.shrink_if_sparse();
     }
 
-    pub fn reset(&self, kind: LogKind) {
+    pub fn reset(&self, kind: CommandLogKind) {
         self.0[kind as usize].lock().entries = VecDeque::new();
     }
 
     /// Calls `read` with the entries of a log, newest first.
-    pub fn read<R>(&self, kind: LogKind, read: impl FnOnce(&VecDeque<Entry>) -> R) -> R {
+    pub fn read<R>(&self, kind: CommandLogKind, read: impl FnOnce(&VecDeque<CommandLogEntry>) -> R) -> R {
         read(&self.0[kind as usize].lock().entries)
     }
 }

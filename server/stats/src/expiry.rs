@@ -37,7 +37,7 @@ impl ExpirySample {
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct CycleTotals {
+pub struct ExpireCycleTotals {
     /// The moving average of the fraction of visited keys that had expired.
     pub stale_share: f64,
     /// The number of cycles that hit their time limit.
@@ -47,7 +47,7 @@ pub struct CycleTotals {
 
 #[derive(Default)]
 pub struct ExpiryStats {
-    totals: Mutex<CycleTotals>,
+    totals: Mutex<ExpireCycleTotals>,
     /// The moving average of the time to live, for the databases with keys that expire.
     ttl_ms: Mutex<BTreeMap<usize, f64>>,
     /// The number of expired hash fields, whether removed lazily by a command or by the expire cycle.
@@ -85,7 +85,7 @@ impl ExpiryStats {
         self.fields.load(Relaxed)
     }
 
-    pub fn totals(&self) -> CycleTotals {
+    pub fn totals(&self) -> ExpireCycleTotals {
         *self.totals.lock()
     }
 
@@ -95,7 +95,7 @@ impl ExpiryStats {
     }
 
     pub(crate) fn reset(&self) {
-        *self.totals.lock() = CycleTotals::default();
+        *self.totals.lock() = ExpireCycleTotals::default();
         self.fields.store(0, Relaxed);
     }
 }

@@ -14,7 +14,7 @@ use std::ops::AddAssign;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// The options of HOTKEYS START.
-pub struct Options {
+pub struct HotKeysOptions {
     pub by_cpu: bool,
     pub by_net: bool,
     /// The number of top keys to report.
@@ -28,38 +28,38 @@ pub struct Options {
 
 /// The CPU time and network traffic of commands.
 #[derive(Clone, Copy, Default)]
-pub struct Usage {
+pub struct CpuAndNetUsage {
     pub nanos: u64,
     /// The total size of requests and replies.
     pub bytes: u64,
 }
 
-impl AddAssign for Usage {
-    fn add_assign(&mut self, more: Usage) {
+impl AddAssign for CpuAndNetUsage {
+    fn add_assign(&mut self, more: CpuAndNetUsage) {
         self.nanos += more.nanos;
         self.bytes += more.bytes;
     }
 }
 
 /// The state and the results of one HOTKEYS START.
-pub struct Recording {
-    pub options: Options,
+pub struct HotKeysRecording {
+    pub options: HotKeysOptions,
     pub started_ms: i64,
     cpu_at_start: CpuSeconds,
     /// The wall-clock time and process CPU time when the recording stopped.
     end: Option<(i64, CpuSeconds)>,
     /// The total for all commands with keys.
-    pub all: Usage,
+    pub all: CpuAndNetUsage,
     /// The total for commands in the selected slots.
-    pub selected: Usage,
+    pub selected: CpuAndNetUsage,
     /// The total for sampled commands in the selected slots.
-    pub sampled: Usage,
+    pub sampled: CpuAndNetUsage,
     pub by_nanos: TopKeys,
     pub by_bytes: TopKeys,
     rng: fastrand::Rng,
 }
 
-impl Recording {
+impl HotKeysRecording {
     pub fn is_running(&self) -> bool {
         self.end.is_none()
     }
@@ -73,7 +73,7 @@ impl Recording {
     }
 
     /// Divides the usage of a command among its keys.
-    fn add(&mut self, keys: &[&[u8]], usage: Usage) {
+    fn add(&mut self, keys: &[&[u8]], usage: CpuAndNetUsage) {
         let Some(first) = keys.first() else { return };
         self.all += usage;
         if self.options.slots.as_ref().is_some_and(|slots| !slots.contains(Slot::of(first))) {
@@ -96,20 +96,20 @@ impl Recording {
 }
 
 #[derive(Default)]
-pub struct HotKeys {
-    recording: Mutex<Option<Recording>>,
+pub struct HotKeysTracker {
+    recording: Mutex<Option<HotKeysRecording>>,
     /// Whether the recording is running. Can be read without the lock.
     is_running: AtomicBool,
 }
 
-impl HotKeys {
+impl HotKeysTracker {
     #[inline]
     pub fn is_running(&self) -> bool {
         self.is_running.load(Relaxed)
     }
 
     /// Locks and returns the recording, stopping it first if its duration has elapsed.
-    pub fn recording(&self, now_ms: i64) -> MutexGuard<'_, Option<Recording>> {
+    pub fn recording(&self, now_ms: i64) -> MutexGuard<'_, Option<HotKeysRecording>> {
         let mut guard = self.recording.lock();
         if let Some(recording) = guard.as_mut().filter(|recording| recording.is_running())
             && let Some(end_ms) = recording.options.duration_ms.map(|ms| recording.started_ms + ms)
@@ -120,22 +120,22 @@ impl HotKeys {
         guard
     }
 
-    fn end(&self, recording: &mut Recording, now_ms: i64) {
+    fn end(&self, recording: &mut HotKeysRecording, now_ms: i64) {
         recording.end = Some((now_ms, cpu_of_process()));
         self.is_running.store(false, Relaxed);
     }
 
     /// Starts a new recording, discarding any previous one.
-    pub fn start(&self, options: Options, now_ms: i64, seed: u64) {
+    pub fn start(&self, options: HotKeysOptions, now_ms: i64, seed: u64) {
         let mut guard = self.recording.lock();
-        *guard = Some(Recording {
+        *guard = Some(HotKeysRecording {
             options,
             started_ms: now_ms,
             cpu_at_start: cpu_of_process(),
             end: None,
-            all: Usage::default(),
-            selected: Usage::default(),
-            sampled: Usage::default(),
+            all: CpuAndNetUsage::default(),
+            selected: CpuAndNetUsage::default(),
+            sampled: CpuAndNetUsage::default(),
             by_nanos: TopKeys::default(),
             by_bytes: TopKeys::default(),
             rng: fastrand::Rng::with_seed(seed),
@@ -158,7 +158,7 @@ impl HotKeys {
     }
 
     /// Records a command with these keys.
-    pub fn note(&self, now_ms: i64, keys: &[&[u8]], usage: Usage) {
+    pub fn note(&self, now_ms: i64, keys: &[&[u8]], usage: CpuAndNetUsage) {
         if let Some(recording) = self.recording(now_ms).as_mut().filter(|recording| recording.is_running()) {
             recording.add(keys, usage);
         }

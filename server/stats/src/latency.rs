@@ -9,7 +9,7 @@ const SAMPLES_MAX: usize = 160;
 /// The events that are monitored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::IntoStaticStr, strum::EnumString)]
 #[strum(const_into_str, serialize_all = "kebab-case")]
-pub enum Event {
+pub enum LatencyEvent {
     Command,
     FastCommand,
     ExpireCycle,
@@ -18,22 +18,22 @@ pub enum Event {
     EvictionDel,
 }
 
-impl Event {
-    pub fn named(name: &[u8]) -> Option<Event> {
+impl LatencyEvent {
+    pub fn named(name: &[u8]) -> Option<LatencyEvent> {
         str::from_utf8(name).ok()?.parse().ok()
     }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Sample {
+pub struct LatencySample {
     pub unix_seconds: i64,
     pub millis: u64,
 }
 
 /// The samples of an event, the oldest first.
 #[derive(Clone, Default)]
-pub struct Series {
-    pub samples: VecDeque<Sample>,
+pub struct LatencySeries {
+    pub samples: VecDeque<LatencySample>,
     /// The maximum since startup or the last reset.
     pub max_millis: u64,
     /// The total duration of all events since startup or the last reset.
@@ -41,7 +41,7 @@ pub struct Series {
     pub count: u64,
 }
 
-impl Series {
+impl LatencySeries {
     fn add(&mut self, unix_seconds: i64, millis: u64) {
         self.max_millis = self.max_millis.max(millis);
         self.sum_millis += millis;
@@ -52,7 +52,7 @@ impl Series {
                 if self.samples.len() == SAMPLES_MAX {
                     self.samples.pop_front();
                 }
-                self.samples.push_back(Sample { unix_seconds, millis });
+                self.samples.push_back(LatencySample { unix_seconds, millis });
             }
         }
     }
@@ -60,35 +60,35 @@ impl Series {
 
 #[derive(Default)]
 pub struct LatencyMonitor {
-    events: Mutex<BTreeMap<Event, Series>>,
+    events: Mutex<BTreeMap<LatencyEvent, LatencySeries>>,
 }
 
 impl LatencyMonitor {
     /// Records an event if it took at least as long as the threshold. A threshold of 0 turns the monitor off.
     #[inline]
-    pub fn note(&self, threshold_ms: u64, event: Event, micros: u64) {
+    pub fn note(&self, threshold_ms: u64, event: LatencyEvent, micros: u64) {
         if threshold_ms > 0 && micros / 1000 >= threshold_ms {
             self.add(event, micros / 1000);
         }
     }
 
     #[cold]
-    fn add(&self, event: Event, millis: u64) {
+    fn add(&self, event: LatencyEvent, millis: u64) {
         let unix_seconds = os::clock::now_ms() / 1000;
         self.events.lock().entry(event).or_default().add(unix_seconds, millis);
     }
 
-    pub fn of(&self, event: Event) -> Option<Series> {
+    pub fn of(&self, event: LatencyEvent) -> Option<LatencySeries> {
         self.events.lock().get(&event).cloned()
     }
 
-    pub fn all(&self) -> Vec<(Event, Series)> {
+    pub fn all(&self) -> Vec<(LatencyEvent, LatencySeries)> {
         self.events.lock().iter().map(|(event, series)| (*event, series.clone())).collect()
     }
 
     /// Removes the samples of `event`, or of all events if it is `None`. Returns the number of events whose samples
     /// were removed.
-    pub fn reset(&self, event: Option<Event>) -> usize {
+    pub fn reset(&self, event: Option<LatencyEvent>) -> usize {
         let mut events = self.events.lock();
         let before = events.len();
         events.retain(|known, _| event.is_some_and(|event| event != *known));
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn only_the_longest_sample_per_second_is_kept() {
-        let mut series = Series::default();
+        let mut series = LatencySeries::default();
         for (second, millis) in [(1, 5), (1, 9), (1, 2), (2, 7)] {
             series.add(second, millis);
         }

@@ -15,7 +15,7 @@ mod top_keys;
 pub mod hotkeys;
 mod transfer;
 
-pub use commandlog::LogKind;
+pub use commandlog::CommandLogKind;
 pub use expiry::ExpirySample;
 pub use histogram::MergedHistogram;
 pub use history::{HISTORY_PERIOD_MS, LoadSample, READINGS_MAX, TrafficCounters};
@@ -73,7 +73,7 @@ pub struct CommandStats {
 
 /// Statistics on a thread's cycles. A cycle is one batch of commands, or one iteration of the `cron` thread.
 #[derive(Default)]
-pub struct CycleStats {
+pub struct EventLoopStats {
     pub count: Counter,
     pub nanos: Counter,
     /// The maximum number of commands in a cycle.
@@ -83,7 +83,7 @@ pub struct CycleStats {
     commands_before: Counter,
 }
 
-impl CycleStats {
+impl EventLoopStats {
     /// Records the end of a cycle.
     #[inline]
     pub fn end(&self, stats: &ThreadStats, took: Duration) {
@@ -121,7 +121,7 @@ pub struct ThreadStats {
     pub changes: Counter,
     pub output_limit_disconnections: Counter,
     pub query_limit_disconnections: Counter,
-    pub cycles: CycleStats,
+    pub cycles: EventLoopStats,
     /// The total running time of commands.
     pub command_nanos: Counter,
     /// The running time of the `cron` thread.
@@ -160,7 +160,7 @@ impl ThreadStats {
         Counter::reset_all(&[&self.repl_in_bytes, &self.repl_out_bytes]);
         Counter::reset_all(&[&self.output_limit_disconnections, &self.query_limit_disconnections]);
         Counter::reset_all(&[&self.command_nanos, &self.cron_nanos, &self.aof_nanos]);
-        let CycleStats { count, nanos, commands_max, nanos_max, commands_before } = &self.cycles;
+        let EventLoopStats { count, nanos, commands_max, nanos_max, commands_before } = &self.cycles;
         Counter::reset_all(&[count, nanos, commands_max, nanos_max, commands_before]);
     }
 
@@ -209,17 +209,17 @@ pub struct Stats {
     pub startup_memory_bytes: AtomicU64,
     pub latency: latency::LatencyMonitor,
     pub commandlog: commandlog::CommandLog,
-    pub hotkeys: hotkeys::HotKeys,
+    pub hotkeys: hotkeys::HotKeysTracker,
     pub history: history::LoadHistory,
     errors: Mutex<std::collections::BTreeMap<Vec<u8>, u64>>,
-    rates: Mutex<Rates>,
+    rates: Mutex<InstantaneousRates>,
 }
 
 const RATES: usize = 7;
 
 /// The values of `instantaneous_*` in INFO: per second, averaged over the last 16 samples.
 #[derive(Default)]
-struct Rates {
+struct InstantaneousRates {
     last_ms: i64,
     last: [u64; RATES],
     samples: [[u64; 16]; RATES],
@@ -350,6 +350,6 @@ impl Stats {
             counter.store(0, Ordering::Relaxed);
         }
         self.expiry.reset();
-        *self.rates.lock() = Rates::default();
+        *self.rates.lock() = InstantaneousRates::default();
     }
 }

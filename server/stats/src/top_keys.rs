@@ -12,7 +12,7 @@ const KEYS_MAX: usize = 2048;
 /// Longer keys are truncated.
 const KEY_BYTES_MAX: usize = 1024;
 
-struct Tally {
+struct KeyTally {
     /// The sum of the key's amounts since it was last inserted.
     sum: u64,
     /// `sum` minus the medians subtracted so far.
@@ -21,7 +21,7 @@ struct Tally {
 
 #[derive(Default)]
 pub struct TopKeys {
-    tallies: HashMap<Box<[u8]>, Tally>,
+    tallies: HashMap<Box<[u8]>, KeyTally>,
 }
 
 impl TopKeys {
@@ -35,7 +35,7 @@ impl TopKeys {
         if self.tallies.len() >= KEYS_MAX {
             self.remove_lighter_half();
         }
-        self.tallies.insert(key.into(), Tally { sum: amount, weight: amount });
+        self.tallies.insert(key.into(), KeyTally { sum: amount, weight: amount });
     }
 
     fn remove_lighter_half(&mut self) {

@@ -2,7 +2,7 @@
 
 use crate::Dataset;
 use config::Settings;
-use keyspace::evict::Policy;
+use keyspace::evict::EvictionPolicy;
 
 /// Whether `bytes` exceeds `limit_bytes`. As with `maxmemory`, a limit of 0 means no limit.
 #[inline]
@@ -29,7 +29,9 @@ impl MemoryLimitAction {
     fn decide(settings: &Settings, is_replica: bool, is_loading: bool) -> MemoryLimitAction {
         if is_loading || is_replica && settings.replica_ignore_maxmemory {
             MemoryLimitAction::Exempt
-        } else if settings.maxmemory_policy == Policy::NoEviction || settings.import_mode && !is_replica {
+        } else if settings.maxmemory_policy == EvictionPolicy::NoEviction
+            || settings.import_mode && !is_replica
+        {
             MemoryLimitAction::Refuse
         } else {
             MemoryLimitAction::Evict
@@ -70,10 +72,10 @@ mod tests {
     fn policy_role_and_import_mode_decide() {
         let mut settings = Settings::from_values(&config::ParamValues::default());
         for (policy, import_mode, on_master, on_replica_with_limit) in [
-            (Policy::AllkeysLru, false, Evict, Evict),
-            (Policy::AllkeysLru, true, Refuse, Evict),
-            (Policy::NoEviction, false, Refuse, Refuse),
-            (Policy::NoEviction, true, Refuse, Refuse),
+            (EvictionPolicy::AllkeysLru, false, Evict, Evict),
+            (EvictionPolicy::AllkeysLru, true, Refuse, Evict),
+            (EvictionPolicy::NoEviction, false, Refuse, Refuse),
+            (EvictionPolicy::NoEviction, true, Refuse, Refuse),
         ] {
             (settings.maxmemory_policy, settings.import_mode) = (policy, import_mode);
             for (ignores_limit, on_replica) in [(false, on_replica_with_limit), (true, Exempt)] {

@@ -1,6 +1,6 @@
 //! The time limit for one run of an expire cycle.
 
-use crate::Throttle;
+use crate::BackgroundThrottle;
 use os::clock;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -8,12 +8,16 @@ use std::time::{Duration, Instant};
 pub(crate) struct TimeBudget {
     started: Instant,
     pub(crate) length: Duration,
-    throttle: RefCell<Throttle>,
+    throttle: RefCell<BackgroundThrottle>,
 }
 
 impl TimeBudget {
     pub(crate) fn starting_now(length: Duration, io_threads: usize) -> TimeBudget {
-        TimeBudget { started: clock::monotonic(), length, throttle: RefCell::new(Throttle::new(io_threads)) }
+        TimeBudget {
+            started: clock::monotonic(),
+            length,
+            throttle: RefCell::new(BackgroundThrottle::new(io_threads)),
+        }
     }
 
     pub(crate) fn used(&self) -> Duration {

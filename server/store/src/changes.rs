@@ -9,16 +9,16 @@
 //!
 //! A new observer must be added to both [`Dataset::record_change`] and [`Dataset::is_observed`].
 
-use crate::effects::{ChangeKind, Effects};
+use crate::effects::{CommandEffects, KeyWriteKind};
 use crate::{Dataset, lazyfree};
 use keyspace::{Db, Keyspace, SlotGuard};
 use protocol::Slot;
-use threads::{ExclusiveProof, SoleAccess};
+use threads::{ExclusiveProof, SoleAccessProof};
 
 /// A change to one slot of a database. It is reported after it is applied, except for [`KeyspaceChange::Emptying`].
 #[derive(Clone, Copy)]
 pub(crate) enum KeyspaceChange<'k> {
-    Key(&'k [u8], ChangeKind),
+    Key(&'k [u8], KeyWriteKind),
     /// All keys in the slot are about to be removed.
     Emptying,
     /// The slot has moved to another node. This also affects clients that watch or cache a nonexistent key.
@@ -43,16 +43,16 @@ impl Dataset {
         &self,
         slot: &mut SlotGuard<'_>,
         change: KeyspaceChange<'_>,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) {
         let db = slot.db_index();
         match change {
-            KeyspaceChange::Key(_, ChangeKind::Quiet) => {}
+            KeyspaceChange::Key(_, KeyWriteKind::Quiet) => {}
             KeyspaceChange::Key(key, kind) => {
                 if db == 0 && self.indexes.is_any() {
                     self.index_change(slot, key, kind, effects);
                 }
-                self.tracking.changed(slot, key, kind == ChangeKind::Written, &mut effects.tracked);
+                self.tracking.changed(slot, key, kind == KeyWriteKind::Written, &mut effects.tracked);
                 let Some(side) = slot.side() else { return };
                 self.watches.touch(side, key);
                 if !side.blocked.get(key).is_empty() {
@@ -90,7 +90,7 @@ impl Dataset {
     /// Notifies observers that a slot has left this replica's shard. The deletions that the master replicates are not
     /// enough, because clients can also watch, cache or wait for keys that do not exist.
     pub fn record_leaving(&self, slot: Slot) {
-        let mut effects = Effects::default();
+        let mut effects = CommandEffects::default();
         for db in self.keyspace.dbs().iter().filter(|db| db.is_used(slot)) {
             self.record_change(&mut db.lock(slot), KeyspaceChange::Leaving, &mut effects);
         }
@@ -102,10 +102,10 @@ impl Dataset {
     /// Requires: no slot is locked.
     pub(crate) fn record_database(
         &self,
-        sole: &SoleAccess<'_>,
+        sole: &SoleAccessProof<'_>,
         db: &Db,
         change: KeyspaceChange<'_>,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) {
         if let KeyspaceChange::Emptying = change {
             // A single flush message invalidates all keys, including those cached as nonexistent.
@@ -125,8 +125,8 @@ impl Dataset {
 
     /// Records a change to all databases that was not made by a command. Blocked clients stay blocked until the next
     /// write to their keys.
-    fn record_dataset(&self, sole: &SoleAccess<'_>, change: KeyspaceChange<'_>) {
-        let mut effects = Effects::default();
+    fn record_dataset(&self, sole: &SoleAccessProof<'_>, change: KeyspaceChange<'_>) {
+        let mut effects = CommandEffects::default();
         for db in self.keyspace.dbs().iter() {
             self.record_database(sole, db, change, &mut effects);
         }
@@ -134,7 +134,7 @@ impl Dataset {
     }
 
     /// Removes all keys and search indexes. Their memory is freed in the background.
-    pub fn empty(&self, sole: &SoleAccess<'_>) {
+    pub fn empty(&self, sole: &SoleAccessProof<'_>) {
         self.indexes.clear();
         self.restore.replace(None);
         self.record_dataset(sole, KeyspaceChange::Emptying);
@@ -143,7 +143,7 @@ impl Dataset {
     }
 
     /// Records that the keys have been loaded from a snapshot.
-    pub fn record_load(&self, sole: &SoleAccess<'_>) {
+    pub fn record_load(&self, sole: &SoleAccessProof<'_>) {
         self.record_dataset(sole, KeyspaceChange::Filled { now_ms: os::data_clock::now_ms() });
     }
 

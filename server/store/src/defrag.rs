@@ -8,7 +8,7 @@ use crate::memory_policy::{DefragAssist, DefragPace, URGENT_PERCENT};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::Keyspace;
-use keyspace::defrag::{DefragCounts, DefragPass, PassStatus, SparsePagePredicate};
+use keyspace::defrag::{DefragCounts, DefragPass, DefragPassStatus, SparsePagePredicate};
 use os::{clock, memory};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -20,7 +20,7 @@ const MAX_DEBT: usize = 8192;
 const MAX_STEP_BLOCKS: usize = 32;
 
 #[derive(Default)]
-pub struct Defrag {
+pub struct ActiveDefragState {
     /// Locked during a step. A thread holding this lock may block only on `history`.
     pass: Mutex<Option<DefragPass>>,
     /// The percentage of a core that the running pass may use, or 0 if no pass is running. Cache-padded because every
@@ -30,11 +30,11 @@ pub struct Defrag {
     debt: AtomicUsize,
     /// The number of evicted keys when the debt was last raised.
     evicted_keys: AtomicU64,
-    history: Mutex<PassStats>,
+    history: Mutex<DefragPassStats>,
 }
 
 #[derive(Default)]
-struct PassStats {
+struct DefragPassStats {
     tally: DefragCounts,
     running_since: Option<Instant>,
     earlier_passes: Duration,
@@ -52,7 +52,7 @@ pub struct DefragMetrics {
     pub total: Duration,
 }
 
-impl Defrag {
+impl ActiveDefragState {
     /// Begins a pass, or changes the pace of the running one. `evicted_keys` is the total that INFO reports.
     pub fn run(&self, DefragPace { cpu_percent, help }: DefragPace, evicted_keys: u64) {
         *self.help.lock() = help;
@@ -82,13 +82,13 @@ impl Defrag {
     }
 
     /// Continues the pass for a short time.
-    pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> PassStatus {
+    pub fn step(&self, keyspace: &Keyspace, settings: &Settings) -> DefragPassStatus {
         let is_sparse: SparsePagePredicate =
             if settings.defrag_always { |_| true } else { memory::is_in_sparse_page };
         let blocks = settings.defrag_step_blocks.min(MAX_STEP_BLOCKS);
         let mut tally = DefragCounts::default();
         let mut pass = self.pass.lock();
-        let Some(running) = &mut *pass else { return PassStatus::Complete };
+        let Some(running) = &mut *pass else { return DefragPassStatus::Complete };
         let progress = running.step(keyspace, is_sparse, blocks, &mut tally);
         // Unlock fairly, so that a waiting thread gets the lock before this thread's next step.
         parking_lot::MutexGuard::unlock_fair(pass);
@@ -116,7 +116,7 @@ impl Defrag {
         }
         clock::note_wait();
         let began = clock::monotonic();
-        while self.step(keyspace, settings) == PassStatus::Continues
+        while self.step(keyspace, settings) == DefragPassStatus::Continues
             && self.debt.load(Relaxed) > MAX_DEBT
             && began.elapsed() < at_most
         {}
@@ -146,9 +146,9 @@ impl Defrag {
     /// Resets the counters, for CONFIG RESETSTAT.
     pub fn reset(&self) {
         let mut history = self.history.lock();
-        *history = PassStats {
+        *history = DefragPassStats {
             running_since: history.running_since.map(|_| clock::monotonic()),
-            ..PassStats::default()
+            ..DefragPassStats::default()
         };
     }
 }

@@ -2,20 +2,20 @@
 //!
 //! To *log* a command is to append it to the write log, which propagates it to the AOF and replicas.
 
-use os::Shrink;
+use os::ShrinkIfSparse;
 use protocol::reply::write_command;
-use protocol::{Argv, Reply, Resp, Slot};
-use session::{Delivery, LargeArguments, Session, SessionFlags, reader};
+use protocol::{Argv, ReplyWriter, RespVersion, Slot};
+use session::{LargeArguments, PubSubDelivery, Session, SessionFlags, reader};
 use std::collections::VecDeque;
 use std::ops::Range;
-use write_log::{Audience, RangeHandling, WriteLog};
+use write_log::{LogAudience, RangeHandling, WriteLog};
 
 /// A log buffer larger than this is freed after use.
 const KEPT_BYTES: usize = 64 * 1024;
 
 /// What has happened to a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChangeKind {
+pub(crate) enum KeyWriteKind {
     /// A command has created, changed or removed the key.
     Written,
     /// A command has changed a part of the value that triggers no notifications, such as a consumer group.
@@ -25,19 +25,19 @@ pub(crate) enum ChangeKind {
 }
 
 /// A record that the running command accessed a key for writing.
-pub(crate) struct WriteAccess {
+pub(crate) struct KeyWriteRecord {
     pub db: usize,
     pub key: Box<[u8]>,
-    /// The value of [`Effects::dirty`] at the time of the access. While the two are equal, the command has counted no
+    /// The value of [`CommandEffects::dirty`] at the time of the access. While the two are equal, the command has counted no
     /// change since the access.
     pub dirty_before: u64,
-    pub kind: ChangeKind,
+    pub kind: KeyWriteKind,
     /// The command has set the key's LRU/LFU bits explicitly.
     pub keeps_access: bool,
 }
 
 /// A published message for the other nodes of the cluster.
-pub struct Publication {
+pub struct PublishedMessage {
     pub channel: Box<[u8]>,
     pub message: Box<[u8]>,
     pub is_shard: bool,
@@ -45,11 +45,11 @@ pub struct Publication {
 
 /// The effects of one command or transaction. Each thread reuses one instance for all its commands.
 #[derive(Default)]
-pub struct Effects {
+pub struct CommandEffects {
     /// The number of changes. Save points count them, and a command without changes is not logged.
     pub(crate) dirty: u64,
     /// The running command's changes that have not yet been reported to observers such as WATCH.
-    pub(crate) writes: Vec<WriteAccess>,
+    pub(crate) writes: Vec<KeyWriteRecord>,
     pub(crate) hits: u64,
     pub(crate) misses: u64,
     pub(crate) expired: u64,
@@ -64,12 +64,12 @@ pub struct Effects {
     /// Ranges of `stream` meant only for the AOF or only for replicas, and the insertion points of large arguments.
     parts: Vec<(Range<usize>, RangeHandling)>,
     /// The destination of subsequently logged commands: the AOF, replicas or both.
-    audience: Audience,
+    audience: LogAudience,
     /// The large arguments of the command, or of the transaction's commands.
     pub(crate) large: LargeArguments,
     /// The number of commands in `stream`.
     commands: usize,
-    /// The range in `stream` of the last command that [`Effects::follow_up`] has added.
+    /// The range in `stream` of the last command that [`CommandEffects::follow_up`] has added.
     follow_up: Range<usize>,
     /// The databases of the first and the last command in `stream`.
     databases: Option<(usize, usize)>,
@@ -79,12 +79,12 @@ pub struct Effects {
     pub(crate) logged: bool,
     /// Pub/Sub messages and keyspace notifications. They are sent before the slots are unlocked, so that the
     /// notifications for each key stay in order.
-    pub(crate) deliveries: Vec<Delivery>,
+    pub(crate) deliveries: Vec<PubSubDelivery>,
     /// On a synchronous master: Pub/Sub messages for other cluster nodes. They are sent once the command's writes are
     /// committed.
-    publications: Vec<Publication>,
+    publications: Vec<PublishedMessage>,
     /// Invalidation messages for client-side caching. Sent before the slots are unlocked, too.
-    pub(crate) tracked: crate::tracking::Invalidations,
+    pub(crate) tracked: crate::tracking::PendingInvalidations,
     /// Changed keys that clients are blocked on, with their databases, in the order of the changes. The
     /// clients are served after the command.
     pub(crate) ready: VecDeque<(usize, Box<[u8]>)>,
@@ -99,7 +99,7 @@ pub struct Effects {
     pub(crate) is_from_stream: bool,
 }
 
-impl Effects {
+impl CommandEffects {
     reader!(queue_shows_data: bool);
 
     /// Prepares for the next command.
@@ -117,7 +117,7 @@ impl Effects {
 
     #[inline]
     pub fn add_to_stats(&self, stats: &stats::ThreadStats) {
-        let &Effects { dirty, hits, misses, expired, .. } = self;
+        let &CommandEffects { dirty, hits, misses, expired, .. } = self;
         if dirty > 0 {
             stats.changes.add(dirty);
         }
@@ -138,9 +138,9 @@ impl Effects {
     pub fn log_for(&mut self, aof: bool, replicas: bool, is_log_active: bool) {
         self.logged = is_log_active && (aof || replicas);
         self.audience = match (aof, replicas) {
-            (true, false) => Audience::Aof,
-            (false, true) => Audience::Replicas,
-            _ => Audience::All,
+            (true, false) => LogAudience::Aof,
+            (false, true) => LogAudience::Replicas,
+            _ => LogAudience::All,
         };
     }
 
@@ -208,22 +208,26 @@ impl Effects {
 
     #[inline]
     pub fn publish_after_commit(&mut self, channel: &[u8], message: &[u8], is_shard: bool) {
-        self.publications.push(Publication { channel: channel.into(), message: message.into(), is_shard });
+        self.publications.push(PublishedMessage {
+            channel: channel.into(),
+            message: message.into(),
+            is_shard,
+        });
     }
 
     #[inline]
-    pub fn take_publications(&mut self) -> Option<std::vec::Drain<'_, Publication>> {
+    pub fn take_publications(&mut self) -> Option<std::vec::Drain<'_, PublishedMessage>> {
         (!self.publications.is_empty()).then(|| self.publications.drain(..))
     }
 
     /// Returns the Pub/Sub messages that have yet to be sent.
     #[inline]
-    pub fn deliveries(&mut self) -> &mut Vec<Delivery> {
+    pub fn deliveries(&mut self) -> &mut Vec<PubSubDelivery> {
         &mut self.deliveries
     }
 
     #[inline]
-    pub fn invalidations(&mut self) -> &mut crate::Invalidations {
+    pub fn invalidations(&mut self) -> &mut crate::PendingInvalidations {
         &mut self.tracked
     }
 
@@ -260,7 +264,7 @@ impl Effects {
         self.also(db, args);
     }
 
-    /// Like [`Effects::rewrite`], for arguments that are not in a slice.
+    /// Like [`CommandEffects::rewrite`], for arguments that are not in a slice.
     pub fn rewrite_from<'a>(&mut self, db: usize, args: impl ExactSizeIterator<Item = &'a [u8]>) {
         self.rewritten = true;
         self.push(db, args);
@@ -271,13 +275,13 @@ impl Effects {
         self.push(db, args.iter().copied());
     }
 
-    /// Like [`Effects::also`], but sends the command only to replicas. The command must not depend on the selected
+    /// Like [`CommandEffects::also`], but sends the command only to replicas. The command must not depend on the selected
     /// database.
     pub fn also_for_replicas(&mut self, log: &WriteLog, db: usize, args: &[&[u8]]) {
-        if self.logged && self.audience != Audience::Aof {
+        if self.logged && self.audience != LogAudience::Aof {
             // Keep the log's current database, because a SELECT would also reach the AOF.
             let selected = self.databases.map(|(_, last)| last).or_else(|| log.selected_db());
-            let before = std::mem::replace(&mut self.audience, Audience::Replicas);
+            let before = std::mem::replace(&mut self.audience, LogAudience::Replicas);
             self.also(selected.unwrap_or(db), args);
             self.audience = before;
         }
@@ -307,12 +311,12 @@ impl Effects {
     fn ends_with_follow_up(&self, db: usize, head: &[&[u8]]) -> bool {
         let mut encoded = Vec::new();
         for arg in head {
-            Reply::new(&mut encoded, Resp::V2).bulk(arg);
+            ReplyWriter::new(&mut encoded, RespVersion::V2).bulk(arg);
         }
         let args = self.stream[self.follow_up.clone()].splitn(2, |&b| b == b'\n').nth(1);
         self.follow_up.end == self.stream.len()
             && self.parts.is_empty()
-            && self.audience == Audience::All
+            && self.audience == LogAudience::All
             && self.databases.is_some_and(|(_, last)| last == db)
             && args.is_some_and(|args| args.starts_with(&encoded))
     }
@@ -343,11 +347,11 @@ impl Effects {
 
     #[cold]
     fn push_write(&mut self, db: usize, key: &[u8]) {
-        self.writes.push(WriteAccess {
+        self.writes.push(KeyWriteRecord {
             db,
             key: key.into(),
             dirty_before: self.dirty,
-            kind: ChangeKind::Written,
+            kind: KeyWriteKind::Written,
             keeps_access: false,
         });
     }
@@ -384,7 +388,7 @@ impl Effects {
         }
         self.databases = Some((first, db));
         let start = self.stream.len();
-        if self.audience != Audience::All {
+        if self.audience != LogAudience::All {
             write_command(&mut self.stream, args);
             self.parts.push((start..self.stream.len(), RangeHandling::For(self.audience)));
         } else if self.large.is_empty() {
@@ -440,9 +444,9 @@ impl Effects {
         let unstored = self
             .parts
             .iter()
-            .filter(|(_, part)| matches!(part, RangeHandling::For(Audience::Replicas)))
+            .filter(|(_, part)| matches!(part, RangeHandling::For(LogAudience::Replicas)))
             .count();
-        let audience = if unstored == commands { Audience::Replicas } else { Audience::All };
+        let audience = if unstored == commands { LogAudience::Replicas } else { LogAudience::All };
         log.append_parts(databases, (commands != 1).then_some(audience), &self.stream, self.parts.drain(..))
     }
 

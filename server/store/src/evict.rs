@@ -1,16 +1,16 @@
 //! Evicts keys before commands run, and computes the LRU/LFU data that lookups store in each key.
 
-use crate::effects::Effects;
+use crate::effects::CommandEffects;
 use crate::removed::RemovalReason;
-use crate::tracking::Invalidations;
+use crate::tracking::PendingInvalidations;
 use crate::{Dataset, MemoryLimitAction, headroom, import_overshoot_bytes};
 use config::Settings;
 use crossbeam_utils::CachePadded;
 use keyspace::access::{self, LfuConfig};
-use keyspace::evict::{EvictionConfig, Evictor, NoVictimReason, Victim};
-use lock_order::Level;
+use keyspace::evict::{EvictionConfig, EvictionVictim, Evictor, NoVictimReason};
+use lock_order::LockLevel;
 use parking_lot::Mutex;
-use stats::latency::Event;
+use stats::latency::LatencyEvent;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use threads::OrderedGuard;
@@ -74,14 +74,14 @@ const EVICTORS: usize = 32;
 
 /// One thread's eviction candidates, scratch buffers and evicted key count.
 struct ThreadEvictor {
-    state: Mutex<(Evictor, fastrand::Rng, Option<Box<Effects>>)>,
+    state: Mutex<(Evictor, fastrand::Rng, Option<Box<CommandEffects>>)>,
     evicted: AtomicU64,
 }
 
 /// The state of eviction.
-pub struct Eviction {
+pub struct EvictionState {
     evictors: Box<[CachePadded<ThreadEvictor>]>,
-    /// Whether eviction must continue in the background. See [`Eviction::is_unfinished`].
+    /// Whether eviction must continue in the background. See [`EvictionState::is_unfinished`].
     is_unfinished: AtomicBool,
     /// When memory usage went over the limit, in microseconds since the Unix epoch, or 0 while usage is within the
     /// limit.
@@ -94,7 +94,7 @@ pub struct Eviction {
 /// Suspends eviction and OOM errors until dropped. A slot migration holds one while it deletes keys, which frees memory
 /// anyway, or imports keys without being allowed to evict. If memory runs out, the import fails instead of client
 /// writes.
-pub struct EvictionPause<'e>(&'e Eviction);
+pub struct EvictionPause<'e>(&'e EvictionState);
 
 impl Drop for EvictionPause<'_> {
     fn drop(&mut self) {
@@ -102,14 +102,14 @@ impl Drop for EvictionPause<'_> {
     }
 }
 
-impl Eviction {
-    pub fn new(seed: u64) -> Eviction {
+impl EvictionState {
+    pub fn new(seed: u64) -> EvictionState {
         let mut rng = fastrand::Rng::with_seed(seed);
         let evictor = |_| ThreadEvictor {
             state: Mutex::new((Evictor::default(), rng.fork(), None)),
             evicted: AtomicU64::new(0),
         };
-        Eviction {
+        EvictionState {
             evictors: (0..EVICTORS).map(evictor).map(CachePadded::new).collect(),
             is_unfinished: AtomicBool::new(false),
             exceeded_since: AtomicI64::new(0),
@@ -180,7 +180,7 @@ impl Eviction {
 }
 
 /// The result of an eviction cycle.
-enum EvictResult {
+enum EvictionOutcome {
     Enough,
     /// The time slice ran out, or a slow script or a migration holds the remaining keys. The command runs anyway, and
     /// the next one continues evicting.
@@ -209,7 +209,7 @@ pub(crate) fn make_room(
     data: &Dataset,
     settings: &Settings,
     now_ms: i64,
-    changes: &mut Invalidations,
+    changes: &mut PendingInvalidations,
 ) -> bool {
     let limit = settings.maxmemory_bytes;
     if limit == 0 || headroom::is_left(now_ms) {
@@ -228,12 +228,12 @@ pub(crate) fn make_room(
         return true;
     }
     let room = free(data, settings, at_limit, now_ms, changes);
-    data.eviction.note(!matches!(room, EvictResult::Enough));
-    data.eviction.set_unfinished(matches!(room, EvictResult::InProgress));
-    if matches!(room, EvictResult::Enough) {
+    data.eviction.note(!matches!(room, EvictionOutcome::Enough));
+    data.eviction.set_unfinished(matches!(room, EvictionOutcome::InProgress));
+    if matches!(room, EvictionOutcome::Enough) {
         data.limits.set_exceeds_maxmemory(false);
     }
-    !matches!(room, EvictResult::Failed)
+    !matches!(room, EvictionOutcome::Failed)
 }
 
 #[inline(never)]
@@ -242,31 +242,33 @@ fn free(
     settings: &Settings,
     at_limit: MemoryLimitAction,
     now_ms: i64,
-    changes: &mut Invalidations,
-) -> EvictResult {
+    changes: &mut PendingInvalidations,
+) -> EvictionOutcome {
     let excess_bytes = || data.certainly_counted_bytes().saturating_sub(data.limit_bytes(settings));
     let wanted_bytes = excess_bytes();
     if wanted_bytes == 0 {
-        return EvictResult::Enough;
+        return EvictionOutcome::Enough;
     }
     os::clock::note_wait();
     let started = os::clock::monotonic();
     let slice = time_slice(settings.maxmemory_eviction_tenacity);
     if await_flush(data, started, slice) {
-        return if excess_bytes() == 0 { EvictResult::Enough } else { EvictResult::InProgress };
+        return if excess_bytes() == 0 { EvictionOutcome::Enough } else { EvictionOutcome::InProgress };
     }
     if at_limit == MemoryLimitAction::Refuse {
-        return EvictResult::Failed;
+        return EvictionOutcome::Failed;
     }
     data.limits.note_eviction(wanted_bytes);
     let cycle = || evict(data, settings, excess_bytes, now_ms, started, changes);
-    let room = timed(data, settings, Event::EvictionCycle, cycle);
+    let room = timed(data, settings, LatencyEvent::EvictionCycle, cycle);
     // Tolerate some excess during a slot migration: its keys cannot be evicted now, but will soon be deleted or become
     // evictable. A slot import fails once it exceeds the limit by `import_overshoot_bytes`. Allow clients twice that,
     // so that the import fails well before their writes do.
     let is_tolerated = || excess_bytes() <= 2 * import_overshoot_bytes(settings);
     match room {
-        EvictResult::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => EvictResult::InProgress,
+        EvictionOutcome::Failed if data.keyspace.has_hidden_keys() && is_tolerated() => {
+            EvictionOutcome::InProgress
+        }
         room => room,
     }
 }
@@ -281,7 +283,7 @@ pub(crate) fn evict_down_to(
     settings: &Settings,
     limit_bytes: u64,
     now_ms: i64,
-    changes: &mut Invalidations,
+    changes: &mut PendingInvalidations,
 ) {
     if at_limit_now(data, settings) == MemoryLimitAction::Evict && !crate::lazyfree::is_flushing() {
         let excess_bytes = || data.counted_bytes().saturating_sub(limit_bytes);
@@ -313,46 +315,47 @@ fn evict(
     excess_bytes: impl Fn() -> u64,
     now_ms: i64,
     started: Instant,
-    changes: &mut Invalidations,
-) -> EvictResult {
+    changes: &mut PendingInvalidations,
+) -> EvictionOutcome {
     let slice = time_slice(settings.maxmemory_eviction_tenacity);
     let eviction_config = EvictionConfig {
         policy: settings.maxmemory_policy,
         samples: settings.maxmemory_samples,
         lfu: settings.lfu_config(),
     };
-    let mut evict_with = |(evictor, rng, effects): &mut (Evictor, fastrand::Rng, Option<Box<Effects>>)| loop {
-        let effects = effects.get_or_insert_default();
-        for _ in 0..16 {
-            // Disregard the memory of pending invalidation messages, because evicting more keys would only add to it.
-            if excess_bytes() <= changes.memory_bytes() as u64 {
-                return EvictResult::Enough;
-            }
-            match evictor.pick(&data.keyspace, eviction_config, now_ms, rng, &|| data.busy.is_any()) {
-                Ok(victim) => {
-                    timed(data, settings, Event::EvictionDel, || delete(data, victim, effects, changes))
+    let mut evict_with =
+        |(evictor, rng, effects): &mut (Evictor, fastrand::Rng, Option<Box<CommandEffects>>)| loop {
+            let effects = effects.get_or_insert_default();
+            for _ in 0..16 {
+                // Disregard the memory of pending invalidation messages, because evicting more keys would only add to it.
+                if excess_bytes() <= changes.memory_bytes() as u64 {
+                    return EvictionOutcome::Enough;
                 }
-                Err(NoVictimReason::NoneAllowed) => return EvictResult::Failed,
-                Err(NoVictimReason::GaveUp) => return EvictResult::InProgress,
+                match evictor.pick(&data.keyspace, eviction_config, now_ms, rng, &|| data.busy.is_any()) {
+                    Ok(victim) => timed(data, settings, LatencyEvent::EvictionDel, || {
+                        delete(data, victim, effects, changes)
+                    }),
+                    Err(NoVictimReason::NoneAllowed) => return EvictionOutcome::Failed,
+                    Err(NoVictimReason::GaveUp) => return EvictionOutcome::InProgress,
+                }
             }
-        }
-        if slice.is_some_and(|slice| started.elapsed() > slice) {
-            return EvictResult::InProgress;
-        }
-    };
-    let result = evict_with(&mut OrderedGuard::new(Level::Eviction, &data.eviction.own_evictor().state));
+            if slice.is_some_and(|slice| started.elapsed() > slice) {
+                return EvictionOutcome::InProgress;
+            }
+        };
+    let result = evict_with(&mut OrderedGuard::new(LockLevel::Eviction, &data.eviction.own_evictor().state));
     let in_use = &data.eviction.evictors[..data.gate.threads().min(EVICTORS)];
-    if !matches!(result, EvictResult::Failed) || in_use.len() == 1 {
+    if !matches!(result, EvictionOutcome::Failed) || in_use.len() == 1 {
         return result;
     }
     // Other threads may have been holding the only candidates. Retry with all evictors locked before failing.
-    let mut first = OrderedGuard::new(Level::Eviction, &in_use[0].state);
+    let mut first = OrderedGuard::new(LockLevel::Eviction, &in_use[0].state);
     let _others: Vec<_> = in_use[1..].iter().map(|evictor| evictor.state.lock()).collect();
     evict_with(&mut first)
 }
 
 /// Runs `work`, and reports its duration to the latency monitor if monitoring is enabled.
-fn timed<R>(data: &Dataset, settings: &Settings, event: Event, work: impl FnOnce() -> R) -> R {
+fn timed<R>(data: &Dataset, settings: &Settings, event: LatencyEvent, work: impl FnOnce() -> R) -> R {
     let threshold_ms = settings.latency_monitor_threshold_ms;
     if threshold_ms == 0 {
         return work();
@@ -373,8 +376,13 @@ fn time_slice(tenacity: u32) -> Option<Duration> {
     }
 }
 
-fn delete(data: &Dataset, victim: Victim<'_>, effects: &mut Effects, changes: &mut Invalidations) {
-    let Victim { mut slot, key } = victim;
+fn delete(
+    data: &Dataset,
+    victim: EvictionVictim<'_>,
+    effects: &mut CommandEffects,
+    changes: &mut PendingInvalidations,
+) {
+    let EvictionVictim { mut slot, key } = victim;
     data.write_slot(&mut slot, effects, |slot, effects| {
         if os::memory::recycling(|| data.remove(slot, &key, RemovalReason::Evicted, effects)) {
             data.eviction.own_evictor().evicted.fetch_add(1, Relaxed);

@@ -2,16 +2,16 @@
 //! background.
 //!
 //! A cycle runs short steps for as long as it finds a *backlog* (a high share of expired keys) and its [`TimeBudget`]
-//! lasts. If a backlog remains, the caller runs the cycles again, and writers [help](crate::ExpiryHelper).
+//! lasts. If a backlog remains, the caller runs the cycles again, and writers [help](crate::ThreadExpiryState).
 
 use crate::Dataset;
 use crate::budget::TimeBudget;
-use crate::effects::Effects;
+use crate::effects::CommandEffects;
 use keyspace::expire::{ExpireCycle, ExpireStepStats, FieldExpireCycle, IdmpExpireCycle};
 use keyspace::{Db, Entry, SlotGuard};
 use os::data_clock;
 use stats::ExpirySample;
-use stats::latency::Event;
+use stats::latency::LatencyEvent;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use threads::OrderedGuard;
@@ -34,22 +34,22 @@ const STEP_FIELDS: usize = 256;
 pub(crate) type DbKey = (usize, Box<[u8]>);
 
 /// The positions at which the expire cycles resume.
-pub struct ExpireCycles {
+pub struct ExpireCycleCursors {
     keys: ExpireCycle,
     /// The databases that had a backlog of expired keys at the end of their last visit.
     behind: BTreeSet<usize>,
     own: Option<DbKey>,
 }
 
-impl ExpireCycles {
-    pub fn new(seed: u64) -> ExpireCycles {
-        ExpireCycles { keys: ExpireCycle::new(seed), behind: BTreeSet::new(), own: None }
+impl ExpireCycleCursors {
+    pub fn new(seed: u64) -> ExpireCycleCursors {
+        ExpireCycleCursors { keys: ExpireCycle::new(seed), behind: BTreeSet::new(), own: None }
     }
 }
 
 /// The result of one run of the expire cycles.
 #[derive(Default)]
-pub struct ExpireResult {
+pub struct ExpireCycleOutcome {
     pub expired_keys: u64,
     /// Time ran out before the backlog was cleared.
     pub is_behind: bool,
@@ -150,7 +150,7 @@ impl Dataset {
     }
 
     /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`.
-    pub fn expire(&self, cycles: &mut ExpireCycles, length: Duration) -> ExpireResult {
+    pub fn expire(&self, cycles: &mut ExpireCycleCursors, length: Duration) -> ExpireCycleOutcome {
         // Start the time budget only after waiting for any exclusive access to end. Otherwise, back-to-back scripts
         // with exclusive access could consume the whole budget.
         let keys = if self.may_expire(&self.gate.enter_background()) {
@@ -160,7 +160,7 @@ impl Dataset {
                 &TimeBudget::starting_now(length, self.gate.threads()),
             )
         } else {
-            ExpireResult::default()
+            ExpireCycleOutcome::default()
         };
         let are_fields_behind = self.expire_fields(data_clock::now_ms(), length);
         self.expiry_backlog.set(cycles.behind.iter().copied().filter(|_| keys.is_behind), are_fields_behind);
@@ -169,14 +169,19 @@ impl Dataset {
             data_clock::now_ms(),
             &TimeBudget::starting_now(length, self.gate.threads()),
         );
-        ExpireResult {
+        ExpireCycleOutcome {
             expired_keys: keys.expired_keys + own.expired_keys,
             is_behind: keys.is_behind || are_fields_behind || own.is_behind,
         }
     }
 
     /// Runs the key expire cycle on each database.
-    fn expire_keys(&self, cycles: &mut ExpireCycles, now_ms: i64, budget: &TimeBudget) -> ExpireResult {
+    fn expire_keys(
+        &self,
+        cycles: &mut ExpireCycleCursors,
+        now_ms: i64,
+        budget: &TimeBudget,
+    ) -> ExpireCycleOutcome {
         let mut sample = ExpirySample::default();
         for db in cycles.keys.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
             match self.expire_in(db, &mut cycles.keys, now_ms, budget, &mut sample) {
@@ -188,9 +193,9 @@ impl Dataset {
         let has_expiries = |db| self.keyspace.db(db).is_some_and(|db| db.expires() > 0);
         self.stats.expiry.note(&sample, took, budget.length, has_expiries);
         let threshold_ms = self.config.settings().latency_monitor_threshold_ms;
-        self.stats.latency.note(threshold_ms, Event::ExpireCycle, took.as_micros() as u64);
+        self.stats.latency.note(threshold_ms, LatencyEvent::ExpireCycle, took.as_micros() as u64);
         cycles.behind.retain(|&db| has_expiries(db));
-        ExpireResult { expired_keys: sample.expired() as u64, is_behind: !cycles.behind.is_empty() }
+        ExpireCycleOutcome { expired_keys: sample.expired() as u64, is_behind: !cycles.behind.is_empty() }
     }
 
     fn expire_in(
@@ -201,7 +206,7 @@ impl Dataset {
         budget: &TimeBudget,
         sample: &mut ExpirySample,
     ) -> CycleStopReason {
-        let effects = &mut Effects::default();
+        let effects = &mut CommandEffects::default();
         let mut step = |is_probe: bool| {
             let step = self.expiry_step(now_ms, |now_ms| {
                 let mut remove =
@@ -226,7 +231,12 @@ impl Dataset {
     }
 
     /// Removes an expired key, propagates the deletion to the AOF and replicas, and notifies observers such as WATCH.
-    pub(crate) fn remove_expired_key(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
+    pub(crate) fn remove_expired_key(
+        &self,
+        slot: &mut SlotGuard<'_>,
+        key: &[u8],
+        effects: &mut CommandEffects,
+    ) {
         self.write_slot(slot, effects, |slot, effects| self.remove_expired(slot, key, effects));
     }
 
@@ -234,7 +244,7 @@ impl Dataset {
     /// true if time ran out first.
     fn expire_fields(&self, now_ms: i64, length: Duration) -> bool {
         let mut cycle = FieldExpireCycle::begin(&self.keyspace, now_ms);
-        let effects = &mut Effects::default();
+        let effects = &mut CommandEffects::default();
         let budget = TimeBudget::starting_now(length, self.gate.threads());
         while !cycle.is_done() {
             if !budget.allows_step() {
@@ -271,7 +281,7 @@ impl Dataset {
         slot: &mut SlotGuard<'_>,
         key: &[u8],
         now_ms: i64,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) -> usize {
         let Some(hash) = slot.get(key).and_then(Entry::timed_fields) else { return 0 };
         let mut count = hash.len();

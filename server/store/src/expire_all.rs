@@ -2,10 +2,10 @@
 //! are not enough, because they only sample keys.
 
 use crate::Dataset;
-use crate::effects::Effects;
-use crate::expire::{DbKey, ExpireResult, STEP};
+use crate::effects::CommandEffects;
+use crate::expire::{DbKey, ExpireCycleOutcome, STEP};
 use keyspace::expire::IdmpExpireCycle;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Db, Entry};
 use protocol::Slot;
 use std::collections::BTreeSet;
@@ -33,8 +33,8 @@ impl Dataset {
     /// result if some remain, for example because writes are paused.
     ///
     /// Requires: no running command is using a cached time earlier than `now_ms`.
-    pub fn expire_all(&self, now_ms: i64) -> ExpireResult {
-        let effects = &mut Effects::default();
+    pub fn expire_all(&self, now_ms: i64) -> ExpireCycleOutcome {
+        let effects = &mut CommandEffects::default();
         let is_complete = if self.is_replica() {
             let queue = self.own_expiries.all().into_iter().map(|key| (i64::MIN, key)).collect();
             self.expire_in_order(queue, now_ms, effects, || self.is_replica() && !self.loading.is_alone())
@@ -42,7 +42,7 @@ impl Dataset {
             self.expire_in_order(self.find_expired(now_ms), now_ms, effects, || self.may_expire_now())
         };
         self.expire_idmp_records(&mut IdmpExpireCycle::default(), now_ms, Duration::MAX);
-        ExpireResult { expired_keys: effects.expired, is_behind: !is_complete }
+        ExpireCycleOutcome { expired_keys: effects.expired, is_behind: !is_complete }
     }
 
     fn find_expired(&self, now_ms: i64) -> ExpiryQueue {
@@ -83,7 +83,7 @@ impl Dataset {
         &self,
         mut queue: ExpiryQueue,
         now_ms: i64,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
         may_expire: impl Fn() -> bool,
     ) -> bool {
         while let Some((queued_ms, (db_index, key))) = queue.pop_first() {

@@ -5,7 +5,7 @@
 //! then cannot grow, however little CPU the cycles get, and no command pays for more than its own changes.
 
 use crate::Dataset;
-use crate::effects::Effects;
+use crate::effects::CommandEffects;
 use crate::expire::{BACKLOG_PERCENT, STEP};
 use keyspace::expire::{ExpireCycle, FieldExpireCycle};
 use keyspace::{Db, SlotGuard};
@@ -43,7 +43,7 @@ impl ExpiryBacklog {
 }
 
 /// One IO thread's state for helping with expiry.
-pub struct ExpiryHelper {
+pub struct ThreadExpiryState {
     cycle: ExpireCycle,
     /// The thread's change count when it last owed no removals.
     settled_changes: u64,
@@ -51,9 +51,9 @@ pub struct ExpiryHelper {
     turns: usize,
 }
 
-impl ExpiryHelper {
-    pub fn new(seed: u64) -> ExpiryHelper {
-        ExpiryHelper { cycle: ExpireCycle::new(seed), settled_changes: 0, turns: 0 }
+impl ThreadExpiryState {
+    pub fn new(seed: u64) -> ThreadExpiryState {
+        ThreadExpiryState { cycle: ExpireCycle::new(seed), settled_changes: 0, turns: 0 }
     }
 
     /// Removes expired keys if there is a backlog, and returns their number. Must be called at the end of each batch,
@@ -77,7 +77,7 @@ impl ExpiryHelper {
             return 0;
         }
         let now_ms = data.batch_clocks.earliest(&data.gate, now_ms);
-        let effects = &mut Effects::default();
+        let effects = &mut CommandEffects::default();
         let mut dbs = data.expiry_backlog.dbs.lock().clone();
         let mut keys = 0;
         self.turns += 1;
@@ -100,7 +100,7 @@ impl ExpiryHelper {
         db: &Db,
         owed: usize,
         now_ms: i64,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) -> usize {
         let mut met = 0;
         let mut expired = 0;
@@ -122,7 +122,7 @@ fn owed_for(changes: u64, took: Duration) -> usize {
     CHANGES_MAX.min(changes.min(possible) as usize)
 }
 
-fn remove_fields(data: &Dataset, owed: usize, now_ms: i64, effects: &mut Effects) {
+fn remove_fields(data: &Dataset, owed: usize, now_ms: i64, effects: &mut CommandEffects) {
     let mut cycle = FieldExpireCycle::begin(&data.keyspace, now_ms);
     let mut fields = 0;
     while fields < owed && !cycle.is_done() {

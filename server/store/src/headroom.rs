@@ -8,7 +8,7 @@ use os::memory::allocated_by_thread;
 use std::cell::Cell;
 
 #[derive(Clone, Copy)]
-struct ThreadAllowance {
+struct ThreadMemoryAllowance {
     /// The cached time of the command batch for which the share is valid. On a thread that does not run batches, the
     /// share expires when `now_ms` changes.
     now_ms: i64,
@@ -17,13 +17,13 @@ struct ThreadAllowance {
 }
 
 thread_local! {
-    static SHARE: Cell<Option<ThreadAllowance>> = const { Cell::new(None) };
+    static SHARE: Cell<Option<ThreadMemoryAllowance>> = const { Cell::new(None) };
 }
 
 /// Gives this thread its share of `free_bytes`. Half of the free memory is reserved for threads that run no commands.
 pub(crate) fn claim(free_bytes: u64, threads: usize, now_ms: i64) {
     let until_bytes = allocated_by_thread().saturating_add_unsigned(free_bytes / (2 * threads as u64));
-    SHARE.set(Some(ThreadAllowance { now_ms, until_bytes }));
+    SHARE.set(Some(ThreadMemoryAllowance { now_ms, until_bytes }));
 }
 
 /// Whether this thread is still within its share.

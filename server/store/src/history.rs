@@ -7,7 +7,7 @@
 use crate::Dataset;
 use os::{log, random};
 use parking_lot::{Mutex, MutexGuard};
-use protocol::lineage::{FileOrigin, Lineage, Term};
+use protocol::lineage::{FileOrigin, Lineage, LineageTerm};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use threads::ExclusiveProof;
@@ -23,7 +23,7 @@ pub struct ReplicationIds {
 }
 
 #[derive(Default)]
-pub struct History {
+pub struct ReplicationHistory {
     ids: Mutex<ReplicationIds>,
     /// The terms that precede the current replication ID. `has_keys` reflects the state at startup.
     past: Mutex<Lineage>,
@@ -40,9 +40,12 @@ pub struct History {
     stream_db: AtomicUsize,
 }
 
-impl History {
-    pub fn new(replid: &str) -> History {
-        History { ids: Mutex::new(ReplicationIds::first(replid.to_owned())), ..History::default() }
+impl ReplicationHistory {
+    pub fn new(replid: &str) -> ReplicationHistory {
+        ReplicationHistory {
+            ids: Mutex::new(ReplicationIds::first(replid.to_owned())),
+            ..ReplicationHistory::default()
+        }
     }
 
     #[inline]
@@ -130,13 +133,13 @@ impl History {
     }
 
     /// Settles all provisional terms, and marks the dataset as restored, meaning that an operator has declared it
-    /// authoritative. The mark lasts until the next [`History::settle`].
+    /// authoritative. The mark lasts until the next [`ReplicationHistory::settle`].
     pub fn mark_restored(&self) {
         self.settle();
         self.past.lock().start = FileOrigin::Restored;
     }
 
-    /// Removes the mark set by [`History::mark_restored`], so that this dataset no longer overrides other nodes' data.
+    /// Removes the mark set by [`ReplicationHistory::mark_restored`], so that this dataset no longer overrides other nodes' data.
     /// Its files are still preserved before a sync replaces them. Returns whether the mark was set.
     pub fn unmark_restored(&self) -> bool {
         let mut past = self.past.lock();
@@ -164,9 +167,9 @@ impl History {
     }
 
     /// Returns the replication ID and offset to record for a dataset saved while the log was inactive.
-    pub fn uncounted_point(&self) -> Term {
+    pub fn uncounted_point(&self) -> LineageTerm {
         let past = self.past.lock();
-        Term::new(past.terms.last().map_or("-", |term| &term.replid), 0)
+        LineageTerm::new(past.terms.last().map_or("-", |term| &term.replid), 0)
     }
 }
 
@@ -193,7 +196,10 @@ impl Dataset {
         let mut lineage = self.history.past.lock().clone();
         let is_provisional = self.history.is_provisional();
         if self.log.is_active() || self.is_replica() {
-            lineage.push(Term { is_provisional, ..Term::new(self.history.ids().replid, self.log.end()) });
+            lineage.push(LineageTerm {
+                is_provisional,
+                ..LineageTerm::new(self.history.ids().replid, self.log.end())
+            });
         }
         if !is_provisional || self.is_replica() {
             lineage.has_keys = has_keys;
@@ -208,7 +214,7 @@ impl Dataset {
         if !self.log.is_active() && !self.is_replica() {
             // The write log is inactive, so writes do not advance the offset until the first replica connects. Add a
             // term with a random ID to stand for those writes.
-            lineage.push(Term { is_provisional, ..Term::new(random::hex(40), 0) });
+            lineage.push(LineageTerm { is_provisional, ..LineageTerm::new(random::hex(40), 0) });
         }
         *self.history.past.lock() = lineage;
         self.history.is_provisional.store(!is_continued && (is_provisional || self.is_replica()), Relaxed);
@@ -216,9 +222,9 @@ impl Dataset {
 
     /// Resumes the history in which the dataset was saved. A master keeps its new ID, and the saved ID stays valid up
     /// to `position`. `is_shared` is whether another node may know the saved ID.
-    pub fn resume_history(&self, proof: ExclusiveProof<'_>, position: &Position, is_shared: bool) {
+    pub fn resume_history(&self, proof: ExclusiveProof<'_>, position: &ReplicationPosition, is_shared: bool) {
         assert!(self.loading.is_alone(), "commands have used the dataset");
-        let Position { replid, offset, stream_db } = position;
+        let ReplicationPosition { replid, offset, stream_db } = position;
         let mut ids = self.history.change_ids();
         self.history.set_unknown(false);
         if self.is_replica() {
@@ -237,7 +243,7 @@ impl Dataset {
     }
 
     /// Adopts the master's replication history after a full sync, starting at the snapshot's `position`.
-    pub fn take_over_history(&self, proof: ExclusiveProof<'_>, position: Position) {
+    pub fn take_over_history(&self, proof: ExclusiveProof<'_>, position: ReplicationPosition) {
         self.history.begin(position.replid);
         self.share_history();
         self.history.set_unknown(false);
@@ -275,7 +281,7 @@ impl Dataset {
         ids.replid2 = std::mem::replace(&mut ids.replid, replid);
         ids.second_offset = self.log.end() as i64 + 1;
         let mut past = self.history.past.lock();
-        past.push(Term::new(&ids.replid2, self.log.end()));
+        past.push(LineageTerm::new(&ids.replid2, self.log.end()));
         past.settle();
         self.history.is_provisional.store(false, Relaxed);
         ids.clone()
@@ -317,10 +323,11 @@ impl Dataset {
     /// Returns the dataset's current replication position, if known.
     ///
     /// Requires: all writes are in the log.
-    pub fn position(&self, _: ExclusiveProof<'_>) -> Option<Position> {
+    pub fn position(&self, _: ExclusiveProof<'_>) -> Option<ReplicationPosition> {
         let ids = self.history.ids();
         let replid = if self.history.is_unused(&ids, &self.log) { ids.replid2 } else { ids.replid };
-        let position = Position { replid, offset: self.log.end(), stream_db: self.history.stream_db() };
+        let position =
+            ReplicationPosition { replid, offset: self.log.end(), stream_db: self.history.stream_db() };
         (!self.history.is_unknown()).then_some(position)
     }
 }
@@ -332,15 +339,15 @@ impl ReplicationIds {
 }
 
 /// A position in a replication history.
-pub struct Position {
+pub struct ReplicationPosition {
     pub replid: String,
     pub offset: u64,
     pub stream_db: usize,
 }
 
-impl Position {
-    pub fn point(&self) -> Term {
-        Term::new(&self.replid, self.offset)
+impl ReplicationPosition {
+    pub fn point(&self) -> LineageTerm {
+        LineageTerm::new(&self.replid, self.offset)
     }
 }
 
@@ -349,11 +356,11 @@ impl Position {
 pub enum StartupFiles {
     Missing,
     Dump {
-        point: Option<Term>,
+        point: Option<LineageTerm>,
     },
     /// If the AOF ends exactly at `point`, `quiet` is the range of offsets after its last write command.
     Aof {
-        point: Option<Term>,
+        point: Option<LineageTerm>,
         quiet: Option<Range<u64>>,
         /// The AOF was edited, or is shorter than the length that the previous process synced.
         is_damaged: bool,

@@ -20,12 +20,12 @@ pub fn encode_syncslots(args: &[&[u8]]) -> Vec<u8> {
     command
 }
 
-struct Import {
+struct SlotImport {
     ranges: SlotRanges,
     is_of_valkey: bool,
 }
 
-impl Import {
+impl SlotImport {
     fn slots(&self) -> BTreeSet<Slot> {
         let contains = |slot: &Slot| {
             self.ranges.iter().any(|&(first, last)| (first..=last).contains(&slot.get().into()))
@@ -36,12 +36,12 @@ impl Import {
 
 /// The imports in progress, keyed by migration name.
 #[derive(Default)]
-pub struct SlotImports(Mutex<BTreeMap<Vec<u8>, Import>>);
+pub struct SlotImports(Mutex<BTreeMap<Vec<u8>, SlotImport>>);
 
 impl SlotImports {
     /// Records the start of an import that uses Valkey's migration protocol.
     pub fn begin(&self, name: &[u8], ranges: SlotRanges) {
-        self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: true });
+        self.0.lock().insert(name.to_vec(), SlotImport { ranges, is_of_valkey: true });
     }
 
     pub fn contains(&self, name: &[u8]) -> bool {
@@ -65,7 +65,7 @@ impl SlotImports {
             ends.next().flatten().zip(ends.next().flatten())
         };
         let ranges = ranges.split(|&byte| byte == b' ').filter_map(range).collect();
-        self.0.lock().insert(name.to_vec(), Import { ranges, is_of_valkey: false });
+        self.0.lock().insert(name.to_vec(), SlotImport { ranges, is_of_valkey: false });
     }
 
     /// Returns the name and slots of each import that uses Valkey's migration protocol.
@@ -86,6 +86,6 @@ impl SlotImports {
         let (kept, taken): (BTreeMap<_, _>, _) =
             std::mem::take(&mut *imports).into_iter().partition(|(name, _)| is_kept(name));
         *imports = kept;
-        taken.values().flat_map(Import::slots).collect()
+        taken.values().flat_map(SlotImport::slots).collect()
     }
 }

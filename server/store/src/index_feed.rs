@@ -3,19 +3,19 @@
 //! **Invariant:** replication and migration streams never wait for an index. If its queue is full, changed keys become
 //! *stale*: only their names are recorded, and their values are read once the queue has room.
 
-use crate::effects::{ChangeKind, Effects};
+use crate::effects::{CommandEffects, KeyWriteKind};
 use crate::indexes::{
     BEHIND_BYTES, ChargedUser, GARBAGE, GROWTH, LiveIndex, ScanPosition, ScanReason, stale_mark,
 };
 use crate::{Dataset, evict};
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::{Entry, SlotGuard};
 use os::{data_clock, memory};
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::IndexCatalog;
 use protocol::Slot;
-use search::{Definition, Document, KeyType, SourceValue};
+use search::{Document, IndexDefinition, KeyType, SourceValue};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -34,7 +34,7 @@ const LAG_MIN_BYTES: u64 = 4 << 20;
 
 /// How a thread that reads keys for an index excludes concurrent flushes and loads.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum IndexAccess {
+pub enum IndexerLockMode {
     /// The thread holds no lock between steps. During each step, it prevents other threads from getting exclusive
     /// access.
     Background,
@@ -46,10 +46,10 @@ pub enum IndexAccess {
     Transaction { mark: u64 },
 }
 
-impl IndexAccess {
+impl IndexerLockMode {
     /// Whether the index may still hold an outdated version of `key` after it has [caught up](Dataset::catch_up).
     pub fn has_skipped(self, index: &LiveIndex, key: &[u8]) -> bool {
-        matches!(self, IndexAccess::Transaction { .. }) && index.is_stale(key)
+        matches!(self, IndexerLockMode::Transaction { .. }) && index.is_stale(key)
     }
 }
 
@@ -63,7 +63,7 @@ pub enum RequiredFields {
 
 /// Calls `read` with an entry's value, if the entry has not expired and has the key type that the index covers.
 pub fn with_source<R>(
-    definition: &Definition,
+    definition: &IndexDefinition,
     entry: &Entry,
     now_ms: i64,
     read: impl FnOnce(SourceValue<'_>) -> R,
@@ -96,7 +96,7 @@ impl Dataset {
     /// definitions.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
-    pub fn merge_indexes(&self, catalog: Catalog) -> Catalog {
+    pub fn merge_indexes(&self, catalog: IndexCatalog) -> IndexCatalog {
         // Keys added by loading are not reported as changes, so an index created during a load always needs a scan.
         let is_loading = self.loading.is_alone();
         let has_keys = !self.keyspace.dbs()[0].is_empty();
@@ -127,8 +127,8 @@ impl Dataset {
         &self,
         slot: &mut SlotGuard<'_>,
         key: &[u8],
-        kind: ChangeKind,
-        effects: &mut Effects,
+        kind: KeyWriteKind,
+        effects: &mut CommandEffects,
     ) {
         // Ignore changes during a load, because all keys are scanned afterward.
         if self.loading.is_alone() {
@@ -143,7 +143,7 @@ impl Dataset {
             } else {
                 self.queue_key(index, key, slot, data_clock::now_ms(), effects.payer.clone()).is_some()
             };
-            if !is_document || kind == ChangeKind::Written {
+            if !is_document || kind == KeyWriteKind::Written {
                 index.set_written(key, is_document && !effects.is_copying);
             }
             let is_behind = !effects.is_from_stream && (index.is_behind() || self.will_outgrow_memory());
@@ -232,8 +232,8 @@ impl Dataset {
     }
 
     /// Runs `work` while no flush or load can begin. Returns `None` after a short wait if the dataset is being loaded.
-    pub fn beside_commands<R>(&self, access: IndexAccess, work: impl FnOnce() -> R) -> Option<R> {
-        let no_exclusive = (access == IndexAccess::Background).then(|| self.gate.enter_background());
+    pub fn beside_commands<R>(&self, access: IndexerLockMode, work: impl FnOnce() -> R) -> Option<R> {
+        let no_exclusive = (access == IndexerLockMode::Background).then(|| self.gate.enter_background());
         if no_exclusive.is_some() && self.loading.is_alone() {
             drop(no_exclusive);
             std::thread::sleep(TIMEOUT);
@@ -249,7 +249,7 @@ impl Dataset {
 
     /// Queues more work for an index: the next keys of its scan if one is running, or else one key that has expired by
     /// `now_ms`. Returns false if there was nothing to do.
-    pub fn feed_index(&self, index: &LiveIndex, access: IndexAccess, now_ms: i64) -> bool {
+    pub fn feed_index(&self, index: &LiveIndex, access: IndexerLockMode, now_ms: i64) -> bool {
         if index.scan.lock().is_some() {
             self.beside_commands(access, || self.scan_step(index, now_ms));
             return true;
@@ -264,7 +264,7 @@ impl Dataset {
             return false;
         }
         let from = index.stale_cursor.load(Relaxed);
-        let last = self.feed_stale(index, IndexAccess::Background, (from, u64::MAX), &|_| true);
+        let last = self.feed_stale(index, IndexerLockMode::Background, (from, u64::MAX), &|_| true);
         index.stale_cursor.store(last.map_or(0, |slot| slot + 1), Relaxed);
         true
     }
@@ -274,7 +274,7 @@ impl Dataset {
     fn feed_stale(
         &self,
         index: &LiveIndex,
-        access: IndexAccess,
+        access: IndexerLockMode,
         (from, mark): (usize, u64),
         is_wanted: &dyn Fn(Slot) -> bool,
     ) -> Option<usize> {
@@ -294,7 +294,7 @@ impl Dataset {
         Some(from)
     }
 
-    fn feed_expired(&self, index: &LiveIndex, access: IndexAccess, now_ms: i64) -> bool {
+    fn feed_expired(&self, index: &LiveIndex, access: IndexerLockMode, now_ms: i64) -> bool {
         let expired = index.queue.lock().first_expiry().filter(|(at_ms, _)| *at_ms <= now_ms);
         let Some((_, key)) = expired else { return false };
         self.beside_commands(access, || {
@@ -366,7 +366,7 @@ impl Dataset {
         &self,
         index: &LiveIndex,
         fields: RequiredFields,
-        access: IndexAccess,
+        access: IndexerLockMode,
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
         self.catch_up_in(index, fields, &|slot| !self.keyspace.dbs()[0].is_hidden(slot), access, is_late)
@@ -378,10 +378,10 @@ impl Dataset {
         index: &LiveIndex,
         fields: RequiredFields,
         is_wanted: &dyn Fn(Slot) -> bool,
-        access: IndexAccess,
+        access: IndexerLockMode,
         is_late: &dyn Fn() -> bool,
     ) -> Option<u64> {
-        let mark = if let IndexAccess::Transaction { mark } = access { mark } else { stale_mark() };
+        let mark = if let IndexerLockMode::Transaction { mark } = access { mark } else { stale_mark() };
         let now_ms = data_clock::now_ms();
         let mut stale_from = Some(0);
         let feed = if fields == RequiredFields::All { Dataset::feed_index } else { Dataset::feed_expired };

@@ -17,14 +17,14 @@ mod uses;
 mod writes;
 
 pub use fields::ChangedFields;
-pub use guards::{SlotBusy, SlotGuards, lock_slot};
+pub use guards::{SlotBusyError, SlotGuards, lock_slot};
 pub use hashes::VisibleHash;
 
-use crate::effects::Effects;
+use crate::effects::CommandEffects;
 use crate::{Dataset, lazyfree};
 use config::EventClasses;
 use keyspace::object::TypedValue;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::types::stream::StreamValue;
 use keyspace::{Entry, EntryMut, NewValue, OldValue, Ref, RefMut, SlotGuard, Type};
 use protocol::{ReplyError, Slot};
@@ -52,7 +52,7 @@ pub struct LookupRules {
 }
 
 /// A command's access to the keyspace. Holds its slot locks, handles expiry, and records its changes.
-pub struct Keys<'a> {
+pub struct KeyspaceAccess<'a> {
     data: &'a Dataset,
     rng: &'a mut fastrand::Rng,
     db: usize,
@@ -63,10 +63,10 @@ pub struct Keys<'a> {
     is_unbounded: bool,
     uses: uses::RecentKeyUses,
     rules: LookupRules,
-    effects: &'a mut Effects,
+    effects: &'a mut CommandEffects,
 }
 
-impl<'a> Keys<'a> {
+impl<'a> KeyspaceAccess<'a> {
     reader!(db: usize);
     reader!(rules: &LookupRules);
 
@@ -78,9 +78,9 @@ impl<'a> Keys<'a> {
         guards: SlotGuards<'a>,
         is_exclusive: bool,
         rules: LookupRules,
-        effects: &'a mut Effects,
-    ) -> Keys<'a> {
-        Keys {
+        effects: &'a mut CommandEffects,
+    ) -> KeyspaceAccess<'a> {
+        KeyspaceAccess {
             data,
             rng,
             db,
@@ -109,7 +109,7 @@ impl<'a> Keys<'a> {
     /// transaction.
     ///
     /// Requires: no slot is locked.
-    pub fn exists_for_scan(&mut self, key: &[u8]) -> Result<bool, SlotBusy> {
+    pub fn exists_for_scan(&mut self, key: &[u8]) -> Result<bool, SlotBusyError> {
         self.lock_one(Slot::of(key))?;
         let is_present = self.check_expiry(key) && self.slot(key).get(key).is_some();
         if !self.is_exclusive {
@@ -167,7 +167,7 @@ impl<'a> Keys<'a> {
         if self.is_found(key) { self.held(key) } else { None }
     }
 
-    /// Like [`Keys::look`], but a miss causes no `keymiss` event.
+    /// Like [`KeyspaceAccess::look`], but a miss causes no `keymiss` event.
     #[inline]
     pub fn look_quietly(&mut self, key: &[u8]) -> Option<&Entry> {
         let notify = self.rules.notify;
@@ -177,7 +177,7 @@ impl<'a> Keys<'a> {
         if found { self.held(key) } else { None }
     }
 
-    /// Like [`Keys::look`], for commands that only need to know if the key exists.
+    /// Like [`KeyspaceAccess::look`], for commands that only need to know if the key exists.
     pub fn is_found(&mut self, key: &[u8]) -> bool {
         let touches = std::mem::replace(&mut self.rules.touches, false);
         let found = self.get(key).is_some();
@@ -195,12 +195,12 @@ impl<'a> Keys<'a> {
         guard.get(key)
     }
 
-    /// Like [`Keys::held`], for a key that is known to contain a `T`.
+    /// Like [`KeyspaceAccess::held`], for a key that is known to contain a `T`.
     pub fn held_typed<T: TypedValue>(&self, key: &[u8]) -> Option<Ref<'_, T>> {
         self.held(key)?.collection()
     }
 
-    /// Looks up a key to change its value in place. This counts as a change, unless [`Keys::unchanged`] follows.
+    /// Looks up a key to change its value in place. This counts as a change, unless [`KeyspaceAccess::unchanged`] follows.
     #[inline]
     pub fn get_mut(&mut self, key: &[u8]) -> Option<EntryMut<'_>> {
         if !self.check_expiry(key) {
@@ -215,7 +215,7 @@ impl<'a> Keys<'a> {
         Some(entry)
     }
 
-    /// Looks up a key like [`Keys::get_mut`] and applies `edit` to its string value, handling recompression. Returns
+    /// Looks up a key like [`KeyspaceAccess::get_mut`] and applies `edit` to its string value, handling recompression. Returns
     /// `None` if the key does not exist.
     #[inline]
     pub fn edit_string<R>(&mut self, key: &[u8], edit: impl FnOnce(&mut EntryMut<'_>) -> R) -> Option<R> {
@@ -239,7 +239,7 @@ impl<'a> Keys<'a> {
         slot.get_and_touch(key, |bits| self.uses.lookup(key, bits, rules, self.rng))
     }
 
-    /// Like [`Keys::find`], for a collection.
+    /// Like [`KeyspaceAccess::find`], for a collection.
     pub fn find_typed<T: TypedValue>(&mut self, key: &[u8]) -> Result<Option<Ref<'_, T>>, ReplyError> {
         self.find(key).map(|entry| entry.collection().ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
@@ -250,25 +250,25 @@ impl<'a> Keys<'a> {
         self.get(key).map(|entry| entry.collection().ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
-    /// Returns the collection at `key`, like [`Keys::get_mut`]. Call [`Keys::remove_if_empty`] after removing elements.
+    /// Returns the collection at `key`, like [`KeyspaceAccess::get_mut`]. Call [`KeyspaceAccess::remove_if_empty`] after removing elements.
     #[inline]
     pub fn typed_mut<T: TypedValue>(&mut self, key: &[u8]) -> Result<Option<RefMut<'_, T>>, ReplyError> {
         let entry = self.get_mut(key);
         entry.map(|entry| entry.into_collection_mut().ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
-    /// Like [`Keys::typed`], for a stream. Streams are never stored inline in an entry, so a plain reference is enough.
+    /// Like [`KeyspaceAccess::typed`], for a stream. Streams are never stored inline in an entry, so a plain reference is enough.
     #[inline]
     pub fn stream(&mut self, key: &[u8]) -> Result<Option<&StreamValue>, ReplyError> {
         self.get(key).map(|entry| stream_of(entry).ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
-    /// Like [`Keys::held_typed`], for a stream.
+    /// Like [`KeyspaceAccess::held_typed`], for a stream.
     pub fn held_stream(&self, key: &[u8]) -> Option<&StreamValue> {
         self.held(key).and_then(stream_of)
     }
 
-    /// Like [`Keys::typed_mut`], for a stream.
+    /// Like [`KeyspaceAccess::typed_mut`], for a stream.
     #[inline]
     pub fn stream_mut(&mut self, key: &[u8]) -> Result<Option<&mut StreamValue>, ReplyError> {
         self.get_mut(key).map(stream_mut_of).transpose()
@@ -279,7 +279,7 @@ impl<'a> Keys<'a> {
         self.entry_or_new::<T>(key).into_collection_mut().ok_or(ReplyError::WRONG_TYPE)
     }
 
-    /// Like [`Keys::get_or_create`], for a stream.
+    /// Like [`KeyspaceAccess::get_or_create`], for a stream.
     pub fn get_or_create_stream(&mut self, key: &[u8]) -> Result<&mut StreamValue, ReplyError> {
         stream_mut_of(self.entry_or_new::<StreamValue>(key))
     }
@@ -403,7 +403,7 @@ impl<'a> Keys<'a> {
         self.slot_in(db, &key).insert_entry(entry);
     }
 
-    /// Like [`Keys::insert_entry`], for a value taken from another key. As in Redis, its access bits are reset as for a
+    /// Like [`KeyspaceAccess::insert_entry`], for a value taken from another key. As in Redis, its access bits are reset as for a
     /// new key.
     pub fn insert_as_new(&mut self, db: usize, mut entry: Entry) {
         entry.set_access(self.rules.access.created());

@@ -5,7 +5,7 @@ use keyspace::{Entry, Keyspace, SharedObject};
 use os::memory;
 use os::work_memory::QUEUED;
 use parking_lot::Mutex;
-use session::{Mail, Mailboxes};
+use session::{IoThreadMessage, Mailboxes};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{SendError, Sender, channel};
 use std::sync::{Arc, OnceLock};
@@ -20,19 +20,20 @@ const MAX_DATABASE_EFFORT: usize = 10_000;
 const MAX_GROWTH_BYTES: u64 = 32 << 20;
 
 /// Tracks the values and databases queued for the `lazyfree` thread.
-static BACKLOG: Mutex<Backpressure> = Mutex::new(Backpressure { effort: 0, first_used_bytes: 0 });
+static BACKLOG: Mutex<LazyFreeBackpressure> =
+    Mutex::new(LazyFreeBackpressure { effort: 0, first_used_bytes: 0 });
 
 /// Backpressure for the `lazyfree` queue. Deletions alone do not increase memory usage, so any number may be queued.
 /// But clients that also create values can outpace the thread, so the queue refuses work once usage has grown by
 /// `MAX_GROWTH_BYTES`.
-struct Backpressure {
+struct LazyFreeBackpressure {
     /// The total free effort of the queued jobs.
     effort: usize,
     /// The used memory when the backlog began.
     first_used_bytes: u64,
 }
 
-impl Backpressure {
+impl LazyFreeBackpressure {
     /// Adds `effort` to the backlog, or returns false if the caller must free the value itself. A value whose effort
     /// exceeds the whole backlog's is always accepted.
     fn admit(&mut self, effort: usize, used_bytes: u64) -> bool {
@@ -57,7 +58,7 @@ fn send_or_free(objects: usize, effort: usize, free: impl FnOnce() + Send + 'sta
 }
 
 /// Work for the thread, and the number of objects that it frees, as INFO counts them.
-type Job = (Box<dyn FnOnce() + Send>, usize);
+type LazyFreeJob = (Box<dyn FnOnce() + Send>, usize);
 
 /// Objects sent to the thread and not freed yet.
 static PENDING: AtomicUsize = AtomicUsize::new(0);
@@ -171,7 +172,7 @@ pub fn is_purging() -> bool {
 pub fn purge(mailboxes: &Mailboxes) {
     if !IS_PURGING.swap(true, Ordering::Relaxed) {
         let purge = Arc::new(PurgeOnDrop);
-        mailboxes.post_all(|| Mail::ReleaseMemory(purge.clone()));
+        mailboxes.post_all(|| IoThreadMessage::ReleaseMemory(purge.clone()));
     }
 }
 
@@ -189,7 +190,7 @@ pub fn finish_and_purge(mailboxes: &Mailboxes) {
     let _ = freed.recv();
     let (sender, released) = channel::<()>();
     let sender = Arc::new(sender);
-    mailboxes.post_all(|| Mail::ReleaseMemory(sender.clone()));
+    mailboxes.post_all(|| IoThreadMessage::ReleaseMemory(sender.clone()));
     drop(sender);
     let _ = released.recv_timeout(MAIL_TIMEOUT);
     memory::purge();
@@ -210,7 +211,7 @@ impl Drop for PurgeOnDrop {
 
 /// Queues `free` to run on the `lazyfree` thread after all earlier jobs.
 fn send(objects: usize, free: impl FnOnce() + Send + 'static) {
-    static HELPER: OnceLock<Option<Sender<Job>>> = OnceLock::new();
+    static HELPER: OnceLock<Option<Sender<LazyFreeJob>>> = OnceLock::new();
     // If the `lazyfree` thread could not be started, free on the calling thread.
     let Some(helper) = HELPER.get_or_init(start) else { return free() };
     PENDING.fetch_add(objects, Ordering::Relaxed);
@@ -220,8 +221,8 @@ fn send(objects: usize, free: impl FnOnce() + Send + 'static) {
     }
 }
 
-fn start() -> Option<Sender<Job>> {
-    let (sender, receiver) = channel::<Job>();
+fn start() -> Option<Sender<LazyFreeJob>> {
+    let (sender, receiver) = channel::<LazyFreeJob>();
     let work = move || {
         for (free, objects) in receiver {
             free();
@@ -239,7 +240,7 @@ mod tests {
 
     #[test]
     fn only_a_backlog_that_lets_memory_grow_is_left_to_its_producers() {
-        let (mut backlog, used_bytes) = (Backpressure { effort: 0, first_used_bytes: 0 }, 1 << 30);
+        let (mut backlog, used_bytes) = (LazyFreeBackpressure { effort: 0, first_used_bytes: 0 }, 1 << 30);
         assert!((0..1000).all(|_| backlog.admit(1000, used_bytes)));
         assert!(backlog.admit(1000, used_bytes + MAX_GROWTH_BYTES));
         assert!(!backlog.admit(1000, used_bytes + MAX_GROWTH_BYTES + 1));

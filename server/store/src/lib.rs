@@ -1,13 +1,13 @@
 //! The dataset: key access, expiry, eviction and memory management. Each change is reported to the write log, WATCH,
 //! client-side caching, blocked clients, keyspace notifications and search indexes.
 //!
-//! [`Dataset`] owns all of this state, and is shared by all threads. Start with [`Keys`], through which a command reads
-//! and writes its locked slots. [`Effects`] collects the command's log entries and notifications.
+//! [`Dataset`] owns all of this state, and is shared by all threads. Start with [`KeyspaceAccess`], through which a command reads
+//! and writes its locked slots. [`CommandEffects`] collects the command's log entries and notifications.
 //!
 //! | state | changed by |
 //! |---|---|
-//! | keys | commands through [`Keys`], and the server through the methods of [`Dataset`] |
-//! | the role | replication and startup: [`History::set_replica`] needs exclusive access |
+//! | keys | commands through [`KeyspaceAccess`], and the server through the methods of [`Dataset`] |
+//! | the role | replication and startup: [`ReplicationHistory::set_replica`] needs exclusive access |
 //! | `maxmemory` | `Config`, with exclusive access: on CONFIG SET, or by the memory monitor if it is a percentage. This crate only reads it |
 //! | limits derived from the container | the memory monitor, which passes each [`memory_policy`] plan to [`MemoryLimits::set`] |
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -49,30 +49,33 @@ pub use at_limit::{MemoryLimitAction, exceeds, import_overshoot_bytes};
 pub use busy::SlowScript;
 pub use commits::{CommitStatus, CommitTracker, EVERYTHING};
 pub use compression::LoadedItem;
-pub use effects::{Effects, Publication};
+pub use effects::{CommandEffects, PublishedMessage};
 pub use evict::{AccessClock, EvictionPause, is_full};
-pub use expire::ExpireCycles;
-pub use expiry_help::ExpiryHelper;
-pub use history::{History, Position, StartupFiles};
+pub use expire::ExpireCycleCursors;
+pub use expiry_help::ThreadExpiryState;
+pub use history::{ReplicationHistory, ReplicationPosition, StartupFiles};
 pub use imports::{SlotImports, encode_syncslots};
-pub use index_feed::{IndexAccess, RequiredFields, with_source};
+pub use index_feed::{IndexerLockMode, RequiredFields, with_source};
 pub use indexes::{
-    IndexContents, IndexProgress, IndexSet, JournalReader, LiveIndex, nanos_charged_to_writers, stale_mark,
+    IndexContents, IndexProgress, IndexSet, LiveIndex, WrittenKeysReader, nanos_charged_to_writers,
+    stale_mark,
 };
-pub use keys::{ChangedFields, Keys, LookupRules, SlotBusy, SlotGuards, VisibleHash, lock_slot};
+pub use keys::{
+    ChangedFields, KeyspaceAccess, LookupRules, SlotBusyError, SlotGuards, VisibleHash, lock_slot,
+};
 pub use limits::MemoryLimits;
 pub use pubsub::{confirm_subscription, shard_channel_gone};
-pub use removed::{RemovalReason, SlotDeletion};
-pub use restore::{Restore, RestoreState, UnsavedRestore};
+pub use removed::{RemovalReason, SlotDeletionCursor};
+pub use restore::{RestoreState, RestoreTracker, UnsavedRestore};
 pub use room::{make_room, note_removal_by_master};
 pub use search::transient_bytes as transient_index_bytes;
-pub use throttle::Throttle;
-pub use tracking::{Invalidations, give_invalidation, give_redirected, redirect_broke};
-pub use waiters::{Waiters, error_reply, timeout_reply};
+pub use throttle::BackgroundThrottle;
+pub use tracking::{PendingInvalidations, give_invalidation, give_redirected, redirect_broke};
+pub use waiters::{BlockedClients, error_reply, timeout_reply};
 
 use config::{Config, Settings};
 use keyspace::{Keyspace, PartitionLayout};
-use session::{Gate, Mailboxes, PauseHolds, PauseScope, Session, SharedHandles, reader};
+use session::{IoThreadGate, Mailboxes, PauseHolds, PauseScope, Session, SharedHandles, reader};
 use stats::Stats;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -87,21 +90,21 @@ const AOF_BEHIND_MAX_BYTES: u64 = 64 << 20;
 pub struct Dataset {
     keyspace: Keyspace,
     log: WriteLog,
-    history: History,
+    history: ReplicationHistory,
     commits: CommitTracker,
-    watches: watch::Watches,
-    tracking: tracking::Tracking,
-    waiters: Waiters,
+    watches: watch::WatchRegistry,
+    tracking: tracking::ClientTracking,
+    waiters: BlockedClients,
     pubsub: pubsub::PubSub,
-    eviction: evict::Eviction,
+    eviction: evict::EvictionState,
     limits: MemoryLimits,
-    defrag: defrag::Defrag,
-    compression: compression::CompressionWork,
+    defrag: defrag::ActiveDefragState,
+    compression: compression::CompressionCoordinator,
     expiry_backlog: expiry_help::ExpiryBacklog,
     own_expiries: local_expiry::LocalExpiries,
     imports: SlotImports,
-    restore: Restore,
-    indexes: indexes::Indexes,
+    restore: RestoreTracker,
+    indexes: indexes::IndexRegistry,
     /// The slow scripts that are running.
     busy: busy::SlowScripts,
     holds: PauseHolds,
@@ -109,7 +112,7 @@ pub struct Dataset {
     batch_clocks: BatchClocks,
     /// The offset up to which the log has been read for the AOF. `u64::MAX` without an AOF.
     aof_offset: AtomicU64,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     config: Arc<Config>,
     stats: Arc<Stats>,
     mailboxes: Arc<Mailboxes>,
@@ -118,20 +121,20 @@ pub struct Dataset {
 impl Dataset {
     reader!(keyspace: &Keyspace);
     reader!(log: &WriteLog);
-    reader!(history: &History);
+    reader!(history: &ReplicationHistory);
     reader!(commits: &CommitTracker);
-    reader!(watches: &watch::Watches);
-    reader!(tracking: &tracking::Tracking);
-    reader!(waiters: &Waiters);
+    reader!(watches: &watch::WatchRegistry);
+    reader!(tracking: &tracking::ClientTracking);
+    reader!(waiters: &BlockedClients);
     reader!(pubsub: &pubsub::PubSub);
-    reader!(eviction: &evict::Eviction);
+    reader!(eviction: &evict::EvictionState);
     reader!(limits: &MemoryLimits);
-    reader!(defrag: &defrag::Defrag);
-    reader!(compression: &compression::CompressionWork);
+    reader!(defrag: &defrag::ActiveDefragState);
+    reader!(compression: &compression::CompressionCoordinator);
     reader!(own_expiries: &local_expiry::LocalExpiries);
     reader!(imports: &SlotImports);
-    reader!(restore: &Restore);
-    reader!(indexes: &indexes::Indexes);
+    reader!(restore: &RestoreTracker);
+    reader!(indexes: &indexes::IndexRegistry);
     reader!(busy: &busy::SlowScripts);
     reader!(holds: &PauseHolds);
     reader!(loading: &LoadState);
@@ -152,13 +155,13 @@ impl Dataset {
         Dataset {
             keyspace,
             log,
-            history: History::new(replid),
+            history: ReplicationHistory::new(replid),
             commits: Default::default(),
             watches: Default::default(),
             tracking: Default::default(),
             waiters: Default::default(),
             pubsub: Default::default(),
-            eviction: evict::Eviction::new(os::random::seed()),
+            eviction: evict::EvictionState::new(os::random::seed()),
             limits: Default::default(),
             defrag: Default::default(),
             compression: Default::default(),
@@ -166,7 +169,7 @@ impl Dataset {
             own_expiries: Default::default(),
             imports: Default::default(),
             restore: Default::default(),
-            indexes: indexes::Indexes::new(settings.cluster_enabled),
+            indexes: indexes::IndexRegistry::new(settings.cluster_enabled),
             busy: Default::default(),
             holds: PauseHolds::new(mailboxes.clone()),
             loading: Default::default(),

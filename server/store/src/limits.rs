@@ -4,7 +4,7 @@
 //! snapshot. The *ceiling* is the usage above which keys are evicted to stay within the container's limit.
 
 use crate::Dataset;
-use crate::memory_policy::Plan;
+use crate::memory_policy::MemoryPlan;
 use os::memory;
 use os::work_memory::{BUS, LUA, QUEUED, SEARCHES, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use std::cell::Cell;
@@ -16,7 +16,7 @@ use threads::WakeSignal;
 /// Number of bytes that a thread evicts or receives between checks of resident memory.
 const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 
-/// The limits from the memory policy's latest `Plan`, in bytes. 0 means no limit.
+/// The limits from the memory policy's latest `MemoryPlan`, in bytes. 0 means no limit.
 #[derive(Default)]
 pub struct MemoryLimits {
     ceiling_bytes: AtomicU64,
@@ -36,7 +36,7 @@ pub struct MemoryLimits {
 }
 
 impl MemoryLimits {
-    pub fn set(&self, plan: &Plan) {
+    pub fn set(&self, plan: &MemoryPlan) {
         self.ceiling_bytes.store(plan.ceiling_bytes.unwrap_or(0), Relaxed);
         self.snapshot_bytes.store(plan.snapshot_limit_bytes.unwrap_or(0), Relaxed);
         self.link_bytes.store(plan.link_limit_bytes.unwrap_or(0), Relaxed);
@@ -73,7 +73,7 @@ impl MemoryLimits {
         Some(self.link_bytes.load(Relaxed)).filter(|&bytes| bytes > 0)
     }
 
-    /// Counts evicted bytes, and periodically checks resident memory against [`Plan::resident_limit_bytes`]. Must be
+    /// Counts evicted bytes, and periodically checks resident memory against [`MemoryPlan::resident_limit_bytes`]. Must be
     /// called before evicting `bytes` bytes.
     pub(crate) fn note_eviction(&self, bytes: u64) {
         thread_local!(static EVICTED_BYTES: Cell<u64> = const { Cell::new(0) });

@@ -5,8 +5,8 @@
 
 use crate::Dataset;
 use crate::budget::TimeBudget;
-use crate::effects::Effects;
-use crate::expire::{CycleStopReason, DbKey, ExpireResult, STEP, continue_round};
+use crate::effects::CommandEffects;
+use crate::expire::{CycleStopReason, DbKey, ExpireCycleOutcome, STEP, continue_round};
 use keyspace::expire::ExpireStepStats;
 use parking_lot::Mutex;
 use protocol::Slot;
@@ -59,8 +59,8 @@ impl Dataset {
         last: &mut Option<DbKey>,
         now_ms: i64,
         budget: &TimeBudget,
-    ) -> ExpireResult {
-        let mut effects = Effects::default();
+    ) -> ExpireCycleOutcome {
+        let mut effects = CommandEffects::default();
         let effort = self.config.settings().active_expire_effort;
         let end = continue_round(budget, effort, || {
             let noted = self.own_expiries.next(last.as_ref());
@@ -80,12 +80,18 @@ impl Dataset {
                 ..ExpireStepStats::default()
             })
         });
-        ExpireResult { expired_keys: effects.expired, is_behind: end == CycleStopReason::Behind }
+        ExpireCycleOutcome { expired_keys: effects.expired, is_behind: end == CycleStopReason::Behind }
     }
 
     /// Removes a tracked key or its fields if they have expired, and stops tracking a key with no expiry left. Returns
     /// whether it did either.
-    fn expire_if_due(&self, noted: &DbKey, now_ms: i64, budget: &TimeBudget, effects: &mut Effects) -> bool {
+    fn expire_if_due(
+        &self,
+        noted: &DbKey,
+        now_ms: i64,
+        budget: &TimeBudget,
+        effects: &mut CommandEffects,
+    ) -> bool {
         let (db, key) = (noted.0, &*noted.1);
         let Some(database) = self.keyspace.db(db) else { return false };
         let mut has_removed = false;

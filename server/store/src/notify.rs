@@ -2,7 +2,7 @@
 
 use crate::Dataset;
 use config::EventClasses;
-use session::Delivery;
+use session::PubSubDelivery;
 
 impl Dataset {
     /// Adds a notification for the event's subscribers to `deliveries`, if `class` is enabled in `wanted`
@@ -15,7 +15,7 @@ impl Dataset {
         db: usize,
         event: &str,
         key: &[u8],
-        deliveries: &mut Vec<Delivery>,
+        deliveries: &mut Vec<PubSubDelivery>,
     ) {
         if wanted.intersects(class) && !self.pubsub.is_silent() {
             self.address_event(wanted, db, event, key, deliveries);
@@ -29,7 +29,7 @@ impl Dataset {
         db: usize,
         event: &str,
         key: &[u8],
-        deliveries: &mut Vec<Delivery>,
+        deliveries: &mut Vec<PubSubDelivery>,
     ) {
         if wanted.contains(EventClasses::KEYSPACE) {
             let channel = [format!("__keyspace@{db}__:").as_bytes(), key].concat();
@@ -52,7 +52,7 @@ impl Dataset {
         event: &str,
         key: &[u8],
         fields: &[&[u8]],
-        deliveries: &mut Vec<Delivery>,
+        deliveries: &mut Vec<PubSubDelivery>,
     ) {
         let with_len = |text: &[u8]| [format!("{}:", text.len()).as_bytes(), text].concat();
         let list = fields.iter().map(|field| with_len(field)).collect::<Vec<_>>().join(&b',');

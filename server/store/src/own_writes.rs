@@ -1,5 +1,5 @@
 //! Writes initiated by the server. All changes outside commands go through this module; commands use
-//! [`Keys`](crate::Keys).
+//! [`KeyspaceAccess`](crate::KeyspaceAccess).
 //!
 //! | change | function |
 //! |---|---|
@@ -7,12 +7,12 @@
 //! | anything else: a flush, functions, index definitions | [`Dataset::log_own`], while no command can run |
 
 use crate::Dataset;
-use crate::effects::Effects;
-use crate::tracking::Invalidations;
+use crate::effects::CommandEffects;
+use crate::tracking::PendingInvalidations;
 use keyspace::SlotGuard;
 use protocol::Slot;
-use session::{CommitTicket, Mail};
-use threads::SoleAccess;
+use session::{CommitTicket, IoThreadMessage};
+use threads::SoleAccessProof;
 
 impl Dataset {
     /// Calls `change` after saving the slot to any running snapshot. Then propagates the commands recorded in `effects`
@@ -20,8 +20,8 @@ impl Dataset {
     pub(crate) fn write_slot<T>(
         &self,
         slot: &mut SlotGuard<'_>,
-        effects: &mut Effects,
-        change: impl FnOnce(&mut SlotGuard<'_>, &mut Effects) -> T,
+        effects: &mut CommandEffects,
+        change: impl FnOnce(&mut SlotGuard<'_>, &mut CommandEffects) -> T,
     ) -> T {
         // Do not propagate on a replica: its write log must contain only the master's replication stream.
         effects.logged = self.log.is_active() && !self.is_replica();
@@ -45,21 +45,21 @@ impl Dataset {
     /// the (database, command) pairs that reproduce them.
     pub fn log_own<'a>(
         &self,
-        _: &SoleAccess<'_>,
+        _: &SoleAccessProof<'_>,
         commands: impl IntoIterator<Item = (usize, impl AsRef<[&'a [u8]]>)>,
     ) {
-        let mut effects = Effects::default();
+        let mut effects = CommandEffects::default();
         effects.begin(self.log.is_active());
         for (db, words) in commands {
             effects.also(db, words.as_ref());
             self.append_own(None, &mut effects);
         }
-        self.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
     }
 
     /// Appends `effects` to the log. With synchronous replication, later reads of `slot` (or of any slot, if `None`)
     /// wait until the write is committed.
-    fn append_own(&self, slot: Option<Slot>, effects: &mut Effects) -> CommitTicket {
+    fn append_own(&self, slot: Option<Slot>, effects: &mut CommandEffects) -> CommitTicket {
         let has_appended = effects.append_to(&self.log).is_some();
         let ticket = self.commits.ticket_for_all(&self.log);
         if has_appended && !ticket.is_none() {
@@ -69,7 +69,7 @@ impl Dataset {
     }
 
     /// Sends invalidations to clients that use client-side caching. Intended for threads that do not serve clients.
-    pub fn send_invalidations(&self, changes: &mut Invalidations) {
+    pub fn send_invalidations(&self, changes: &mut PendingInvalidations) {
         if !changes.is_empty() {
             self.tracking.post(&self.mailboxes, changes, None);
         }

@@ -13,11 +13,11 @@
 
 use foldhash::HashMap;
 use keyspace::{Object, SharedObject};
-use os::Shrink;
+use os::ShrinkIfSparse;
 use os::work_memory::QUEUED;
 use parking_lot::RwLock;
-use protocol::{Reply, Slot, glob};
-use session::{Delivery, Mail, Mailboxes, Session, SubscriptionKind};
+use protocol::{ReplyWriter, Slot, glob};
+use session::{IoThreadMessage, Mailboxes, PubSubDelivery, Session, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -107,7 +107,7 @@ impl PubSub {
         is_shard: bool,
         channel: &[u8],
         message: &[u8],
-        deliveries: &mut Vec<Delivery>,
+        deliveries: &mut Vec<PubSubDelivery>,
     ) -> usize {
         let space = if is_shard { SubscriptionKind::Shard } else { SubscriptionKind::Channels };
         let mut receivers = 0;
@@ -197,7 +197,7 @@ impl PubSub {
         let gone: Vec<_> = names.keys().filter(|name| !serves(Slot::of(name))).cloned().collect();
         for name in gone {
             for (thread, clients) in names.remove(&name).into_iter().flat_map(|all| all.by_thread) {
-                mailboxes.post(thread, Mail::ShardChannelGone { name: name.clone(), clients });
+                mailboxes.post(thread, IoThreadMessage::ShardChannelGone { name: name.clone(), clients });
             }
         }
         names.shrink_if_sparse();
@@ -212,7 +212,7 @@ pub fn shard_channel_gone(session: &mut Session, name: &[u8], out: &mut Vec<u8>)
     }
     let left = session.subscriptions().map_or(0, |own| own.count(SubscriptionKind::Shard));
     confirm_subscription(
-        &mut Reply::new(out, session.resp()),
+        &mut ReplyWriter::new(out, session.resp()),
         SubscriptionKind::Shard.unsubscribed(),
         Some(name),
         left,
@@ -220,7 +220,7 @@ pub fn shard_channel_gone(session: &mut Session, name: &[u8], out: &mut Vec<u8>)
 }
 
 /// Writes the confirmation of SUBSCRIBE, UNSUBSCRIBE and their variants.
-pub fn confirm_subscription(reply: &mut Reply<'_>, kind: &[u8], name: Option<&[u8]>, count: usize) {
+pub fn confirm_subscription(reply: &mut ReplyWriter<'_>, kind: &[u8], name: Option<&[u8]>, count: usize) {
     reply.push(3);
     reply.bulk(kind);
     reply.bulk_or_null(name);
@@ -232,12 +232,12 @@ fn deliver(
     name: &Arc<[u8]>,
     listeners: &Subscribers,
     parts: &[&[u8]],
-    deliveries: &mut Vec<Delivery>,
+    deliveries: &mut Vec<PubSubDelivery>,
 ) -> usize {
     let mut bytes = Vec::with_capacity(parts.iter().map(|part| part.len() + 16).sum());
     protocol::reply::write_command(&mut bytes, parts.iter().copied());
     let message = SharedObject::new(Object::string(bytes));
-    deliveries.extend(listeners.by_thread.iter().map(|(thread, clients)| Delivery {
+    deliveries.extend(listeners.by_thread.iter().map(|(thread, clients)| PubSubDelivery {
         thread: *thread,
         clients: clients.clone(),
         space,
@@ -252,7 +252,7 @@ fn deliver(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use protocol::Resp;
+    use protocol::RespVersion;
     use session::SessionFlags;
 
     fn session(id: u64, thread: usize) -> Session {
@@ -281,7 +281,7 @@ mod tests {
     fn messages_reach_channels_and_patterns_on_two_threads() {
         let pubsub = PubSub::default();
         let (mut a, mut b) = (session(1, 0), session(2, 1));
-        b.speak(Resp::V3);
+        b.speak(RespVersion::V3);
         assert!(pubsub.subscribe(&mut a, SubscriptionKind::Channels, b"news"));
         assert!(!pubsub.subscribe(&mut a, SubscriptionKind::Channels, b"news"));
         assert!(pubsub.subscribe(&mut b, SubscriptionKind::Patterns, b"n*"));

@@ -3,10 +3,10 @@
 
 use crate::Dataset;
 use crate::changes::KeyspaceChange;
-use crate::effects::{ChangeKind, Effects};
+use crate::effects::{CommandEffects, KeyWriteKind};
 use crate::lazyfree::{self, deletion};
 use config::EventClasses;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::types::ExpiringFields;
 use keyspace::types::hash::HashValue;
 use keyspace::types::set::SetValue;
@@ -24,13 +24,13 @@ pub enum RemovalReason {
 }
 
 /// A cursor for incrementally deleting all keys in a slot.
-pub struct SlotDeletion {
+pub struct SlotDeletionCursor {
     slot: Slot,
     db: usize,
     cursor: u64,
 }
 
-impl SlotDeletion {
+impl SlotDeletionCursor {
     /// A step removes about this many keys of a large slot.
     const STEP_KEYS: usize = 256;
     /// Slots with at most this many keys are emptied in one step.
@@ -38,18 +38,18 @@ impl SlotDeletion {
 
     session::reader!(slot: Slot);
 
-    pub fn new(slot: Slot) -> SlotDeletion {
-        SlotDeletion { slot, db: 0, cursor: 0 }
+    pub fn new(slot: Slot) -> SlotDeletionCursor {
+        SlotDeletionCursor { slot, db: 0, cursor: 0 }
     }
 
     fn take_some(&mut self, slot: &mut SlotGuard<'_>, garbage: &mut Vec<Entry>) {
-        if slot.len() <= SlotDeletion::SMALL_SLOT_KEYS {
+        if slot.len() <= SlotDeletionCursor::SMALL_SLOT_KEYS {
             garbage.extend(slot.take().drain().inspect(Entry::prefetch));
         } else {
             let mut keys: Vec<Box<[u8]>> = Vec::new();
             loop {
                 self.cursor = slot.scan(self.cursor, |entry| keys.push(entry.key().into()));
-                if self.cursor == 0 || keys.len() >= SlotDeletion::STEP_KEYS {
+                if self.cursor == 0 || keys.len() >= SlotDeletionCursor::STEP_KEYS {
                     break;
                 }
             }
@@ -82,13 +82,13 @@ impl Dataset {
     /// Requires: exclusive access.
     pub fn remove_document(&self, key: &[u8], why: RemovalReason) {
         let slot = &mut self.keyspace.dbs()[0].lock(Slot::of(key));
-        self.write_slot(slot, &mut Effects::default(), |slot, effects| {
+        self.write_slot(slot, &mut CommandEffects::default(), |slot, effects| {
             _ = self.remove(slot, key, why, effects)
         });
     }
 
     /// Removes an expired key.
-    pub(crate) fn remove_expired(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
+    pub(crate) fn remove_expired(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut CommandEffects) {
         slot.ensure_saved();
         effects.expired += 1;
         self.remove(slot, key, RemovalReason::Expired, effects);
@@ -101,7 +101,7 @@ impl Dataset {
         slot: &mut SlotGuard<'_>,
         key: &[u8],
         why: RemovalReason,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) -> bool {
         let settings = self.config.settings();
         let (class, event, is_lazy) = match why {
@@ -127,7 +127,7 @@ impl Dataset {
             UNMEASURED.add(entry_bytes.saturating_sub(freed_bytes) as i64);
         }
         effects.also(slot.db_index(), &[deletion(is_lazy), key]);
-        self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects);
+        self.record_change(slot, KeyspaceChange::Key(key, KeyWriteKind::Removed), effects);
         self.notify(settings.notify, class, slot.db_index(), event, key, &mut effects.deliveries);
         true
     }
@@ -139,7 +139,7 @@ impl Dataset {
         slot: &mut SlotGuard<'_>,
         key: &[u8],
         mut names: Vec<Box<[u8]>>,
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) {
         if names.is_empty() {
             return;
@@ -164,7 +164,12 @@ impl Dataset {
 
     /// Removes a large hash or set whose fields have all expired. The value is freed in the background and the removal
     /// is propagated as a single UNLINK, so the fields are visited only if a notification must list them.
-    pub(crate) fn remove_expired_hash(&self, slot: &mut SlotGuard<'_>, key: &[u8], effects: &mut Effects) {
+    pub(crate) fn remove_expired_hash(
+        &self,
+        slot: &mut SlotGuard<'_>,
+        key: &[u8],
+        effects: &mut CommandEffects,
+    ) {
         slot.ensure_saved();
         let Some(entry) = slot.remove(key) else { return };
         if let Some(hash) = entry.timed_fields() {
@@ -184,11 +189,11 @@ impl Dataset {
         key: &[u8],
         of: Type,
         names: &[&[u8]],
-        effects: &mut Effects,
+        effects: &mut CommandEffects,
     ) {
         let db = slot.db_index();
         let notify = self.config.settings().notify;
-        self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects);
+        self.record_change(slot, KeyspaceChange::Key(key, KeyWriteKind::Removed), effects);
         let (class, event) =
             if of == Type::Set { (EventClasses::SET, "sexpired") } else { (EventClasses::HASH, "hexpired") };
         self.notify(notify, class, db, event, key, &mut effects.deliveries);
@@ -207,17 +212,17 @@ impl Dataset {
 
     /// Deletes all keys of a slot that belongs to another node now.
     pub fn delete_slot(&self, slot: Slot) {
-        let mut deletion = SlotDeletion::new(slot);
+        let mut deletion = SlotDeletionCursor::new(slot);
         while !self.delete_some(&mut deletion, &mut Vec::new()) {}
     }
 
     /// Runs one step of [`Dataset::delete_slot`], and returns true when finished. The caller frees `garbage` after
     /// releasing its locks.
-    pub fn delete_some(&self, deletion: &mut SlotDeletion, garbage: &mut Vec<Entry>) -> bool {
+    pub fn delete_some(&self, deletion: &mut SlotDeletionCursor, garbage: &mut Vec<Entry>) -> bool {
         let Some(db) = self.keyspace.dbs()[deletion.db..].iter().find(|db| db.is_used(deletion.slot)) else {
             return true;
         };
-        self.write_slot(&mut db.lock(deletion.slot), &mut Effects::default(), |slot, effects| {
+        self.write_slot(&mut db.lock(deletion.slot), &mut CommandEffects::default(), |slot, effects| {
             if deletion.cursor == 0 {
                 self.record_change(slot, KeyspaceChange::Leaving, effects);
             }
@@ -226,7 +231,7 @@ impl Dataset {
             let keys = || garbage[start..].iter().map(Entry::key);
             if self.is_observed(slot) {
                 keys().for_each(|key| {
-                    self.record_change(slot, KeyspaceChange::Key(key, ChangeKind::Removed), effects)
+                    self.record_change(slot, KeyspaceChange::Key(key, KeyWriteKind::Removed), effects)
                 });
             }
             if effects.logged && garbage.len() > start {

@@ -53,7 +53,7 @@ pub struct UnsavedRestore {
 }
 
 #[derive(Default)]
-struct Inner {
+struct RestoreTrackerInner {
     note: Option<Vec<u8>>,
     unsaved: Option<UnsavedRestore>,
     /// The name of the run that holds the claim. `clients` lists the run's connections; there can be two during a
@@ -65,19 +65,19 @@ struct Inner {
 }
 
 #[derive(Default)]
-pub struct Restore {
-    inner: Mutex<Inner>,
+pub struct RestoreTracker {
+    inner: Mutex<RestoreTrackerInner>,
     own_spare_bytes: AtomicU64,
     spare_bytes: AtomicU64,
 }
 
-impl Restore {
+impl RestoreTracker {
     pub fn state(&self) -> RestoreState {
         match &*self.inner.lock() {
-            Inner { unsaved: Some(_), .. } => RestoreState::Saving,
-            Inner { note: None, .. } => RestoreState::None,
-            Inner { clients, .. } if clients.is_empty() => RestoreState::Unfinished,
-            Inner { .. } => RestoreState::Running,
+            RestoreTrackerInner { unsaved: Some(_), .. } => RestoreState::Saving,
+            RestoreTrackerInner { note: None, .. } => RestoreState::None,
+            RestoreTrackerInner { clients, .. } if clients.is_empty() => RestoreState::Unfinished,
+            RestoreTrackerInner { .. } => RestoreState::Running,
         }
     }
 
@@ -115,7 +115,7 @@ impl Restore {
     /// Grants `client` the claim, which lets it exceed `maxmemory` by `bytes`, within the machine's capacity. If
     /// another run holds the claim, returns that run's client ID as the error.
     pub fn claim(&self, client: u64, run: &[u8], bytes: u64, settings: &Settings) -> Result<(), u64> {
-        let bytes_max = Restore::claimable_bytes(settings);
+        let bytes_max = RestoreTracker::claimable_bytes(settings);
         let own = bytes.min(bytes_max);
         let margin = if own == 0 { 0 } else { own.max(settings.maxmemory_bytes / 4) + MARGIN_BYTES };
         let mut inner = self.inner.lock();

@@ -2,7 +2,7 @@
 //! derived from the container's memory limit. Also helps with urgent defragmentation.
 
 use crate::memory_policy::URGENT_PERCENT;
-use crate::tracking::Invalidations;
+use crate::tracking::PendingInvalidations;
 use crate::{Dataset, MemoryLimitAction, evict, headroom};
 use config::Settings;
 use os::clock;
@@ -18,7 +18,12 @@ const MAX_SLICES: usize = 64;
 ///
 /// Requires: no slot is locked. The caller sends the invalidations in `changes` afterwards.
 #[inline]
-pub fn make_room(data: &Dataset, settings: &Settings, now_ms: i64, changes: &mut Invalidations) -> bool {
+pub fn make_room(
+    data: &Dataset,
+    settings: &Settings,
+    now_ms: i64,
+    changes: &mut PendingInvalidations,
+) -> bool {
     match data.limits.ceiling_bytes().is_some() || data.defrag.cpu_percent() == URGENT_PERCENT {
         true => make_room_near_limit(data, settings, now_ms, changes),
         false => evict::make_room(data, settings, now_ms, changes),
@@ -30,7 +35,7 @@ fn make_room_near_limit(
     data: &Dataset,
     settings: &Settings,
     now_ms: i64,
-    changes: &mut Invalidations,
+    changes: &mut PendingInvalidations,
 ) -> bool {
     if headroom::is_left(now_ms) {
         return true;
@@ -74,7 +79,7 @@ fn evict_for_ceiling(
     settings: &Settings,
     ceiling_bytes: u64,
     now_ms: i64,
-    changes: &mut Invalidations,
+    changes: &mut PendingInvalidations,
 ) -> u64 {
     let mut used_bytes = data.counted_bytes();
     let mut tolerated_bytes = ceiling_bytes;

@@ -19,7 +19,7 @@ thread_local! {
 /// After each yield, the thread runs for as long as the yield lasted. It thus gets the whole core while the IO threads
 /// are idle, and half of it while they are busy. If other processes compete for the core, the thread rarely yields,
 /// because yielding would leave it far less than its fair share.
-pub struct Throttle {
+pub struct BackgroundThrottle {
     shares_a_core: bool,
     /// When the thread last resumed work.
     since: Instant,
@@ -27,7 +27,7 @@ pub struct Throttle {
     time_slice: Duration,
 }
 
-impl Throttle {
+impl BackgroundThrottle {
     const MIN_SLICE: Duration = Duration::from_micros(20);
     const MAX_SLICE: Duration = Duration::from_millis(1);
     /// After losing the core to other processes, the thread stops yielding for this multiple of the lost time, up to
@@ -35,8 +35,8 @@ impl Throttle {
     const CONTEST_FACTOR: u32 = 8;
     const MAX_CONTEST: Duration = Duration::from_millis(100);
 
-    pub fn new(io_threads: usize) -> Throttle {
-        Throttle {
+    pub fn new(io_threads: usize) -> BackgroundThrottle {
+        BackgroundThrottle {
             shares_a_core: *CORES <= io_threads,
             since: clock::monotonic(),
             time_slice: Self::MIN_SLICE,
@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn only_a_wait_for_other_processes_ends_the_yielding() {
         let contest_ms = |(waited_ms, own_ms)| {
-            Throttle::contest(Duration::from_millis(waited_ms), Duration::from_millis(own_ms)).as_millis()
+            BackgroundThrottle::contest(Duration::from_millis(waited_ms), Duration::from_millis(own_ms))
+                .as_millis()
         };
         assert_eq!([(3, 3), (4, 3), (3, 5), (9, 3), (5000, 0)].map(contest_ms), [0, 0, 0, 48, 100]);
     }

@@ -20,21 +20,24 @@ mod table;
 use broadcast::BroadcastTracker;
 use foldhash::HashMap;
 use keyspace::SlotGuard;
-use os::Shrink;
+use os::ShrinkIfSparse;
 use parking_lot::RwLock;
 use protocol::reply::write_command;
-use protocol::{Reply, Resp};
-use session::{Invalidation, Mail, Mailboxes, Receipt, Receipts, Session, SessionFlags, TrackingOptions};
+use protocol::{ReplyWriter, RespVersion};
+use session::{
+    InvalidationMessage, InvalidationReceipt, InvalidationReceipts, IoThreadMessage, Mailboxes, Session,
+    SessionFlags, TrackingOptions,
+};
 use std::sync::Arc;
-use table::KeyTable;
+use table::TrackingTable;
 
 /// All clients with CLIENT TRACKING ON, and what they track.
 #[derive(Default)]
-pub struct Tracking {
+pub struct ClientTracking {
     /// Maps each client ID to the client's thread and whether it uses BCAST.
     clients: RwLock<HashMap<u64, (usize, bool)>>,
     broadcasts: BroadcastTracker,
-    table: KeyTable,
+    table: TrackingTable,
 }
 
 /// Tracking metrics for INFO.
@@ -47,7 +50,7 @@ pub struct TrackingMetrics {
 
 /// Changes that must be sent to clients with client-side caching.
 #[derive(Default)]
-pub struct Invalidations {
+pub struct PendingInvalidations {
     /// One `(client, key, by_client)` entry for each client that has read a changed key. `by_client` is false if the
     /// server itself changed the key, in which case NOLOOP does not apply.
     invalidated: Vec<(u64, Arc<[u8]>, bool)>,
@@ -59,7 +62,7 @@ pub struct Invalidations {
     key_bytes: usize,
 }
 
-impl Invalidations {
+impl PendingInvalidations {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.invalidated.is_empty() && self.all.is_empty() && !self.flushed
@@ -79,7 +82,7 @@ impl Invalidations {
         self.key_bytes + size_of_val(&*self.invalidated) + size_of_val(&*self.all)
     }
 
-    pub fn append(&mut self, other: &mut Invalidations) {
+    pub fn append(&mut self, other: &mut PendingInvalidations) {
         self.invalidated.append(&mut other.invalidated);
         self.all.append(&mut other.all);
         self.flushed |= std::mem::take(&mut other.flushed);
@@ -93,7 +96,7 @@ impl Invalidations {
     }
 }
 
-impl Tracking {
+impl ClientTracking {
     #[inline]
     pub(crate) fn has_prefixes(&self) -> bool {
         self.broadcasts.prefix_count() > 0
@@ -126,7 +129,7 @@ impl Tracking {
         session.begin_tracking(options);
     }
 
-    /// Turns tracking off for a client. Its entries in side tables are removed [later](Tracking::tidy).
+    /// Turns tracking off for a client. Its entries in side tables are removed [later](ClientTracking::tidy).
     pub fn end(&self, session: &mut Session) {
         let Some(options) = session.end_tracking() else { return };
         self.clients.write().remove(&session.id());
@@ -144,7 +147,7 @@ impl Tracking {
         slot: &mut SlotGuard<'_>,
         key: &[u8],
         by_client: bool,
-        changes: &mut Invalidations,
+        changes: &mut PendingInvalidations,
     ) {
         if slot.side().is_some_and(|side| side.tracked.contains(key)) {
             changes.push(self.table.take(slot, key), key, by_client);
@@ -162,7 +165,7 @@ impl Tracking {
     pub fn tell(
         &self,
         mailboxes: &Arc<Mailboxes>,
-        changes: &mut Invalidations,
+        changes: &mut PendingInvalidations,
         session: &mut Session,
         own: &mut Vec<u8>,
     ) {
@@ -173,13 +176,13 @@ impl Tracking {
             return;
         }
         let receipt = mailboxes.receipt_of(session);
-        let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
+        let receipts: InvalidationReceipts = receipt.clone().map(|receipt| Arc::from([receipt]));
         for (client, thread, keys) in messages {
-            let invalidation = Invalidation::new(keys, None, receipts.clone());
+            let invalidation = InvalidationMessage::new(keys, None, receipts.clone());
             if client == session.id() {
                 give_invalidation(mailboxes, session, &invalidation, own);
             } else {
-                mailboxes.post(thread, Mail::Invalidate { client, invalidation });
+                mailboxes.post(thread, IoThreadMessage::Invalidate { client, invalidation });
             }
         }
         self.broadcasts.collect(mailboxes, &mut changes.all, Some(session.id()), receipt);
@@ -188,19 +191,24 @@ impl Tracking {
     /// Posts all invalidation messages for `changes` to their clients' IO threads. `receipt` delays the writer's reply
     /// until its last clone is dropped, and each message holds a clone until it has been sent.
     #[cold]
-    pub fn post(&self, mailboxes: &Mailboxes, changes: &mut Invalidations, receipt: Option<Arc<Receipt>>) {
+    pub fn post(
+        &self,
+        mailboxes: &Mailboxes,
+        changes: &mut PendingInvalidations,
+        receipt: Option<Arc<InvalidationReceipt>>,
+    ) {
         let mut changes = std::mem::take(changes);
-        let receipts: Receipts = receipt.clone().map(|receipt| Arc::from([receipt]));
+        let receipts: InvalidationReceipts = receipt.clone().map(|receipt| Arc::from([receipt]));
         for (client, thread, keys) in self.address(&changes, None) {
-            let invalidation = Invalidation::new(keys, None, receipts.clone());
-            mailboxes.post(thread, Mail::Invalidate { client, invalidation });
+            let invalidation = InvalidationMessage::new(keys, None, receipts.clone());
+            mailboxes.post(thread, IoThreadMessage::Invalidate { client, invalidation });
         }
         self.broadcasts.collect(mailboxes, &mut changes.all, None, receipt);
     }
 
     /// Builds the messages for clients that have read the changed keys. `no_loop` is the ID of the writing client, if
     /// it uses NOLOOP.
-    fn address(&self, changes: &Invalidations, no_loop: Option<u64>) -> Vec<AddressedInvalidation> {
+    fn address(&self, changes: &PendingInvalidations, no_loop: Option<u64>) -> Vec<AddressedInvalidation> {
         let clients = self.clients.read();
         let mut messages = Vec::new();
         // Entries for the same key are adjacent, so their clients can share one message.
@@ -222,7 +230,7 @@ impl Tracking {
     }
 }
 
-/// The recipient's client ID and thread, and the [keys](Invalidation::keys) to invalidate.
+/// The recipient's client ID and thread, and the [keys](InvalidationMessage::keys) to invalidate.
 type AddressedInvalidation = (u64, usize, Option<Arc<[u8]>>);
 
 fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
@@ -236,11 +244,11 @@ fn array<'a>(keys: impl ExactSizeIterator<Item = &'a [u8]>) -> Arc<[u8]> {
 pub fn give_invalidation(
     mailboxes: &Mailboxes,
     session: &mut Session,
-    invalidation: &Invalidation,
+    invalidation: &InvalidationMessage,
     out: &mut Vec<u8>,
 ) {
     let Some(options) = session.tracking() else { return };
-    let null = if session.resp() == Resp::V3 { b"_\r\n".as_slice() } else { b"$-1\r\n" };
+    let null = if session.resp() == RespVersion::V3 { b"_\r\n".as_slice() } else { b"$-1\r\n" };
     let mut keys = invalidation.keys.clone();
     if let (Some(unread), Some(user)) = (&invalidation.unread, session.user())
         && session.is(SessionFlags::RESTRICTED)
@@ -258,15 +266,20 @@ pub fn give_invalidation(
         let origin = (session.id(), session.thread());
         mailboxes.post(
             thread,
-            Mail::Redirected { client: target, origin, keys, receipts: invalidation.receipts.clone() },
+            IoThreadMessage::Redirected {
+                client: target,
+                origin,
+                keys,
+                receipts: invalidation.receipts.clone(),
+            },
         );
-    } else if session.resp() == Resp::V3 {
+    } else if session.resp() == RespVersion::V3 {
         write_push(out, keys.as_deref().unwrap_or(null));
     }
 }
 
 fn write_push(out: &mut Vec<u8>, keys: &[u8]) {
-    let mut reply = Reply::new(out, Resp::V3);
+    let mut reply = ReplyWriter::new(out, RespVersion::V3);
     reply.push(2);
     reply.bulk(b"invalidate");
     out.extend_from_slice(keys);
@@ -274,10 +287,10 @@ fn write_push(out: &mut Vec<u8>, keys: &[u8]) {
 
 /// Writes an invalidation to a REDIRECT target. A RESP2 target receives it only in subscribed mode.
 pub fn give_redirected(session: &Session, keys: &[u8], out: &mut Vec<u8>) {
-    if session.resp() == Resp::V3 {
+    if session.resp() == RespVersion::V3 {
         write_push(out, keys);
     } else if session.is(SessionFlags::SUBSCRIBED) {
-        let mut reply = Reply::new(out, Resp::V2);
+        let mut reply = ReplyWriter::new(out, RespVersion::V2);
         reply.array(3);
         reply.bulk(b"message");
         reply.bulk(b"__redis__:invalidate");
@@ -287,8 +300,8 @@ pub fn give_redirected(session: &Session, keys: &[u8], out: &mut Vec<u8>) {
 
 /// Records that a client's REDIRECT target has disconnected, and notifies the client.
 pub fn redirect_broke(session: &mut Session, target: u64, out: &mut Vec<u8>) {
-    if session.break_redirect(target) && session.resp() == Resp::V3 {
-        let mut reply = Reply::new(out, Resp::V3);
+    if session.break_redirect(target) && session.resp() == RespVersion::V3 {
+        let mut reply = ReplyWriter::new(out, RespVersion::V3);
         reply.push(2);
         reply.bulk(b"tracking-redir-broken");
         reply.integer(target as i64);
@@ -309,7 +322,7 @@ mod tests {
         give_redirected(&session, b"*1\r\n$1\r\nk\r\n", &mut out);
         assert_eq!(out, b"*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n*1\r\n$1\r\nk\r\n");
         out.clear();
-        session.speak(Resp::V3);
+        session.speak(RespVersion::V3);
         give_redirected(&session, b"*1\r\n$1\r\nk\r\n", &mut out);
         assert_eq!(out, b">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n");
     }

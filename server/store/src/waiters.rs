@@ -1,7 +1,7 @@
 //! Blocked clients that wait for keys.
 //!
-//! If a blocking command finds no element, it registers a [`Waiter`]: the command, a copy of the session, and the keys.
-//! The waiter is stored in [`Waiters`], and the client's ID is queued under each key in the slot's *side table* (its
+//! If a blocking command finds no element, it registers a [`BlockedCommand`]: the command, a copy of the session, and the keys.
+//! The waiter is stored in [`BlockedClients`], and the client's ID is queued under each key in the slot's *side table* (its
 //! per-key metadata). The connection reads no further commands until it gets the reply.
 //!
 //! ```text
@@ -32,12 +32,12 @@ use command_table::{DbSlot, Flags};
 use config::Identity;
 use foldhash::HashMap;
 use keyspace::Type;
-use keyspace::side::{ClientId, SideTables};
-use os::{Shrink, clock};
+use keyspace::side::{ClientId, KeyClientTables};
+use os::{ShrinkIfSparse, clock};
 use parking_lot::Mutex;
-use protocol::{Reply, ReplyError, Resp, Slot};
-use session::{BlockedOn, Conn, ExclusiveAccess, Mail, Session, SessionFlags, Waiter};
-use stats::{LogKind, Stats, ThreadStats};
+use protocol::{ReplyError, ReplyWriter, RespVersion, Slot};
+use session::{BlockedCommand, BlockedOn, Conn, ExclusiveAccess, IoThreadMessage, Session, SessionFlags};
+use stats::{CommandLogKind, Stats, ThreadStats};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
@@ -45,9 +45,9 @@ use threads::ExclusiveProof;
 
 /// All waiters, by client ID.
 #[derive(Default)]
-pub struct Waiters {
-    by_client: Mutex<HashMap<ClientId, Arc<Waiter>>>,
-    counts: Mutex<WaiterCounts>,
+pub struct BlockedClients {
+    by_client: Mutex<HashMap<ClientId, Arc<BlockedCommand>>>,
+    counts: Mutex<BlockedClientCounts>,
     /// For each client, when to rerun its blocked command even if no key changes. XREADGROUP CLAIM needs this, because
     /// it waits for entries to become idle. May include clients that are no longer blocked.
     retries_ms: Mutex<HashMap<ClientId, i64>>,
@@ -57,16 +57,16 @@ pub struct Waiters {
 
 /// Blocked client metrics for INFO.
 #[derive(Default)]
-pub struct WaiterMetrics {
+pub struct BlockedClientMetrics {
     pub keys: usize,
     /// The number of keys whose deletion would unblock a client, which applies to streams read with XREADGROUP.
     pub keys_on_nokey: usize,
     pub with_deadline: usize,
 }
 
-/// Running totals for the [`WaiterMetrics`], so that INFO need not iterate over the waiters.
+/// Running totals for the [`BlockedClientMetrics`], so that INFO need not iterate over the waiters.
 #[derive(Default)]
-struct WaiterCounts {
+struct BlockedClientCounts {
     /// The number of waiters per (database, key hash).
     by_key: HashMap<(usize, u64), usize>,
     /// The number of XREADGROUP waiters per (database, key hash).
@@ -74,9 +74,9 @@ struct WaiterCounts {
     with_deadline: usize,
 }
 
-impl WaiterCounts {
+impl BlockedClientCounts {
     /// Updates the counts for an added (`change` = 1) or removed (`change` = -1) waiter.
-    fn add(&mut self, waiter: &Waiter, change: isize) {
+    fn add(&mut self, waiter: &BlockedCommand, change: isize) {
         if waiter.deadline_ms.is_some() {
             self.with_deadline = self.with_deadline.saturating_add_signed(change);
         }
@@ -94,17 +94,17 @@ impl WaiterCounts {
     }
 }
 
-impl Waiters {
+impl BlockedClients {
     /// Registers a waiter.
     ///
     /// Requires: the slots of the waiter's keys are locked.
-    pub fn add(&self, stats: &Stats, waiter: Arc<Waiter>) {
+    pub fn add(&self, stats: &Stats, waiter: Arc<BlockedCommand>) {
         self.counts.lock().add(&waiter, 1);
         self.by_client.lock().insert(waiter.session.id(), waiter);
         stats.blocked.fetch_add(1, Relaxed);
     }
 
-    pub fn get(&self, client: ClientId) -> Option<Arc<Waiter>> {
+    pub fn get(&self, client: ClientId) -> Option<Arc<BlockedCommand>> {
         self.by_client.lock().get(&client).cloned()
     }
 
@@ -114,7 +114,11 @@ impl Waiters {
     }
 
     /// Finds the first of `clients` that a value of type `found` can unblock. Returns its index and waiter.
-    pub fn first_met_by(&self, clients: &[ClientId], found: Option<Type>) -> Option<(usize, Arc<Waiter>)> {
+    pub fn first_met_by(
+        &self,
+        clients: &[ClientId],
+        found: Option<Type>,
+    ) -> Option<(usize, Arc<BlockedCommand>)> {
         let by_client = self.by_client.lock();
         clients.iter().enumerate().find_map(|(index, client)| {
             let waiter = by_client.get(client).filter(|waiter| waiter.awaits.is_met_by(found))?;
@@ -143,23 +147,27 @@ impl Waiters {
         waiters.iter().flat_map(|w| w.keys.iter().map(|key| (w.session.db(), key.clone()))).collect()
     }
 
-    pub fn summary(&self) -> WaiterMetrics {
-        let WaiterCounts { by_key, by_group_key, with_deadline } = &*self.counts.lock();
-        WaiterMetrics { keys: by_key.len(), keys_on_nokey: by_group_key.len(), with_deadline: *with_deadline }
+    pub fn summary(&self) -> BlockedClientMetrics {
+        let BlockedClientCounts { by_key, by_group_key, with_deadline } = &*self.counts.lock();
+        BlockedClientMetrics {
+            keys: by_key.len(),
+            keys_on_nokey: by_group_key.len(),
+            with_deadline: *with_deadline,
+        }
     }
 }
 
 /// Returns the reply to a blocking command after its timeout.
-pub fn timeout_reply(resp: Resp) -> Vec<u8> {
+pub fn timeout_reply(resp: RespVersion) -> Vec<u8> {
     let mut out = Vec::new();
-    Reply::new(&mut out, resp).null_array();
+    ReplyWriter::new(&mut out, resp).null_array();
     out
 }
 
 /// Encodes an error reply. The encoding is the same in RESP2 and RESP3.
 pub fn error_reply(error: &ReplyError) -> Vec<u8> {
     let mut out = Vec::new();
-    Reply::new(&mut out, Resp::V2).error(error);
+    ReplyWriter::new(&mut out, RespVersion::V2).error(error);
     out
 }
 
@@ -192,15 +200,15 @@ impl Dataset {
 
     /// Asks the first blocked client's thread to serve all clients blocked on `key`. Intended for threads that cannot
     /// run commands. May be called while the slot is locked.
-    pub(crate) fn notify_waiters(&self, side: &SideTables, db: usize, key: &[u8]) {
+    pub(crate) fn notify_waiters(&self, side: &KeyClientTables, db: usize, key: &[u8]) {
         if let Some(&first) = side.blocked.get(key).first()
             && let Some(waiter) = self.waiters.get(first)
         {
-            self.mailboxes.post(waiter.session.thread(), Mail::KeyReady { db, key: key.into() });
+            self.mailboxes.post(waiter.session.thread(), IoThreadMessage::KeyReady { db, key: key.into() });
         }
     }
 
-    /// Asks the IO threads to rerun the blocked commands whose [retry time](Waiters::retry_at) has passed.
+    /// Asks the IO threads to rerun the blocked commands whose [retry time](BlockedClients::retry_at) has passed.
     pub fn retry_waiters(&self, now_ms: i64) {
         let mut due = BTreeMap::new();
         self.waiters.retries_ms.lock().retain(|&client, &mut at_ms| {
@@ -212,12 +220,12 @@ impl Dataset {
         });
         self.waiters.retries_ms.lock().shrink_if_sparse();
         for ((db, key), thread) in due {
-            self.mailboxes.post(thread, Mail::KeyReady { db, key });
+            self.mailboxes.post(thread, IoThreadMessage::KeyReady { db, key });
         }
     }
 
     /// Records statistics for a blocked command that ended without being rerun, for example on a timeout.
-    pub fn count_unblocked(&self, stats: &ThreadStats, waiter: &Waiter, error: Option<&ReplyError>) {
+    pub fn count_unblocked(&self, stats: &ThreadStats, waiter: &BlockedCommand, error: Option<&ReplyError>) {
         let command = &stats.commands[waiter.command.id];
         stats.processed.add(1);
         command.calls.add(1);
@@ -227,7 +235,13 @@ impl Dataset {
             // command.
             let command = (waiter.command, waiter.argv.as_argv());
             let client = (waiter.session.peer(), waiter.session.name());
-            self.stats.commandlog.note(&settings, clock::now_ms(), command, client, (LogKind::Slow, 0));
+            self.stats.commandlog.note(
+                &settings,
+                clock::now_ms(),
+                command,
+                client,
+                (CommandLogKind::Slow, 0),
+            );
         }
         if let Some(error) = error {
             command.failed.add(1);
@@ -252,7 +266,7 @@ impl Dataset {
         self.count_unblocked(stats, &waiter, error);
         let reply = error.map_or_else(|| timeout_reply(conn.session().resp()), error_reply);
         let client = conn.session().id();
-        self.mailboxes.post(conn.session().thread(), Mail::unblock(client, reply));
+        self.mailboxes.post(conn.session().thread(), IoThreadMessage::unblock(client, reply));
         true
     }
 
@@ -303,7 +317,7 @@ impl Dataset {
                     continue;
                 }
                 let reply = error.map(error_reply).unwrap_or_default();
-                self.mailboxes.post(conn.session().thread(), Mail::unblock(client, reply));
+                self.mailboxes.post(conn.session().thread(), IoThreadMessage::unblock(client, reply));
                 conn.session_mut().close_after_reply();
             }
         }
@@ -320,6 +334,6 @@ impl Dataset {
             feed.close();
             self.log.trim();
         }
-        self.mailboxes.post(thread, Mail::Kill { client: conn.session().id() });
+        self.mailboxes.post(thread, IoThreadMessage::Kill { client: conn.session().id() });
     }
 }

@@ -1,14 +1,14 @@
 //! WATCH: makes a client's transaction fail if a watched key changes.
 //!
 //! A WATCH is recorded in two places. Each slot has a *side table* that maps its watched keys to the IDs of the clients
-//! that watch them. [`Watches`] holds a flag for each of these clients, which is set when one of its keys changes
+//! that watch them. [`WatchRegistry`] holds a flag for each of these clients, which is set when one of its keys changes
 //! (Redis: `CLIENT_DIRTY_CAS`). EXEC reads this flag.
 
 use crate::Dataset;
 use crate::keys::lock_slot;
 use foldhash::HashMap;
-use keyspace::side::SideTables;
-use os::Shrink;
+use keyspace::side::KeyClientTables;
+use os::ShrinkIfSparse;
 use parking_lot::Mutex;
 use protocol::Slot;
 use session::Session;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 #[derive(Default)]
-pub struct Watches {
+pub struct WatchRegistry {
     /// Maps each watching client's ID to a flag that is set when one of its watched keys changes. The client's session
     /// shares the flag.
     changed: Mutex<HashMap<u64, Arc<AtomicBool>>>,
@@ -24,7 +24,7 @@ pub struct Watches {
     keys: AtomicUsize,
 }
 
-impl Watches {
+impl WatchRegistry {
     /// Returns the number of watching clients and the number of watched keys.
     pub fn counts(&self) -> (usize, usize) {
         (self.changed.lock().len(), self.keys.load(Ordering::Relaxed))
@@ -35,7 +35,7 @@ impl Watches {
     }
 
     /// Records in the side table that `client` watches `key`. Returns false if it already did.
-    pub(crate) fn add(&self, side: &mut SideTables, key: &[u8], client: u64) -> bool {
+    pub(crate) fn add(&self, side: &mut KeyClientTables, key: &[u8], client: u64) -> bool {
         if side.watched.get(key).is_empty() {
             self.keys.fetch_add(1, Ordering::Relaxed);
         }
@@ -43,7 +43,7 @@ impl Watches {
     }
 
     /// Removes `client` from the watchers of `key` in the side table.
-    pub(crate) fn remove(&self, side: &mut SideTables, key: &[u8], client: u64) {
+    pub(crate) fn remove(&self, side: &mut KeyClientTables, key: &[u8], client: u64) {
         if side.watched.remove(key, client) && side.watched.get(key).is_empty() {
             self.keys.fetch_sub(1, Ordering::Relaxed);
         }
@@ -69,7 +69,7 @@ impl Watches {
     ///
     /// Requires: the slot of `key` is locked.
     #[inline]
-    pub(crate) fn touch(&self, side: &SideTables, key: &[u8]) {
+    pub(crate) fn touch(&self, side: &KeyClientTables, key: &[u8]) {
         let clients = side.watched.get(key);
         if !clients.is_empty() {
             self.set_changed(clients);

@@ -4,7 +4,7 @@
 //! Time is frozen during a script or transaction. Background expiry must not use a later time, or a key could disappear
 //! while a script is using it.
 
-use crate::gate::Gate;
+use crate::gate::IoThreadGate;
 use crossbeam_utils::CachePadded;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -36,7 +36,7 @@ impl BatchClocks {
 
     /// Returns the earliest time that any running command uses. `now_ms` is the current time. A batch that
     /// begins after this call has a later time.
-    pub fn earliest<S: Default>(&self, gate: &Gate<S>, now_ms: i64) -> i64 {
+    pub fn earliest<S: Default>(&self, gate: &IoThreadGate<S>, now_ms: i64) -> i64 {
         let now_ms = now_ms.min(self.limit_ms.load(Relaxed));
         let of_batch = |(index, clock): (usize, &CachePadded<AtomicI64>)| {
             // The value may still be from the previous batch. That is safe, because it is earlier.
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn the_earliest_time_is_that_of_the_running_batch() {
-        let (gate, clocks) = (Gate::<()>::new(2), BatchClocks::new(2));
+        let (gate, clocks) = (IoThreadGate::<()>::new(2), BatchClocks::new(2));
         assert_eq!(clocks.earliest(&gate, 50), 50);
         let batch = gate.enter(1);
         clocks.set(1, 60);

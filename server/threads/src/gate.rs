@@ -16,20 +16,20 @@
 //! `tests/models` checks all thread interleavings of this file with loom.
 
 use crate::ordered::OrderedGuard;
-use crate::sync::{AtomicUsize, HeldLock, Level, Mutex, MutexGuard, Ordering, before_waiting, sleep};
+use crate::sync::{AtomicUsize, HeldLock, LockLevel, Mutex, MutexGuard, Ordering, before_waiting, sleep};
 use crossbeam_utils::CachePadded;
 use std::marker::PhantomData;
 use std::time::Duration;
 
 /// The maximum time to wait for each lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long [`Gate::try_enter`] waits.
+/// How long [`IoThreadGate::try_enter`] waits.
 const ENTER_TIMEOUT: Duration = Duration::from_millis(5);
 /// The delay between attempts to get exclusive access, which lets the other threads make progress.
 const RETRY: Duration = Duration::from_millis(2);
 
 /// The IO threads' locks. `S` is the per-thread state, which in the server is the thread's connections.
-pub struct Gate<S> {
+pub struct IoThreadGate<S> {
     cells: Box<[CachePadded<Mutex<S>>]>,
     /// The number of threads in use.
     threads: AtomicUsize,
@@ -37,14 +37,14 @@ pub struct Gate<S> {
     exclusive: Mutex<()>,
 }
 
-impl<S: Default> Gate<S> {
-    pub fn new(threads: usize) -> Gate<S> {
-        Gate::with_room(threads, threads)
+impl<S: Default> IoThreadGate<S> {
+    pub fn new(threads: usize) -> IoThreadGate<S> {
+        IoThreadGate::with_room(threads, threads)
     }
 
     /// Creates a gate with `threads` active threads and capacity for `max`.
-    pub fn with_room(threads: usize, max: usize) -> Gate<S> {
-        Gate {
+    pub fn with_room(threads: usize, max: usize) -> IoThreadGate<S> {
+        IoThreadGate {
             cells: (0..max).map(|_| CachePadded::new(Mutex::new(S::default()))).collect(),
             threads: AtomicUsize::new(threads),
             exclusive: Mutex::new(()),
@@ -60,7 +60,7 @@ impl<S: Default> Gate<S> {
     /// Changes the number of active threads. Added threads cannot begin a batch until the exclusive access ends.
     ///
     /// Requires: no removed thread is waiting for exclusive access in the middle of a batch.
-    pub fn set_threads<'a>(&'a self, exclusive: &mut Exclusive<'a, S>, threads: usize) {
+    pub fn set_threads<'a>(&'a self, exclusive: &mut ExclusiveGuard<'a, S>, threads: usize) {
         let further = self.cells[..threads].iter().skip(exclusive.threads.len());
         exclusive.threads.extend(further.map(|cell| cell.lock()));
         self.threads.store(threads, Ordering::Release);
@@ -69,12 +69,12 @@ impl<S: Default> Gate<S> {
     /// Locks the cell of thread `index` so that the thread can run a batch of commands.
     #[inline]
     pub fn enter(&self, index: usize) -> OrderedGuard<'_, S> {
-        OrderedGuard::new(Level::Gate, &self.cells[index])
+        OrderedGuard::new(LockLevel::Gate, &self.cells[index])
     }
 
-    /// Like [`Gate::enter`], but returns `None` if exclusive access does not end soon.
+    /// Like [`IoThreadGate::enter`], but returns `None` if exclusive access does not end soon.
     pub fn try_enter(&self, index: usize) -> Option<OrderedGuard<'_, S>> {
-        OrderedGuard::try_for(Level::Gate, &self.cells[index], ENTER_TIMEOUT)
+        OrderedGuard::try_for(LockLevel::Gate, &self.cells[index], ENTER_TIMEOUT)
     }
 
     /// Whether thread `index` is running a batch, or another thread has exclusive access.
@@ -84,7 +84,7 @@ impl<S: Default> Gate<S> {
 
     /// Prevents exclusive access during background work on keys. IO threads continue.
     pub fn enter_background(&self) -> OrderedGuard<'_, ()> {
-        OrderedGuard::new(Level::Gate, &self.exclusive)
+        OrderedGuard::new(LockLevel::Gate, &self.exclusive)
     }
 
     /// Waits until all threads have finished their batches, and prevents new ones.
@@ -93,7 +93,7 @@ impl<S: Default> Gate<S> {
     /// threads need not wait for that command.
     ///
     /// Requires: this thread holds no gate or slot locks.
-    pub fn enter_exclusive(&self) -> Exclusive<'_, S> {
+    pub fn enter_exclusive(&self) -> ExclusiveGuard<'_, S> {
         loop {
             if let Some(exclusive) = self.try_enter_exclusive() {
                 return exclusive;
@@ -106,7 +106,7 @@ impl<S: Default> Gate<S> {
     ///
     /// The timeout for each lock quadruples with each attempt. If threads run slow commands back to back, an attempt
     /// must be able to outwait one such command, which a fixed timeout might never allow.
-    pub fn enter_exclusive_unless(&self, gives_up: impl Fn() -> bool) -> Option<Exclusive<'_, S>> {
+    pub fn enter_exclusive_unless(&self, gives_up: impl Fn() -> bool) -> Option<ExclusiveGuard<'_, S>> {
         let mut timeouts = 1_u32;
         loop {
             match self.attempt_exclusive(timeouts, &gives_up) {
@@ -116,31 +116,31 @@ impl<S: Default> Gate<S> {
         }
     }
 
-    /// Like [`Gate::enter_exclusive`], but returns `None` if a thread does not finish in time.
-    pub fn try_enter_exclusive(&self) -> Option<Exclusive<'_, S>> {
+    /// Like [`IoThreadGate::enter_exclusive`], but returns `None` if a thread does not finish in time.
+    pub fn try_enter_exclusive(&self) -> Option<ExclusiveGuard<'_, S>> {
         self.attempt_exclusive(1, &|| false)
     }
 
     /// Makes one attempt, waiting up to `timeouts` times [`LOCK_TIMEOUT`] for each lock.
-    fn attempt_exclusive(&self, timeouts: u32, gives_up: &dyn Fn() -> bool) -> Option<Exclusive<'_, S>> {
-        before_waiting(Level::Gate);
+    fn attempt_exclusive(&self, timeouts: u32, gives_up: &dyn Fn() -> bool) -> Option<ExclusiveGuard<'_, S>> {
+        before_waiting(LockLevel::Gate);
         let tries = || (0..timeouts).take_while(|&tried| tried == 0 || !gives_up());
         let exclusive = tries().find_map(|_| self.exclusive.try_lock_for(LOCK_TIMEOUT))?;
         let cells = self.cells[..self.threads()].iter();
         let threads =
             cells.map(|cell| tries().find_map(|_| cell.try_lock_for(LOCK_TIMEOUT))).collect::<Option<_>>()?;
-        Some(Exclusive { threads, _exclusive: exclusive, _held: HeldLock::new(Level::Gate) })
+        Some(ExclusiveGuard { threads, _exclusive: exclusive, _held: HeldLock::new(LockLevel::Gate) })
     }
 }
 
 /// Exclusive access. It ends when this value is dropped.
-pub struct Exclusive<'a, S> {
+pub struct ExclusiveGuard<'a, S> {
     pub threads: Vec<MutexGuard<'a, S>>,
     _exclusive: MutexGuard<'a, ()>,
     _held: HeldLock,
 }
 
-impl<S> Exclusive<'_, S> {
+impl<S> ExclusiveGuard<'_, S> {
     pub fn proof(&self) -> ExclusiveProof<'_> {
         ExclusiveProof(PhantomData)
     }
@@ -151,7 +151,7 @@ impl<S> Exclusive<'_, S> {
 pub struct ExclusiveProof<'a>(PhantomData<&'a *const ()>);
 
 impl<'a> ExclusiveProof<'a> {
-    /// Returns a proof that lives as long as the mutable borrow in `access`. Unlike [`Exclusive::proof`], this lets the
+    /// Returns a proof that lives as long as the mutable borrow in `access`. Unlike [`ExclusiveGuard::proof`], this lets the
     /// caller modify the connections while holding the proof.
     pub fn of(access: &&'a mut (impl ProvesExclusive + ?Sized)) -> ExclusiveProof<'a> {
         let _: ExclusiveProof<'_> = access.proof();
@@ -164,8 +164,8 @@ pub trait ProvesExclusive {
     fn proof(&self) -> ExclusiveProof<'_>;
 }
 
-impl<S> ProvesExclusive for Exclusive<'_, S> {
+impl<S> ProvesExclusive for ExclusiveGuard<'_, S> {
     fn proof(&self) -> ExclusiveProof<'_> {
-        Exclusive::proof(self)
+        ExclusiveGuard::proof(self)
     }
 }

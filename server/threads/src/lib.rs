@@ -1,7 +1,7 @@
 //! Synchronization between a node's threads.
 //!
-//! Start with [`Gate`]: each IO thread holds one of its locks while running commands, and taking all of them gives
-//! [`Exclusive`] access. Functions that require this take an [`ExclusiveProof`].
+//! Start with [`IoThreadGate`]: each IO thread holds one of its locks while running commands, and taking all of them gives
+//! [`ExclusiveGuard`] access. Functions that require this take an [`ExclusiveProof`].
 //!
 //! [`Mailbox`] sends messages to an IO thread, and [`WakeSignal`] wakes a background thread. [`ComponentMutex`] and [`OrderedGuard`]
 //! check the lock order in debug builds.
@@ -18,8 +18,8 @@ mod batch_clocks;
 mod loading;
 
 pub use batch_clocks::BatchClocks;
-pub use gate::{Exclusive, ExclusiveProof, Gate, ProvesExclusive};
-pub use loading::{LoadState, LoadingMode, SoleAccess};
+pub use gate::{ExclusiveGuard, ExclusiveProof, IoThreadGate, ProvesExclusive};
+pub use loading::{LoadState, LoadingMode, SoleAccessProof};
 pub use mailbox::Mailbox;
 pub use ordered::{ComponentMutex, OrderedGuard};
 pub use wake_signal::WakeSignal;

@@ -16,11 +16,11 @@ pub enum LoadingMode {
 
 /// Proof that no command is using the dataset: this thread either has exclusive access, or is loading the dataset while
 /// commands fail with LOADING.
-pub struct SoleAccess<'a>(PhantomData<ExclusiveProof<'a>>);
+pub struct SoleAccessProof<'a>(PhantomData<ExclusiveProof<'a>>);
 
-impl<'a> From<ExclusiveProof<'a>> for SoleAccess<'a> {
-    fn from(_: ExclusiveProof<'a>) -> SoleAccess<'a> {
-        SoleAccess(PhantomData)
+impl<'a> From<ExclusiveProof<'a>> for SoleAccessProof<'a> {
+    fn from(_: ExclusiveProof<'a>) -> SoleAccessProof<'a> {
+        SoleAccessProof(PhantomData)
     }
 }
 
@@ -30,9 +30,9 @@ pub struct LoadState(AtomicCell<LoadingMode>);
 
 impl LoadState {
     /// Makes commands fail with LOADING, so that the caller can change the dataset without exclusive access.
-    pub fn begin_alone(&self, _: ExclusiveProof<'_>) -> SoleAccess<'_> {
+    pub fn begin_alone(&self, _: ExclusiveProof<'_>) -> SoleAccessProof<'_> {
         self.0.store(LoadingMode::Alone);
-        SoleAccess(PhantomData)
+        SoleAccessProof(PhantomData)
     }
 
     /// Records that a replacement dataset is being loaded while the old one stays in memory. If `is_served` is true,
@@ -42,7 +42,7 @@ impl LoadState {
     }
 
     /// Lets commands run again, consuming the proof returned by [`LoadState::begin_alone`].
-    pub fn end_alone(&self, proof: ExclusiveProof<'_>, _: SoleAccess<'_>) {
+    pub fn end_alone(&self, proof: ExclusiveProof<'_>, _: SoleAccessProof<'_>) {
         self.end(proof);
     }
 

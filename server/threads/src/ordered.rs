@@ -1,6 +1,6 @@
 //! Locks whose order is checked in builds with debug assertions. See `lock_order`.
 
-use crate::sync::{Condvar, HeldLock, Level, Mutex, MutexGuard, before_waiting};
+use crate::sync::{Condvar, HeldLock, LockLevel, Mutex, MutexGuard, before_waiting};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ impl<T> ComponentMutex<T> {
 
     #[inline]
     pub fn lock(&self) -> OrderedGuard<'_, T> {
-        OrderedGuard::new(Level::Part, &self.0)
+        OrderedGuard::new(LockLevel::Part, &self.0)
     }
 
     #[inline]
     pub fn try_lock(&self) -> Option<OrderedGuard<'_, T>> {
-        Some(OrderedGuard { guard: self.0.try_lock()?, _held: HeldLock::new(Level::Part) })
+        Some(OrderedGuard { guard: self.0.try_lock()?, _held: HeldLock::new(LockLevel::Part) })
     }
 
     pub fn is_locked(&self) -> bool {
@@ -39,14 +39,14 @@ impl<'a, T> OrderedGuard<'a, T> {
     /// Locks `mutex`, whose position in the lock order is `level`.
     #[inline]
     #[track_caller]
-    pub fn new(level: Level, mutex: &'a Mutex<T>) -> OrderedGuard<'a, T> {
+    pub fn new(level: LockLevel, mutex: &'a Mutex<T>) -> OrderedGuard<'a, T> {
         before_waiting(level);
         OrderedGuard { guard: mutex.lock(), _held: HeldLock::new(level) }
     }
 
     /// Like [`OrderedGuard::new`], but gives up after `timeout`.
     pub(crate) fn try_for(
-        level: Level,
+        level: LockLevel,
         mutex: &'a Mutex<T>,
         timeout: Duration,
     ) -> Option<OrderedGuard<'a, T>> {

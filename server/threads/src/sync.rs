@@ -2,7 +2,7 @@
 //!
 //! `tests/models` substitutes loom's types for these, so those files must not use any other primitives.
 
-pub use lock_order::{HeldLock, Level, before_waiting};
+pub use lock_order::{HeldLock, LockLevel, before_waiting};
 pub use mio::Waker;
 pub use parking_lot::{Condvar, Mutex, MutexGuard};
 pub use std::sync::Arc;

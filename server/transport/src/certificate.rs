@@ -1,8 +1,8 @@
 //! Parses the X.509 certificate fields needed for verification.
 
 use crate::ip_asn_extensions::IpOrAsnExtension;
-use crate::signatures::{Algorithm, PublicKey, UnsupportedAlgorithm, dotted};
-use crate::subjects::{Constraints, DistinguishedName, Name, is_host_name, text_of};
+use crate::signatures::{PublicKey, SignatureAlgorithm, UnsupportedAlgorithm, dotted};
+use crate::subjects::{CaNameConstraints, DistinguishedName, ParsedGeneralName, is_host_name, text_of};
 use crate::syntax::{self, Asn1Type, elements};
 use pkcs8::AlgorithmIdentifierRef;
 use pkcs8::der::Decode;
@@ -54,14 +54,14 @@ const NETSCAPE_AUTHORITY: u16 = 1 << 5;
 
 /// The side of a connection that a certificate is used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Purpose {
+pub enum CertificatePurpose {
     Client,
     Server,
 }
 
 /// An extension that makes a certificate invalid. The strings are OIDs.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum BadExtension {
+pub enum ExtensionError {
     #[error("has the critical extension {0}, which is not known")]
     Critical(String),
     #[error("has a damaged or repeated extension {0}")]
@@ -88,19 +88,19 @@ struct StoredTrust {
 }
 
 #[derive(Default, Debug)]
-struct Extensions {
+struct CertificateExtensions {
     key_id: Option<Vec<u8>>,
     issuer_hint: AuthorityKeyId,
     is_authority: Option<bool>,
     path_length: Option<u32>,
     key_usage: Option<KeyUsage>,
-    purposes: Option<Vec<Purpose>>,
+    purposes: Option<Vec<CertificatePurpose>>,
     netscape_type: Option<u16>,
-    names: Vec<Name>,
-    constraints: Constraints,
+    names: Vec<ParsedGeneralName>,
+    constraints: CaNameConstraints,
     addresses: Option<IpOrAsnExtension>,
     as_numbers: Option<IpOrAsnExtension>,
-    bad: Option<BadExtension>,
+    bad: Option<ExtensionError>,
 }
 
 #[derive(Debug)]
@@ -111,17 +111,17 @@ pub struct Certificate {
     /// The validity period, in Unix seconds.
     pub validity: RangeInclusive<i64>,
     pub key: Result<PublicKey, UnsupportedAlgorithm>,
-    pub algorithm: Result<Algorithm, UnsupportedAlgorithm>,
+    pub algorithm: Result<SignatureAlgorithm, UnsupportedAlgorithm>,
     subject: DistinguishedName,
     issuer: DistinguishedName,
     serial: Vec<u8>,
     is_version_1: bool,
     /// The common names that look like host names, and are therefore subject to name constraints. Empty if
     /// subjectAltName contains DNS names.
-    common_hosts: Vec<Name>,
+    common_hosts: Vec<ParsedGeneralName>,
     signed_part: Vec<u8>,
     signature: Vec<u8>,
-    extensions: Extensions,
+    extensions: CertificateExtensions,
     trust: StoredTrust,
 }
 
@@ -145,13 +145,13 @@ impl Certificate {
             return None;
         }
         let subject = DistinguishedName::of(parsed.subject());
-        let mut extensions = Extensions::of(parsed.extensions());
-        let has_hosts = extensions.names.iter().any(|name| matches!(name, Name::Host(_)));
+        let mut extensions = CertificateExtensions::of(parsed.extensions());
+        let has_hosts = extensions.names.iter().any(|name| matches!(name, ParsedGeneralName::Host(_)));
         let common_names = parsed.subject().iter_common_name().filter_map(|name| text_of(name.attr_value()));
         let emails =
             parsed.subject().iter_email().map(|email| text_of(email.attr_value()).unwrap_or_default());
-        extensions.names.extend(emails.map(Name::Email));
-        extensions.names.extend((!subject.is_empty()).then(|| Name::Directory(subject.clone())));
+        extensions.names.extend(emails.map(ParsedGeneralName::Email));
+        extensions.names.extend((!subject.is_empty()).then(|| ParsedGeneralName::Directory(subject.clone())));
         let mut attributes = parsed.subject().iter_common_name().chain(parsed.subject().iter_attributes());
         let title = attributes.find_map(|attribute| text_of(attribute.attr_value()));
         let validity = parsed.validity();
@@ -160,14 +160,14 @@ impl Certificate {
             title: title.unwrap_or_default().chars().take(200).flat_map(char::escape_debug).collect(),
             validity: validity.not_before.timestamp()..=validity.not_after.timestamp(),
             key: PublicKey::of(parsed.public_key()),
-            algorithm: Algorithm::of(&parsed.signature_algorithm),
+            algorithm: SignatureAlgorithm::of(&parsed.signature_algorithm),
             subject,
             issuer: DistinguishedName::of(parsed.issuer()),
             serial: parsed.raw_serial().to_vec(),
             is_version_1: parsed.version() == X509Version::V1,
             common_hosts: common_names
                 .filter(|name| !has_hosts && is_host_name(name))
-                .map(Name::Host)
+                .map(ParsedGeneralName::Host)
                 .collect(),
             signed_part: parsed.tbs_certificate.as_ref().to_vec(),
             signature: parsed.signature_value.data.to_vec(),
@@ -207,7 +207,7 @@ impl Certificate {
 
     /// Whether this is a CA certificate. Only the last certificate in a chain may omit the basicConstraints extension.
     pub fn is_authority(&self, is_last: bool) -> bool {
-        let Extensions { is_authority, key_usage, netscape_type, .. } = &self.extensions;
+        let CertificateExtensions { is_authority, key_usage, netscape_type, .. } = &self.extensions;
         let is_old_authority = || {
             self.is_version_1 && self.is_self_signed()
                 || key_usage.is_some()
@@ -218,13 +218,13 @@ impl Certificate {
     }
 
     /// Whether the extended key usage allows `purpose`. This also applies to CA certificates.
-    pub fn allows(&self, purpose: Purpose) -> bool {
+    pub fn allows(&self, purpose: CertificatePurpose) -> bool {
         self.extensions.purposes.as_ref().is_none_or(|purposes| purposes.contains(&purpose))
     }
 
     /// Whether keyUsage and nsCertType allow this leaf certificate to be used for `purpose`.
-    pub fn allows_handshakes(&self, purpose: Purpose) -> bool {
-        let is_server = purpose == Purpose::Server;
+    pub fn allows_handshakes(&self, purpose: CertificatePurpose) -> bool {
+        let is_server = purpose == CertificatePurpose::Server;
         let usage_fits = |usage: KeyUsage| {
             usage.digital_signature() || usage.key_agreement() || is_server && usage.key_encipherment()
         };
@@ -234,11 +234,11 @@ impl Certificate {
     }
 
     /// Returns whether the stored trust settings accept `purpose`, or `None` if they do not say.
-    pub fn stored_trust(&self, purpose: Purpose) -> Option<bool> {
+    pub fn stored_trust(&self, purpose: CertificatePurpose) -> Option<bool> {
         const ANY_PURPOSE: &str = "2.5.29.37.0";
         let wanted = match purpose {
-            Purpose::Server => "1.3.6.1.5.5.7.3.1",
-            Purpose::Client => "1.3.6.1.5.5.7.3.2",
+            CertificatePurpose::Server => "1.3.6.1.5.5.7.3.1",
+            CertificatePurpose::Client => "1.3.6.1.5.5.7.3.2",
         };
         let is_in = |list: &Vec<String>| list.iter().any(|oid| oid == wanted || oid == ANY_PURPOSE);
         if is_in(&self.trust.rejected) { Some(false) } else { self.trust.trusted.as_ref().map(is_in) }
@@ -249,7 +249,7 @@ impl Certificate {
         self.extensions.path_length
     }
 
-    pub fn bad_extension(&self) -> Option<&BadExtension> {
+    pub fn bad_extension(&self) -> Option<&ExtensionError> {
         self.extensions.bad.as_ref()
     }
 
@@ -285,25 +285,25 @@ fn has_strict_frame(der: &[u8]) -> bool {
     signature.is_ok_and(|signature| signature.unused_bits() == 0)
 }
 
-impl Extensions {
-    fn of(all: &[X509Extension<'_>]) -> Extensions {
-        let mut extensions = Extensions::default();
+impl CertificateExtensions {
+    fn of(all: &[X509Extension<'_>]) -> CertificateExtensions {
+        let mut extensions = CertificateExtensions::default();
         let mut seen = Vec::new();
         for extension in all {
             let oid = dotted(&extension.oid);
             let Some((known, syntax)) = CHECKED.iter().find(|(known, _)| *known == oid) else {
                 if oid == PROXY {
-                    extensions.bad = Some(BadExtension::Proxy);
+                    extensions.bad = Some(ExtensionError::Proxy);
                 } else if extension.critical && !IGNORED.contains(&oid.as_str()) {
-                    extensions.bad = Some(BadExtension::Critical(oid));
+                    extensions.bad = Some(ExtensionError::Critical(oid));
                 }
                 continue;
             };
             let value = syntax.parse(extension.value).filter(|_| !seen.contains(known));
             if !value.is_some_and(|value| extensions.add(known, &value, extension.parsed_extension())) {
-                extensions.bad = Some(BadExtension::Damaged(oid));
+                extensions.bad = Some(ExtensionError::Damaged(oid));
             } else if extension.critical && matches!(*known, SUBJECT_KEY_ID | AUTHORITY_KEY_ID) {
-                extensions.bad = Some(BadExtension::CriticalKeyId(oid));
+                extensions.bad = Some(ExtensionError::CriticalKeyId(oid));
             }
             seen.push(known);
         }
@@ -331,10 +331,10 @@ impl Extensions {
             }
             ParsedExtension::ExtendedKeyUsage(usage) => self.purposes = Some(purposes(usage)),
             ParsedExtension::SubjectAlternativeName(names) => {
-                self.names = names.general_names.iter().map(Name::of).collect();
+                self.names = names.general_names.iter().map(ParsedGeneralName::of).collect();
             }
             ParsedExtension::NameConstraints(constraints) => {
-                self.constraints = Constraints::of(constraints, value)
+                self.constraints = CaNameConstraints::of(constraints, value)
             }
             _ if oid == KEY_USAGE => self.key_usage = Some(KeyUsage { flags: flags_of(value) }),
             _ if oid == NETSCAPE_TYPE => self.netscape_type = Some(flags_of(value)),
@@ -365,9 +365,11 @@ fn names_a_source(point: &Any<'_>) -> bool {
 }
 
 /// Returns the purposes that the extension allows. As in OpenSSL, `anyExtendedKeyUsage` allows none.
-fn purposes(usage: &ExtendedKeyUsage<'_>) -> Vec<Purpose> {
-    let purposes =
-        [usage.client_auth.then_some(Purpose::Client), usage.server_auth.then_some(Purpose::Server)];
+fn purposes(usage: &ExtendedKeyUsage<'_>) -> Vec<CertificatePurpose> {
+    let purposes = [
+        usage.client_auth.then_some(CertificatePurpose::Client),
+        usage.server_auth.then_some(CertificatePurpose::Server),
+    ];
     purposes.into_iter().flatten().collect()
 }
 

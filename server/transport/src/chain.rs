@@ -7,7 +7,7 @@
 //! Every certificate in the chain is checked, including trusted ones. `webpki` is not used, because it follows browser
 //! rules: it reads only the name and key of a trust anchor, and rejects many certificates that work with Redis.
 
-use crate::certificate::{BadExtension, Certificate, Purpose};
+use crate::certificate::{Certificate, CertificatePurpose, ExtensionError};
 use crate::signatures::UnsupportedAlgorithm;
 use rustls::{CertificateError, OtherError};
 use std::sync::Arc;
@@ -44,20 +44,23 @@ enum RejectionReason {
     #[error("has a key or a signature that is too weak for the @SECLEVEL in tls-ciphers")]
     Weak,
     #[error("{0}")]
-    Extension(BadExtension),
+    Extension(ExtensionError),
     #[error("cannot be used: {0}")]
     Unsupported(UnsupportedAlgorithm),
 }
 
 #[derive(Debug, Error)]
 #[error("the certificate '{title}' {flaw}")]
-struct Refusal {
+struct CertificateRejection {
     title: String,
     flaw: RejectionReason,
 }
 
 fn refusal(certificate: &Certificate, flaw: RejectionReason) -> CertificateError {
-    CertificateError::Other(OtherError(Arc::new(Refusal { title: certificate.title.clone(), flaw })))
+    CertificateError::Other(OtherError(Arc::new(CertificateRejection {
+        title: certificate.title.clone(),
+        flaw,
+    })))
 }
 
 /// The certificates of `tls-ca-cert-file` and `tls-ca-cert-dir`.
@@ -74,7 +77,7 @@ impl TrustStore {
         &self,
         peer: &Certificate,
         sent: &[Certificate],
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         now: i64,
     ) -> Result<(), CertificateError> {
         let chain = self.chain(peer, sent, purpose, now)?;
@@ -111,7 +114,7 @@ impl TrustStore {
         &'a self,
         peer: &'a Certificate,
         sent: &'a [Certificate],
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         now: i64,
     ) -> Result<Vec<&'a Certificate>, CertificateError> {
         if peer.is_self_signed() {
@@ -180,7 +183,12 @@ fn is_usable(issuer: &Certificate, now: i64) -> bool {
 }
 
 /// Checks that `chain[at]` is valid for its position. The peer's certificate is at index 0.
-fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> Result<(), RejectionReason> {
+fn check_use(
+    chain: &[&Certificate],
+    at: usize,
+    purpose: CertificatePurpose,
+    now: i64,
+) -> Result<(), RejectionReason> {
     let certificate = chain[at];
     let is_of_peer = at == 0;
     if now > *certificate.validity.end() {
@@ -197,7 +205,7 @@ fn check_use(chain: &[&Certificate], at: usize, purpose: Purpose, now: i64) -> R
     }
     let has_purpose = certificate.allows(purpose) && (!is_of_peer || certificate.allows_handshakes(purpose));
     if !certificate.stored_trust(purpose).unwrap_or(has_purpose) {
-        return Err(if purpose == Purpose::Client {
+        return Err(if purpose == CertificatePurpose::Client {
             RejectionReason::NotForClients
         } else {
             RejectionReason::NotForServers

@@ -1,13 +1,13 @@
 //! Builds the rustls configurations from the `tls-*` directives.
 
-use crate::certificate::{Certificate, Purpose};
+use crate::certificate::{Certificate, CertificatePurpose};
 use crate::chain::TrustStore;
 use crate::error::TlsError;
 use crate::files::{self, FileStamp};
-use crate::host_verification::{ExpectedName, ServerCheck};
+use crate::host_verification::{ExpectedHostName, ServerVerifyMode};
 use crate::peers::{CertificateSummary, PeerVerifier};
 use crate::resumption::SessionTicketer;
-use crate::signatures::{PublicKey, SCHEMES, Scheme};
+use crate::signatures::{PublicKey, SCHEMES, SignatureSchemeSpec};
 use crate::{key_exchange, names, signers};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};
@@ -115,7 +115,7 @@ impl TlsContext {
         let identities =
             Arc::new(ServerCertificates { usual: identity.clone(), alternative: base.alternative(options)? });
         let expected =
-            (!options.peer_names.is_empty()).then(|| ExpectedName::OneOf(options.peer_names.clone()));
+            (!options.peer_names.is_empty()).then(|| ExpectedHostName::OneOf(options.peer_names.clone()));
         let client_expecting = |expected| base.client(Some(outgoing.clone()), true, expected);
         let client = client_expecting(expected.clone())?;
         let mut bus_client = client.clone();
@@ -126,7 +126,7 @@ impl TlsContext {
             server: Arc::new(base.server(options, &identities, options.client_auth, None)?),
             http_server: Arc::new(base.server(options, &identities, http_auth, None)?),
             client: Arc::new(client),
-            host_verifying_client: Arc::new(client_expecting(expected.or(Some(ExpectedName::Dialed)))?),
+            host_verifying_client: Arc::new(client_expecting(expected.or(Some(ExpectedHostName::Dialed)))?),
             bus_server: Arc::new(bus_server),
             bus_client: Arc::new(bus_client),
             server_certificate: summary(&identity),
@@ -138,8 +138,8 @@ impl TlsContext {
 
     /// Creates the configuration for a client-only program. A client certificate is optional. Without `ca_file` and
     /// `ca_dir`, the system's trust store is used.
-    pub fn for_client(options: &TlsOptions, check: ServerCheck) -> Result<Arc<ClientConfig>, TlsError> {
-        let is_insecure = check == ServerCheck::Nothing;
+    pub fn for_client(options: &TlsOptions, check: ServerVerifyMode) -> Result<Arc<ClientConfig>, TlsError> {
+        let is_insecure = check == ServerVerifyMode::Nothing;
         let mut warnings = Vec::new();
         let trusted = if is_insecure {
             Vec::new()
@@ -155,7 +155,7 @@ impl TlsContext {
         let load =
             || base.identity(&SERVER_FILES, &options.cert_file, &options.key_file, &options.key_password);
         let identity = (!options.cert_file.is_empty()).then(load).transpose()?;
-        let expected = (check == ServerCheck::IssuerAndHost).then_some(ExpectedName::Dialed);
+        let expected = (check == ServerVerifyMode::IssuerAndHost).then_some(ExpectedHostName::Dialed);
         Ok(Arc::new(base.client(identity, !is_insecure, expected)?))
     }
 }
@@ -205,7 +205,9 @@ fn trusted_certificates(
     }
     let is_root = |certificate: &Certificate| {
         let is_trusted_for = |purpose| certificate.stored_trust(purpose) == Some(true);
-        certificate.is_self_signed() || is_trusted_for(Purpose::Client) || is_trusted_for(Purpose::Server)
+        certificate.is_self_signed()
+            || is_trusted_for(CertificatePurpose::Client)
+            || is_trusted_for(CertificatePurpose::Server)
     };
     if !trusted.is_empty() && !trusted.iter().any(is_root) {
         warnings.push(TlsError::NoRoot);
@@ -349,7 +351,7 @@ impl CommonConfig {
         options: &TlsOptions,
         identities: &Arc<ServerCertificates>,
         client_auth: ClientAuth,
-        expected: Option<ExpectedName>,
+        expected: Option<ExpectedHostName>,
     ) -> Result<ServerConfig, TlsError> {
         let builder = ServerConfig::builder_with_provider(self.provider(&key_exchange::SERVER_GROUPS));
         let builder = builder.with_protocol_versions(&self.versions)?;
@@ -373,7 +375,7 @@ impl CommonConfig {
         &self,
         identity: Option<Arc<CertifiedKey>>,
         verifies: bool,
-        expected: Option<ExpectedName>,
+        expected: Option<ExpectedHostName>,
     ) -> Result<ClientConfig, TlsError> {
         let verifier =
             PeerVerifier { trusted: verifies.then(|| self.trusted.clone()), is_mandatory: true, expected };
@@ -396,6 +398,6 @@ impl CommonConfig {
 fn are_a_pair(private: &dyn SigningKey, public: &PublicKey) -> bool {
     const MESSAGE: &[u8] = b"balas key check";
     let Some(signer) = private.choose_scheme(&SCHEMES.map(|scheme| scheme.name)) else { return false };
-    let signed = Scheme::named(signer.scheme()).zip(signer.sign(MESSAGE).ok());
+    let signed = SignatureSchemeSpec::named(signer.scheme()).zip(signer.sign(MESSAGE).ok());
     signed.is_some_and(|(scheme, signature)| scheme.verifies(public, MESSAGE, &signature))
 }

@@ -7,10 +7,10 @@ use std::io;
 /// A rustls error with a readable message, used as the payload of an [`io::Error`].
 #[derive(Debug, thiserror::Error)]
 #[error("{}", describe(.0))]
-pub struct Failure(pub Error);
+pub struct ReadableTlsError(pub Error);
 
 pub(crate) fn fault(error: Error) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, Failure(error))
+    io::Error::new(io::ErrorKind::InvalidData, ReadableTlsError(error))
 }
 
 /// Gives a `tokio-rustls` error a readable message, if TLS caused it.

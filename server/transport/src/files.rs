@@ -3,7 +3,7 @@
 use crate::certificate::Certificate;
 use crate::encrypted_keys;
 use crate::error::TlsError;
-use crate::pem::{self, Section};
+use crate::pem::{self, PemSection};
 use rustls::pki_types::PrivateKeyDer;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ fn sections(
     directive: &'static str,
     path: &str,
     is_wanted: fn(&str) -> bool,
-) -> Result<Vec<Section>, TlsError> {
+) -> Result<Vec<PemSection>, TlsError> {
     let file = fs::read(path).map_err(|error| TlsError::file(directive, path, error.to_string()))?;
     pem::sections(&file, is_wanted).map_err(|error| TlsError::file(directive, path, error.to_string()))
 }
@@ -82,7 +82,7 @@ pub(crate) fn private_key(
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
     let unreadable = |reason: String| TlsError::file(directive, path, reason);
     let first = sections(directive, path, |label| label.ends_with("PRIVATE KEY"))?.into_iter().next();
-    let Section { label, encryption, der } =
+    let PemSection { label, encryption, der } =
         first.ok_or_else(|| unreadable("it contains no private key".into()))?;
     let der = match encryption {
         Some(info) => encrypted_keys::traditional(&der, &info, password),

@@ -7,21 +7,21 @@ use x509_parser::prelude::{GeneralName, X509Certificate};
 
 /// How strictly a command-line tool verifies the server's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ServerCheck {
+pub enum ServerVerifyMode {
     Nothing,
     Issuer,
     IssuerAndHost,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum ExpectedName {
+pub(crate) enum ExpectedHostName {
     /// `tls-expected-peer-name`. A name with a leading dot matches all its subdomains.
     OneOf(Vec<String>),
     /// The host to which the connection was opened.
     Dialed,
 }
 
-impl ExpectedName {
+impl ExpectedHostName {
     /// Whether the certificate contains the expected name. `dialed` is `None` for an incoming connection.
     pub(crate) fn is_in(&self, certificate: &X509Certificate<'_>, dialed: Option<&ServerName<'_>>) -> bool {
         let Ok(extension) = certificate.subject_alternative_name() else { return false };
@@ -38,13 +38,13 @@ impl ExpectedName {
         }
         let has_host = |expected: &str| hosts.iter().any(|host| covers(host, expected));
         match (self, dialed) {
-            (ExpectedName::OneOf(expected), _) => expected.iter().any(|name| has_host(name)),
-            (ExpectedName::Dialed, Some(ServerName::DnsName(name))) => has_host(name.as_ref()),
-            (ExpectedName::Dialed, Some(ServerName::IpAddress(ip))) => match IpAddr::from(*ip) {
+            (ExpectedHostName::OneOf(expected), _) => expected.iter().any(|name| has_host(name)),
+            (ExpectedHostName::Dialed, Some(ServerName::DnsName(name))) => has_host(name.as_ref()),
+            (ExpectedHostName::Dialed, Some(ServerName::IpAddress(ip))) => match IpAddr::from(*ip) {
                 IpAddr::V4(ip) => names.contains(&GeneralName::IPAddress(&ip.octets())),
                 IpAddr::V6(ip) => names.contains(&GeneralName::IPAddress(&ip.octets())),
             },
-            (ExpectedName::Dialed, _) => false,
+            (ExpectedHostName::Dialed, _) => false,
         }
     }
 }

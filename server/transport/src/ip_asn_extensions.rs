@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use x509_parser::asn1_rs::{Any, Tag};
 
-type ResourceRange = RangeInclusive<u128>;
+type IpOrAsnRange = RangeInclusive<u128>;
 
 /// A certificate's resources in one family, such as IPv4 addresses.
 #[derive(Debug)]
-enum ResourceClaim {
+enum IpOrAsnClaim {
     /// The same resources as in the issuer's certificate.
     Inherited,
     /// Sorted ranges that neither overlap nor touch.
-    Ranges(Vec<ResourceRange>),
+    Ranges(Vec<IpOrAsnRange>),
 }
 
 /// A parsed IP address or AS number extension.
@@ -22,7 +22,7 @@ enum ResourceClaim {
 pub(crate) struct IpOrAsnExtension {
     /// The claims by family. `None` if the extension is not canonical, which is an error only if the leaf has this
     /// extension too.
-    claims: Option<BTreeMap<Vec<u8>, ResourceClaim>>,
+    claims: Option<BTreeMap<Vec<u8>, IpOrAsnClaim>>,
     /// The families to check if this is the leaf certificate.
     families: Vec<Vec<u8>>,
 }
@@ -41,10 +41,7 @@ impl IpOrAsnExtension {
     /// Requires: `value` conforms to `syntax::AS_NUMBERS`.
     pub(crate) fn of_numbers(value: &Any<'_>) -> IpOrAsnExtension {
         let claim = |field: &Any<'_>| {
-            Some((
-                vec![field.tag().0 as u8],
-                ResourceClaim::of(elements(field.data)?.first()?, number_range)?,
-            ))
+            Some((vec![field.tag().0 as u8], IpOrAsnClaim::of(elements(field.data)?.first()?, number_range)?))
         };
         let claims = elements(value.data).and_then(|fields| fields.iter().map(claim).collect());
         IpOrAsnExtension { claims, families: vec![vec![0], vec![1]] }
@@ -59,44 +56,44 @@ impl IpOrAsnExtension {
 }
 
 fn is_family_nested(chain: &[Option<&IpOrAsnExtension>], family: &[u8]) -> bool {
-    let (mut below, mut is_inherited): (&[ResourceRange], _) = (&[], false);
+    let (mut below, mut is_inherited): (&[IpOrAsnRange], _) = (&[], false);
     for resources in chain {
         let claim = resources.and_then(|resources| resources.claims.as_ref()?.get(family));
         match claim {
-            Some(ResourceClaim::Ranges(ranges)) if below.iter().all(|range| contains(ranges, range)) => {
+            Some(IpOrAsnClaim::Ranges(ranges)) if below.iter().all(|range| contains(ranges, range)) => {
                 below = ranges
             }
-            Some(ResourceClaim::Inherited) => {}
+            Some(IpOrAsnClaim::Inherited) => {}
             None if below.is_empty() => {}
             _ => return false,
         }
-        is_inherited = matches!(claim, Some(ResourceClaim::Inherited));
+        is_inherited = matches!(claim, Some(IpOrAsnClaim::Inherited));
     }
     // Reject an inherited claim in the root, which has no issuer to inherit from.
     !is_inherited
 }
 
-fn contains(ranges: &[ResourceRange], range: &ResourceRange) -> bool {
+fn contains(ranges: &[IpOrAsnRange], range: &IpOrAsnRange) -> bool {
     let candidate = ranges.get(ranges.partition_point(|other| other.end() < range.end()));
     candidate.is_some_and(|other| other.start() <= range.start())
 }
 
-impl ResourceClaim {
+impl IpOrAsnClaim {
     /// Parses a claim. Returns `None` if `value` is not in canonical form.
-    fn of(value: &Any<'_>, range_of: impl Fn(&Any<'_>) -> Option<ResourceRange>) -> Option<ResourceClaim> {
+    fn of(value: &Any<'_>, range_of: impl Fn(&Any<'_>) -> Option<IpOrAsnRange>) -> Option<IpOrAsnClaim> {
         if value.tag() == Tag::Null {
-            return Some(ResourceClaim::Inherited);
+            return Some(IpOrAsnClaim::Inherited);
         }
-        let ranges: Vec<ResourceRange> = elements(value.data)?.iter().map(range_of).collect::<Option<_>>()?;
+        let ranges: Vec<IpOrAsnRange> = elements(value.data)?.iter().map(range_of).collect::<Option<_>>()?;
         let is_canonical = !ranges.is_empty()
-            && !ranges.iter().any(ResourceRange::is_empty)
+            && !ranges.iter().any(IpOrAsnRange::is_empty)
             && ranges.is_sorted_by(|one, next| one.end().saturating_add(1) < *next.start());
-        is_canonical.then_some(ResourceClaim::Ranges(ranges))
+        is_canonical.then_some(IpOrAsnClaim::Ranges(ranges))
     }
 }
 
-fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, ResourceClaim>> {
-    let mut claims = BTreeMap::<Vec<u8>, ResourceClaim>::new();
+fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, IpOrAsnClaim>> {
+    let mut claims = BTreeMap::<Vec<u8>, IpOrAsnClaim>::new();
     for block in elements(value.data)? {
         let [family, addresses] = &elements(block.data)?[..] else { return None };
         let address_bytes = match family.data {
@@ -110,14 +107,14 @@ fn address_claims(value: &Any<'_>) -> Option<BTreeMap<Vec<u8>, ResourceClaim>> {
         }
         claims.insert(
             family.data.to_vec(),
-            ResourceClaim::of(addresses, |value| address_range(value, address_bytes))?,
+            IpOrAsnClaim::of(addresses, |value| address_range(value, address_bytes))?,
         );
     }
     Some(claims)
 }
 
 /// Parses a prefix, or a range that cannot be written as a prefix. Addresses are left-aligned in a `u128`.
-fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<ResourceRange> {
+fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<IpOrAsnRange> {
     let prefix = |bits: &Any<'_>| {
         let (unused, bytes) = bits.data.split_first().filter(|(_, bytes)| bytes.len() <= address_bytes)?;
         let mut address = [0; 16];
@@ -138,7 +135,7 @@ fn address_range(value: &Any<'_>, address_bytes: usize) -> Option<ResourceRange>
 }
 
 /// Parses a single AS number or a range of AS numbers.
-fn number_range(value: &Any<'_>) -> Option<ResourceRange> {
+fn number_range(value: &Any<'_>) -> Option<IpOrAsnRange> {
     let number = |integer: &Any<'_>| integer.as_u128().ok();
     if value.tag() == Tag::Integer {
         return number(value).map(|number| number..=number);

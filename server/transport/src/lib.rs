@@ -31,17 +31,17 @@ pub mod context;
 mod session;
 mod stream;
 
-pub use certificate::{Certificate, Purpose};
+pub use certificate::{Certificate, CertificatePurpose};
 pub use chain::TrustStore;
 pub use context::{ClientAuth, TlsContext, TlsOptions};
 pub use error::TlsError;
-pub use failure::{Failure, explained};
+pub use failure::{ReadableTlsError, explained};
 pub use files::FileStamp;
-pub use host_verification::ServerCheck;
-pub use peers::{CertificateName, CertificateSummary};
+pub use host_verification::ServerVerifyMode;
+pub use peers::{CertificateSummary, CertificateUserField};
 pub use rustls;
 pub use session::{ReadOutcome, TlsSession, write_some};
-pub use stream::Stream;
+pub use stream::MaybeTlsStream;
 
 #[cfg(test)]
 mod tests;

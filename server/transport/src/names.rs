@@ -21,7 +21,7 @@ pub(crate) fn protocols(text: &str) -> Result<Vec<&'static SupportedProtocolVers
 }
 
 /// A TLS 1.2 cipher suite and its OpenSSL name.
-struct Cipher {
+struct NamedCipherSuite {
     name: &'static str,
     /// The cipher list keywords that select this suite. `RSA` and `SHA256` are absent, because in OpenSSL they mean RSA
     /// key exchange and an HMAC, which none of these suites use.
@@ -33,40 +33,40 @@ struct Cipher {
 const ALL: &[&str] = &["ALL", "DEFAULT", "HIGH", "TLSv1.2", "kECDHE", "kEECDH", "ECDHE", "EECDH", "ECDH"];
 
 /// The supported TLS 1.2 suites, in OpenSSL's order of preference.
-const CIPHERS: [Cipher; 6] = [
-    Cipher {
+const CIPHERS: [NamedCipherSuite; 6] = [
+    NamedCipherSuite {
         name: "ECDHE-ECDSA-AES256-GCM-SHA384",
         words: &["ECDSA", "aECDSA", "AES", "AES256", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
     },
-    Cipher {
+    NamedCipherSuite {
         name: "ECDHE-RSA-AES256-GCM-SHA384",
         words: &["aRSA", "AES", "AES256", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
     },
-    Cipher {
+    NamedCipherSuite {
         name: "ECDHE-ECDSA-CHACHA20-POLY1305",
         words: &["ECDSA", "aECDSA", "CHACHA20"],
         suite: suite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
     },
-    Cipher {
+    NamedCipherSuite {
         name: "ECDHE-RSA-CHACHA20-POLY1305",
         words: &["aRSA", "CHACHA20"],
         suite: suite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
     },
-    Cipher {
+    NamedCipherSuite {
         name: "ECDHE-ECDSA-AES128-GCM-SHA256",
         words: &["ECDSA", "aECDSA", "AES", "AES128", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
     },
-    Cipher {
+    NamedCipherSuite {
         name: "ECDHE-RSA-AES128-GCM-SHA256",
         words: &["aRSA", "AES", "AES128", "AESGCM", "FIPS"],
         suite: suite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     },
 ];
 
-impl Cipher {
+impl NamedCipherSuite {
     /// Whether a cipher list entry selects this suite. In `ECDHE+AESGCM`, both parts must match.
     fn is_selected_by(&self, word: &str) -> bool {
         let is_name = |part| part == self.name || Some(part) == self.suite.suite().as_str();

@@ -2,10 +2,10 @@
 //!
 //! As in Redis, a certificate must chain to a trusted CA. Its names are checked only if an expected name is configured.
 
-use crate::certificate::{Certificate, Purpose};
+use crate::certificate::{Certificate, CertificatePurpose};
 use crate::chain::{LENGTH_MAX, TrustStore};
-use crate::host_verification::ExpectedName;
-use crate::signatures::{PublicKey, SCHEMES, Scheme};
+use crate::host_verification::ExpectedHostName;
+use crate::signatures::{PublicKey, SCHEMES, SignatureSchemeSpec};
 use crate::subjects::text_of;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -19,21 +19,21 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// The part of a client's certificate that names its user, for `tls-auth-clients-user`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CertificateName {
+pub enum CertificateUserField {
     CommonName,
     Uri,
 }
 
-impl CertificateName {
+impl CertificateUserField {
     /// Returns the certificate's candidate user names: all URIs, or only the first common name, as in Valkey.
     pub fn of(self, certificate: &CertificateDer<'_>) -> Vec<String> {
         let Some(certificate) = parse(certificate) else { return Vec::new() };
         match self {
-            CertificateName::CommonName => {
+            CertificateUserField::CommonName => {
                 let names = certificate.subject().iter_common_name().take(1);
                 names.filter_map(|name| text_of(name.attr_value())).collect()
             }
-            CertificateName::Uri => {
+            CertificateUserField::Uri => {
                 let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
                 let uri = |name: &GeneralName<'_>| match name {
                     GeneralName::URI(uri) => Some((*uri).to_owned()),
@@ -76,7 +76,7 @@ pub(crate) struct PeerVerifier {
     pub trusted: Option<Arc<TrustStore>>,
     /// Whether a client must have a certificate.
     pub is_mandatory: bool,
-    pub expected: Option<ExpectedName>,
+    pub expected: Option<ExpectedHostName>,
 }
 
 impl PeerVerifier {
@@ -85,7 +85,7 @@ impl PeerVerifier {
         certificate: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         now: UnixTime,
-        purpose: Purpose,
+        purpose: CertificatePurpose,
         dialed: Option<&ServerName<'_>>,
     ) -> Result<(), CertificateError> {
         let Some(trusted) = &self.trusted else { return Ok(()) };
@@ -110,7 +110,7 @@ fn verify_handshake(
 ) -> Result<HandshakeSignatureValid, Error> {
     let key = PublicKey::of(parse(certificate).ok_or(CertificateError::BadEncoding)?.public_key());
     let key = key.map_err(|unsupported| CertificateError::Other(OtherError(Arc::new(unsupported))))?;
-    let scheme = Scheme::named(signed.scheme)
+    let scheme = SignatureSchemeSpec::named(signed.scheme)
         .filter(|scheme| version == ProtocolVersion::TLSv1_2 || scheme.is_allowed_in_tls13(&key))
         .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     match scheme.verifies(&key, message, signed.signature()) {
@@ -135,7 +135,7 @@ impl ClientCertVerifier for PeerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(certificate, intermediates, now, Purpose::Client, None)?;
+        self.verify(certificate, intermediates, now, CertificatePurpose::Client, None)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -171,7 +171,7 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(certificate, intermediates, now, Purpose::Server, Some(name))?;
+        self.verify(certificate, intermediates, now, CertificatePurpose::Server, Some(name))?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -4,7 +4,7 @@ use base64ct::{Base64, Encoding};
 use thiserror::Error;
 
 /// The data between a line `-----BEGIN label-----` and a line `-----END label-----`.
-pub(crate) struct Section {
+pub(crate) struct PemSection {
     pub label: String,
     /// The `DEK-Info` header, which describes the encryption of a traditional (pre-PKCS #8) key.
     pub encryption: Option<String>,
@@ -22,7 +22,7 @@ pub(crate) enum PemError {
 }
 
 /// Returns the sections whose labels satisfy `is_wanted`.
-pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Section>, PemError> {
+pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<Vec<PemSection>, PemError> {
     let text = String::from_utf8_lossy(file);
     // Strip a byte order mark from every line, because concatenated files can contain several.
     let mut lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}').trim_end());
@@ -36,14 +36,14 @@ pub(crate) fn sections(file: &[u8], is_wanted: impl Fn(&str) -> bool) -> Result<
     if sections.is_empty() && file.contains(&0) { Err(PemError::Binary) } else { Ok(sections) }
 }
 
-fn section<'a>(label: &str, lines: &mut impl Iterator<Item = &'a str>) -> Result<Section, PemError> {
+fn section<'a>(label: &str, lines: &mut impl Iterator<Item = &'a str>) -> Result<PemSection, PemError> {
     let end = format!("-----END {label}-----");
     let mut encryption = None;
     let mut base64 = String::new();
     for line in lines {
         if line.starts_with(&end) {
             let der = Base64::decode_vec(&base64).map_err(|_| PemError::NotBase64(label.to_owned()))?;
-            return Ok(Section { label: label.to_owned(), encryption, der });
+            return Ok(PemSection { label: label.to_owned(), encryption, der });
         }
         match line.split_once(':') {
             Some(("DEK-Info", value)) => encryption = Some(value.trim().to_owned()),

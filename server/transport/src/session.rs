@@ -41,13 +41,13 @@ pub struct ReadOutcome {
     pub more: bool,
 }
 
-enum Connection {
+enum RustlsConnection {
     Client(UnbufferedClientConnection),
     Server(UnbufferedServerConnection),
 }
 
 pub struct TlsSession {
-    connection: Connection,
+    connection: RustlsConnection,
     /// A partially received record.
     incoming: Vec<u8>,
     /// Decrypted data that did not fit into the reader's buffer.
@@ -64,16 +64,16 @@ impl TlsSession {
     /// Creates the session for an accepted connection.
     pub fn server(config: &Arc<ServerConfig>) -> io::Result<TlsSession> {
         let connection = UnbufferedServerConnection::new(config.clone()).map_err(fault)?;
-        Ok(TlsSession::new(Connection::Server(connection)))
+        Ok(TlsSession::new(RustlsConnection::Server(connection)))
     }
 
     /// Creates the session for an outgoing connection. `host` is verified only if `config` requires it.
     pub fn client(config: &Arc<ClientConfig>, host: &str) -> io::Result<TlsSession> {
         let connection = UnbufferedClientConnection::new(config.clone(), server_name(host)).map_err(fault)?;
-        Ok(TlsSession::new(Connection::Client(connection)))
+        Ok(TlsSession::new(RustlsConnection::Client(connection)))
     }
 
-    fn new(connection: Connection) -> TlsSession {
+    fn new(connection: RustlsConnection) -> TlsSession {
         let incoming = Vec::new();
         let decrypted = Vec::new();
         let unsent = Vec::new();
@@ -82,8 +82,8 @@ impl TlsSession {
 
     pub(crate) fn common(&self) -> &CommonState {
         match &self.connection {
-            Connection::Client(client) => client,
-            Connection::Server(server) => server,
+            RustlsConnection::Client(client) => client,
+            RustlsConnection::Server(server) => server,
         }
     }
 
@@ -221,8 +221,8 @@ impl TlsSession {
             let (discard, next) = self.connection.step(&mut encrypted[at..], &mut transfer);
             at += discard;
             match next {
-                Ok(NextStep::Continue) => {}
-                Ok(NextStep::Wait) => break Ok(transfer.filled),
+                Ok(ExchangeControlFlow::Continue) => {}
+                Ok(ExchangeControlFlow::Wait) => break Ok(transfer.filled),
                 Err(error) => {
                     // Run one final step to encode the alert for the peer. Skip it if the client does not speak TLS,
                     // because it would read the alert as a reply.
@@ -270,23 +270,23 @@ struct ExchangeBuffers<'a> {
 }
 
 /// What to do after a step of the protocol.
-enum NextStep {
+enum ExchangeControlFlow {
     Continue,
     /// There is nothing to do without new data from the socket.
     Wait,
 }
 
-impl Connection {
+impl RustlsConnection {
     /// Advances the TLS state machine by one step. Returns the number of bytes consumed from `encrypted`, and what to
     /// do next.
     fn step(
         &mut self,
         encrypted: &mut [u8],
         transfer: &mut ExchangeBuffers<'_>,
-    ) -> (usize, Result<NextStep, rustls::Error>) {
+    ) -> (usize, Result<ExchangeControlFlow, rustls::Error>) {
         match self {
-            Connection::Client(client) => transfer.handle(client.process_tls_records(encrypted)),
-            Connection::Server(server) => transfer.handle(server.process_tls_records(encrypted)),
+            RustlsConnection::Client(client) => transfer.handle(client.process_tls_records(encrypted)),
+            RustlsConnection::Server(server) => transfer.handle(server.process_tls_records(encrypted)),
         }
     }
 }
@@ -295,13 +295,13 @@ impl ExchangeBuffers<'_> {
     fn handle<Data>(
         &mut self,
         status: UnbufferedStatus<'_, '_, Data>,
-    ) -> (usize, Result<NextStep, rustls::Error>) {
+    ) -> (usize, Result<ExchangeControlFlow, rustls::Error>) {
         let mut discard = status.discard;
         let next = match status.state {
             Err(error) => Err(error),
             Ok(ConnectionState::ReadTraffic(mut traffic)) => loop {
                 match traffic.next_record() {
-                    None => break Ok(NextStep::Continue),
+                    None => break Ok(ExchangeControlFlow::Continue),
                     Some(Err(error)) => break Err(error),
                     Some(Ok(record)) => {
                         discard += record.discard;
@@ -317,23 +317,23 @@ impl ExchangeBuffers<'_> {
                     self.to_send.resize(at + required_size, 0);
                     message.encode(&mut self.to_send[at..]).expect("there is room now");
                 }
-                Ok(NextStep::Continue)
+                Ok(ExchangeControlFlow::Continue)
             }
             Ok(ConnectionState::TransmitTlsData(message)) => {
                 // The data is actually sent at the end of `exchange_with`.
                 message.done();
-                Ok(NextStep::Continue)
+                Ok(ExchangeControlFlow::Continue)
             }
             Ok(ConnectionState::PeerClosed) => {
                 self.is_ended = true;
-                Ok(NextStep::Continue)
+                Ok(ExchangeControlFlow::Continue)
             }
             Ok(ConnectionState::WriteTraffic(mut traffic)) => {
-                self.encrypt(&mut traffic).map(|()| NextStep::Wait)
+                self.encrypt(&mut traffic).map(|()| ExchangeControlFlow::Wait)
             }
             // The remaining states need no action: the handshake is waiting for input, or the connection is closed.
             // `ReadEarlyData` cannot occur, because 0-RTT is disabled.
-            Ok(_) => Ok(NextStep::Wait),
+            Ok(_) => Ok(ExchangeControlFlow::Wait),
         };
         (discard, next)
     }

@@ -72,31 +72,31 @@ pub enum KeyType {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Algorithm {
+pub enum SignatureAlgorithm {
     RsaPkcs1(HashAlgorithm),
     RsaPss { hash: HashAlgorithm, salt_bytes: usize },
     Ecdsa(HashAlgorithm),
     Ed25519,
 }
 
-impl Algorithm {
+impl SignatureAlgorithm {
     /// Returns the algorithm with which a certificate is signed.
-    pub fn of(identifier: &AlgorithmIdentifier<'_>) -> Result<Algorithm, UnsupportedAlgorithm> {
+    pub fn of(identifier: &AlgorithmIdentifier<'_>) -> Result<SignatureAlgorithm, UnsupportedAlgorithm> {
         Ok(match dotted(&identifier.algorithm).as_str() {
-            "1.2.840.113549.1.1.11" => Algorithm::RsaPkcs1(HashAlgorithm::Sha256),
-            "1.2.840.113549.1.1.12" => Algorithm::RsaPkcs1(HashAlgorithm::Sha384),
-            "1.2.840.113549.1.1.13" => Algorithm::RsaPkcs1(HashAlgorithm::Sha512),
-            "1.2.840.10045.4.3.2" => Algorithm::Ecdsa(HashAlgorithm::Sha256),
-            "1.2.840.10045.4.3.3" => Algorithm::Ecdsa(HashAlgorithm::Sha384),
-            "1.2.840.10045.4.3.4" => Algorithm::Ecdsa(HashAlgorithm::Sha512),
-            "1.3.101.112" => Algorithm::Ed25519,
-            RSA_PSS => Algorithm::pss(identifier)
+            "1.2.840.113549.1.1.11" => SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha256),
+            "1.2.840.113549.1.1.12" => SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha384),
+            "1.2.840.113549.1.1.13" => SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha512),
+            "1.2.840.10045.4.3.2" => SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha256),
+            "1.2.840.10045.4.3.3" => SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha384),
+            "1.2.840.10045.4.3.4" => SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha512),
+            "1.3.101.112" => SignatureAlgorithm::Ed25519,
+            RSA_PSS => SignatureAlgorithm::pss(identifier)
                 .ok_or_else(|| UnsupportedAlgorithm::Signature("these parameters of RSA-PSS".into()))?,
             _ => return Err(UnsupportedAlgorithm::Signature(name_of(&identifier.algorithm))),
         })
     }
 
-    fn pss(identifier: &AlgorithmIdentifier<'_>) -> Option<Algorithm> {
+    fn pss(identifier: &AlgorithmIdentifier<'_>) -> Option<SignatureAlgorithm> {
         let parameters = RsaSsaPssParams::try_from(identifier.parameters.as_ref()?).ok()?;
         let hash = match dotted(parameters.hash_algorithm_oid()).as_str() {
             "2.16.840.1.101.3.4.2.1" => HashAlgorithm::Sha256,
@@ -106,26 +106,27 @@ impl Algorithm {
         };
         let salt_bytes = parameters.salt_length() as usize;
         let has_one_hash = parameters.mask_gen_algorithm().ok()?.hash == *parameters.hash_algorithm_oid();
-        (has_one_hash && salt_bytes < RSA_BITS.end() / 8).then_some(Algorithm::RsaPss { hash, salt_bytes })
+        (has_one_hash && salt_bytes < RSA_BITS.end() / 8)
+            .then_some(SignatureAlgorithm::RsaPss { hash, salt_bytes })
     }
 
     pub fn fits(self, key: KeyType) -> bool {
         matches!(
             (self, key),
-            (Algorithm::RsaPkcs1(_), KeyType::Rsa)
-                | (Algorithm::RsaPss { .. }, KeyType::Rsa | KeyType::RsaPss)
-                | (Algorithm::Ecdsa(_), KeyType::Ecdsa(_))
-                | (Algorithm::Ed25519, KeyType::Ed25519)
+            (SignatureAlgorithm::RsaPkcs1(_), KeyType::Rsa)
+                | (SignatureAlgorithm::RsaPss { .. }, KeyType::Rsa | KeyType::RsaPss)
+                | (SignatureAlgorithm::Ecdsa(_), KeyType::Ecdsa(_))
+                | (SignatureAlgorithm::Ed25519, KeyType::Ed25519)
         )
     }
 
     /// Returns the security strength in bits, as defined by OpenSSL's security levels.
     pub fn strength(self) -> usize {
         match self {
-            Algorithm::RsaPkcs1(hash) | Algorithm::RsaPss { hash, .. } | Algorithm::Ecdsa(hash) => {
-                hash.bytes() * 4
-            }
-            Algorithm::Ed25519 => 128,
+            SignatureAlgorithm::RsaPkcs1(hash)
+            | SignatureAlgorithm::RsaPss { hash, .. }
+            | SignatureAlgorithm::Ecdsa(hash) => hash.bytes() * 4,
+            SignatureAlgorithm::Ed25519 => 128,
         }
     }
 }
@@ -154,9 +155,9 @@ fn name_of(oid: &Oid<'_>) -> String {
 }
 
 /// A TLS signature scheme.
-pub(crate) struct Scheme {
+pub(crate) struct SignatureSchemeSpec {
     pub name: SignatureScheme,
-    algorithm: Algorithm,
+    algorithm: SignatureAlgorithm,
     /// The key type that TLS 1.3 requires. TLS 1.2 allows any curve.
     key: KeyType,
 }
@@ -166,50 +167,53 @@ pub(crate) const RSA_PSS_PSS: [SignatureScheme; 3] =
     [SignatureScheme::Unknown(0x0809), SignatureScheme::Unknown(0x080a), SignatureScheme::Unknown(0x080b)];
 
 /// The schemes offered to peers, in order of preference.
-pub(crate) const SCHEMES: [Scheme; 13] = {
+pub(crate) const SCHEMES: [SignatureSchemeSpec; 13] = {
     use SignatureScheme as Name;
-    const fn scheme(name: Name, algorithm: Algorithm, key: KeyType) -> Scheme {
-        Scheme { name, algorithm, key }
+    const fn scheme(name: Name, algorithm: SignatureAlgorithm, key: KeyType) -> SignatureSchemeSpec {
+        SignatureSchemeSpec { name, algorithm, key }
     }
-    const PSS_256: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 };
-    const PSS_384: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 };
-    const PSS_512: Algorithm = Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 };
+    const PSS_256: SignatureAlgorithm =
+        SignatureAlgorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 };
+    const PSS_384: SignatureAlgorithm =
+        SignatureAlgorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 };
+    const PSS_512: SignatureAlgorithm =
+        SignatureAlgorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 };
     [
         scheme(
             Name::ECDSA_NISTP384_SHA384,
-            Algorithm::Ecdsa(HashAlgorithm::Sha384),
+            SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha384),
             KeyType::Ecdsa(Curve::P384),
         ),
         scheme(
             Name::ECDSA_NISTP256_SHA256,
-            Algorithm::Ecdsa(HashAlgorithm::Sha256),
+            SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha256),
             KeyType::Ecdsa(Curve::P256),
         ),
         scheme(
             Name::ECDSA_NISTP521_SHA512,
-            Algorithm::Ecdsa(HashAlgorithm::Sha512),
+            SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha512),
             KeyType::Ecdsa(Curve::P521),
         ),
-        scheme(Name::ED25519, Algorithm::Ed25519, KeyType::Ed25519),
+        scheme(Name::ED25519, SignatureAlgorithm::Ed25519, KeyType::Ed25519),
         scheme(Name::RSA_PSS_SHA512, PSS_512, KeyType::Rsa),
         scheme(Name::RSA_PSS_SHA384, PSS_384, KeyType::Rsa),
         scheme(Name::RSA_PSS_SHA256, PSS_256, KeyType::Rsa),
         scheme(RSA_PSS_PSS[0], PSS_256, KeyType::RsaPss),
         scheme(RSA_PSS_PSS[1], PSS_384, KeyType::RsaPss),
         scheme(RSA_PSS_PSS[2], PSS_512, KeyType::RsaPss),
-        scheme(Name::RSA_PKCS1_SHA512, Algorithm::RsaPkcs1(HashAlgorithm::Sha512), KeyType::Rsa),
-        scheme(Name::RSA_PKCS1_SHA384, Algorithm::RsaPkcs1(HashAlgorithm::Sha384), KeyType::Rsa),
-        scheme(Name::RSA_PKCS1_SHA256, Algorithm::RsaPkcs1(HashAlgorithm::Sha256), KeyType::Rsa),
+        scheme(Name::RSA_PKCS1_SHA512, SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha512), KeyType::Rsa),
+        scheme(Name::RSA_PKCS1_SHA384, SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha384), KeyType::Rsa),
+        scheme(Name::RSA_PKCS1_SHA256, SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha256), KeyType::Rsa),
     ]
 };
 
-impl Scheme {
-    pub(crate) fn named(name: SignatureScheme) -> Option<&'static Scheme> {
+impl SignatureSchemeSpec {
+    pub(crate) fn named(name: SignatureScheme) -> Option<&'static SignatureSchemeSpec> {
         SCHEMES.iter().find(|scheme| scheme.name == name)
     }
 
     pub(crate) fn is_allowed_in_tls13(&self, key: &PublicKey) -> bool {
-        self.key == key.kind && !matches!(self.algorithm, Algorithm::RsaPkcs1(_))
+        self.key == key.kind && !matches!(self.algorithm, SignatureAlgorithm::RsaPkcs1(_))
     }
 
     pub(crate) fn verifies(&self, key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
@@ -249,7 +253,7 @@ impl PublicKey {
     }
 
     /// Whether `signature` is this key's valid signature of `message`.
-    pub fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+    pub fn verifies(&self, algorithm: SignatureAlgorithm, message: &[u8], signature: &[u8]) -> bool {
         if !algorithm.fits(self.kind) {
             return false;
         }
@@ -257,10 +261,10 @@ impl PublicKey {
             return UnparsedPublicKey::new(of_ring, &self.bytes).verify(message, signature).is_ok();
         }
         match (algorithm, self.kind) {
-            (Algorithm::Ecdsa(hash), KeyType::Ecdsa(curve)) => {
+            (SignatureAlgorithm::Ecdsa(hash), KeyType::Ecdsa(curve)) => {
                 verify_ecdsa(curve, &self.bytes, &hash.of(message), signature).is_ok()
             }
-            (Algorithm::RsaPss { hash, salt_bytes }, _) => {
+            (SignatureAlgorithm::RsaPss { hash, salt_bytes }, _) => {
                 let Ok(key) = rsa::PublicKey::from_pkcs1_der(&self.bytes) else { return false };
                 let digest = &hash.of(message);
                 let result = match hash {
@@ -280,33 +284,33 @@ impl PublicKey {
         }
     }
 
-    fn of_ring(&self, algorithm: Algorithm) -> Option<&'static dyn VerificationAlgorithm> {
+    fn of_ring(&self, algorithm: SignatureAlgorithm) -> Option<&'static dyn VerificationAlgorithm> {
         const UNCOMPRESSED_POINT: u8 = 4;
         Some(match (algorithm, self.kind) {
-            (Algorithm::Ed25519, _) => &fast::ED25519,
-            (Algorithm::RsaPkcs1(HashAlgorithm::Sha256), _) => &fast::RSA_PKCS1_2048_8192_SHA256,
-            (Algorithm::RsaPkcs1(HashAlgorithm::Sha384), _) => &fast::RSA_PKCS1_2048_8192_SHA384,
-            (Algorithm::RsaPkcs1(HashAlgorithm::Sha512), _) => &fast::RSA_PKCS1_2048_8192_SHA512,
-            (Algorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 }, _) => {
+            (SignatureAlgorithm::Ed25519, _) => &fast::ED25519,
+            (SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha256), _) => &fast::RSA_PKCS1_2048_8192_SHA256,
+            (SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha384), _) => &fast::RSA_PKCS1_2048_8192_SHA384,
+            (SignatureAlgorithm::RsaPkcs1(HashAlgorithm::Sha512), _) => &fast::RSA_PKCS1_2048_8192_SHA512,
+            (SignatureAlgorithm::RsaPss { hash: HashAlgorithm::Sha256, salt_bytes: 32 }, _) => {
                 &fast::RSA_PSS_2048_8192_SHA256
             }
-            (Algorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 }, _) => {
+            (SignatureAlgorithm::RsaPss { hash: HashAlgorithm::Sha384, salt_bytes: 48 }, _) => {
                 &fast::RSA_PSS_2048_8192_SHA384
             }
-            (Algorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 }, _) => {
+            (SignatureAlgorithm::RsaPss { hash: HashAlgorithm::Sha512, salt_bytes: 64 }, _) => {
                 &fast::RSA_PSS_2048_8192_SHA512
             }
             _ if self.bytes.first() != Some(&UNCOMPRESSED_POINT) => return None,
-            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)) => {
+            (SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P256)) => {
                 &fast::ECDSA_P256_SHA256_ASN1
             }
-            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P256)) => {
+            (SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P256)) => {
                 &fast::ECDSA_P256_SHA384_ASN1
             }
-            (Algorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P384)) => {
+            (SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha256), KeyType::Ecdsa(Curve::P384)) => {
                 &fast::ECDSA_P384_SHA256_ASN1
             }
-            (Algorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)) => {
+            (SignatureAlgorithm::Ecdsa(HashAlgorithm::Sha384), KeyType::Ecdsa(Curve::P384)) => {
                 &fast::ECDSA_P384_SHA384_ASN1
             }
             _ => return None,

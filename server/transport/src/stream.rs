@@ -7,24 +7,24 @@ use std::net::TcpStream;
 use std::sync::Arc;
 
 /// A plain TCP or TLS connection. Reads and writes honor the socket's timeouts.
-pub struct Stream {
+pub struct MaybeTlsStream {
     socket: TcpStream,
     tls: Option<Box<TlsSession>>,
 }
 
-impl Stream {
+impl MaybeTlsStream {
     /// Performs a TLS handshake if `config` is set. The socket's timeouts apply to the handshake.
     pub fn connect(
         mut socket: TcpStream,
         config: Option<&Arc<ClientConfig>>,
         host: &str,
-    ) -> io::Result<Stream> {
-        let Some(config) = config else { return Ok(Stream { socket, tls: None }) };
+    ) -> io::Result<MaybeTlsStream> {
+        let Some(config) = config else { return Ok(MaybeTlsStream { socket, tls: None }) };
         let mut session = TlsSession::client(config, host)?;
         if !session.handshake(&mut socket)? {
             return Err(io::ErrorKind::TimedOut.into());
         }
-        Ok(Stream { socket, tls: Some(Box::new(session)) })
+        Ok(MaybeTlsStream { socket, tls: Some(Box::new(session)) })
     }
 
     pub fn socket(&self) -> &TcpStream {
@@ -36,7 +36,7 @@ impl Stream {
     }
 }
 
-impl Read for Stream {
+impl Read for MaybeTlsStream {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         match &mut self.tls {
             None => self.socket.read(buf),
@@ -45,7 +45,7 @@ impl Read for Stream {
     }
 }
 
-impl Write for Stream {
+impl Write for MaybeTlsStream {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
             None => self.socket.write(data),

@@ -7,10 +7,10 @@ use x509_parser::prelude::{GeneralName, GeneralSubtree, NameConstraints, X509Nam
 
 /// The name of a subject or issuer. As in OpenSSL, comparisons ignore case, extra whitespace and string encoding.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct DistinguishedName(Vec<Vec<Attribute>>);
+pub(crate) struct DistinguishedName(Vec<Vec<NameAttribute>>);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Attribute {
+struct NameAttribute {
     oid: Vec<u8>,
     /// The normalized string, or the raw bytes if the value is not a string.
     value: Result<String, Vec<u8>>,
@@ -22,13 +22,13 @@ impl DistinguishedName {
             |text: String| text.to_ascii_lowercase().split_ascii_whitespace().collect::<Vec<_>>().join(" ");
         let mut parts = Vec::new();
         for part in name.iter() {
-            let attributes = part.iter().map(|attribute| Attribute {
+            let attributes = part.iter().map(|attribute| NameAttribute {
                 oid: attribute.attr_type().as_bytes().to_vec(),
                 value: text_of(attribute.attr_value())
                     .map(canonical)
                     .ok_or_else(|| attribute.as_slice().to_vec()),
             });
-            let mut attributes: Vec<Attribute> = attributes.collect();
+            let mut attributes: Vec<NameAttribute> = attributes.collect();
             attributes.sort();
             parts.push(attributes);
         }
@@ -59,7 +59,7 @@ pub(crate) fn text_of(value: &Any<'_>) -> Option<String> {
 
 /// A subject name or a name constraint.
 #[derive(Clone, Debug)]
-pub(crate) enum Name {
+pub(crate) enum ParsedGeneralName {
     Email(String),
     Host(String),
     Directory(DistinguishedName),
@@ -75,36 +75,38 @@ pub(crate) enum Name {
     Opaque(u32),
 }
 
-/// The `otherName` type OID of a [`Name::Mailbox`].
+/// The `otherName` type OID of a [`ParsedGeneralName::Mailbox`].
 const SMTP_UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
 
-impl Name {
-    pub(crate) fn of(name: &GeneralName<'_>) -> Name {
+impl ParsedGeneralName {
+    pub(crate) fn of(name: &GeneralName<'_>) -> ParsedGeneralName {
         match name {
-            GeneralName::RFC822Name(email) => Name::Email((*email).to_owned()),
-            GeneralName::DNSName(host) => Name::Host((*host).to_owned()),
-            GeneralName::DirectoryName(name) => Name::Directory(DistinguishedName::of(name)),
-            GeneralName::URI(uri) => Name::Uri((*uri).to_owned()),
-            GeneralName::IPAddress(address) => Name::Address(address.to_vec()),
+            GeneralName::RFC822Name(email) => ParsedGeneralName::Email((*email).to_owned()),
+            GeneralName::DNSName(host) => ParsedGeneralName::Host((*host).to_owned()),
+            GeneralName::DirectoryName(name) => ParsedGeneralName::Directory(DistinguishedName::of(name)),
+            GeneralName::URI(uri) => ParsedGeneralName::Uri((*uri).to_owned()),
+            GeneralName::IPAddress(address) => ParsedGeneralName::Address(address.to_vec()),
             GeneralName::OtherName(oid, value) if dotted(oid) == SMTP_UTF8_MAILBOX => {
                 // Unwrap the explicit tag around the string.
                 let string = Any::from_der(value).and_then(|(_, tagged)| Any::from_der(tagged.data));
-                Name::Mailbox(string.ok().and_then(|(_, string)| text_of(&string)))
+                ParsedGeneralName::Mailbox(string.ok().and_then(|(_, string)| text_of(&string)))
             }
-            GeneralName::OtherName(oid, _) => Name::Other(dotted(oid)),
-            GeneralName::X400Address(_) => Name::Opaque(3),
-            GeneralName::EDIPartyName(_) => Name::Opaque(5),
-            GeneralName::RegisteredID(_) => Name::Opaque(8),
-            GeneralName::Invalid(tag, _) => Name::Opaque(tag.0),
+            GeneralName::OtherName(oid, _) => ParsedGeneralName::Other(dotted(oid)),
+            GeneralName::X400Address(_) => ParsedGeneralName::Opaque(3),
+            GeneralName::EDIPartyName(_) => ParsedGeneralName::Opaque(5),
+            GeneralName::RegisteredID(_) => ParsedGeneralName::Opaque(8),
+            GeneralName::Invalid(tag, _) => ParsedGeneralName::Opaque(tag.0),
         }
     }
 
     /// Whether `constraint` applies to this kind of name. An `otherName` constraint applies only to names with the same
     /// type OID.
-    fn is_subject_to(&self, constraint: &Name) -> bool {
+    fn is_subject_to(&self, constraint: &ParsedGeneralName) -> bool {
         match (self, constraint) {
-            (Name::Other(own_type), Name::Other(other_type)) => own_type == other_type,
-            (_, Name::Mailbox(_)) => false,
+            (ParsedGeneralName::Other(own_type), ParsedGeneralName::Other(other_type)) => {
+                own_type == other_type
+            }
+            (_, ParsedGeneralName::Mailbox(_)) => false,
             _ => self.kind() == constraint.kind(),
         }
     }
@@ -112,40 +114,42 @@ impl Name {
     /// Returns the ASN.1 tag for this kind of name.
     fn kind(&self) -> u32 {
         match self {
-            Name::Other(_) => 0,
-            Name::Email(_) | Name::Mailbox(_) => 1,
-            Name::Host(_) => 2,
-            Name::Directory(_) => 4,
-            Name::Uri(_) => 6,
-            Name::Address(_) => 7,
-            Name::Opaque(kind) => *kind,
+            ParsedGeneralName::Other(_) => 0,
+            ParsedGeneralName::Email(_) | ParsedGeneralName::Mailbox(_) => 1,
+            ParsedGeneralName::Host(_) => 2,
+            ParsedGeneralName::Directory(_) => 4,
+            ParsedGeneralName::Uri(_) => 6,
+            ParsedGeneralName::Address(_) => 7,
+            ParsedGeneralName::Opaque(kind) => *kind,
         }
     }
 
     /// Whether this name matches a constraint of the same kind. Returns `None` if they cannot be compared.
-    fn is_within(&self, constraint: &Name) -> Option<bool> {
+    fn is_within(&self, constraint: &ParsedGeneralName) -> Option<bool> {
         Some(match (self, constraint) {
-            (Name::Host(host), Name::Host(base)) => {
+            (ParsedGeneralName::Host(host), ParsedGeneralName::Host(base)) => {
                 base.is_empty() || is_at(host, base) || is_at(host, &format!(".{base}"))
             }
-            (Name::Email(email), Name::Email(base)) => {
+            (ParsedGeneralName::Email(email), ParsedGeneralName::Email(base)) => {
                 let (user, host) = email.rsplit_once('@')?;
                 let (base_user, base) = base.rsplit_once('@').unwrap_or(("", base));
                 (base_user.is_empty() || base_user == user) && is_at(host, base)
             }
-            (Name::Mailbox(Some(email)), Name::Email(base)) => {
+            (ParsedGeneralName::Mailbox(Some(email)), ParsedGeneralName::Email(base)) => {
                 // Constraints encode non-ASCII hosts in Punycode, which is not decoded here, so only ASCII hosts can be
                 // compared.
                 let (_, host) = email.rsplit_once('@').filter(|(_, host)| host.is_ascii())?;
                 is_at(host, base)
             }
-            (Name::Uri(uri), Name::Uri(base)) => {
+            (ParsedGeneralName::Uri(uri), ParsedGeneralName::Uri(base)) => {
                 let authority = uri.split_once("://")?.1.split(['/', '?', '#']).next()?;
                 let host = authority.rsplit('@').next()?.split(':').next().filter(|host| !host.is_empty())?;
                 is_at(host, base)
             }
-            (Name::Directory(name), Name::Directory(base)) => name.0.starts_with(&base.0),
-            (Name::Address(address), Name::Address(base)) => {
+            (ParsedGeneralName::Directory(name), ParsedGeneralName::Directory(base)) => {
+                name.0.starts_with(&base.0)
+            }
+            (ParsedGeneralName::Address(address), ParsedGeneralName::Address(base)) => {
                 if ![4, 16].contains(&address.len()) || ![8, 32].contains(&base.len()) {
                     return None;
                 }
@@ -177,29 +181,32 @@ pub(crate) fn is_host_name(name: &str) -> bool {
 
 /// A CA's name constraints.
 #[derive(Default, Debug)]
-pub(crate) struct Constraints {
-    permitted: Vec<Name>,
-    excluded: Vec<Name>,
+pub(crate) struct CaNameConstraints {
+    permitted: Vec<ParsedGeneralName>,
+    excluded: Vec<ParsedGeneralName>,
     /// Constraints that set the `minimum` or `maximum` field of a `GeneralSubtree`, which RFC 5280 forbids. As in
     /// OpenSSL, they reject every name of their kind.
-    bounded: Vec<Name>,
+    bounded: Vec<ParsedGeneralName>,
 }
 
-impl Constraints {
+impl CaNameConstraints {
     /// Extracts the constraints from `extension`. `value` is the extension's raw ASN.1, needed for fields that
     /// `x509-parser` skips.
-    pub(crate) fn of(extension: &NameConstraints<'_>, value: &Any<'_>) -> Constraints {
+    pub(crate) fn of(extension: &NameConstraints<'_>, value: &Any<'_>) -> CaNameConstraints {
         let names = |trees: &Option<Vec<GeneralSubtree<'_>>>| {
-            trees.iter().flatten().map(|tree| Name::of(&tree.base)).collect()
+            trees.iter().flatten().map(|tree| ParsedGeneralName::of(&tree.base)).collect()
         };
         let if_bounded = |tree: Any<'_>| {
             let fields = elements(tree.data)?;
             let (base, bounds) = fields.split_first()?;
             let is_bounded = bounds.iter().any(|bound| bound.tag() != Tag(0) || bound.data != [0]);
-            GeneralName::try_from(base.clone()).ok().filter(|_| is_bounded).map(|base| Name::of(&base))
+            GeneralName::try_from(base.clone())
+                .ok()
+                .filter(|_| is_bounded)
+                .map(|base| ParsedGeneralName::of(&base))
         };
         let lists = elements(value.data).unwrap_or_default();
-        Constraints {
+        CaNameConstraints {
             bounded: lists
                 .iter()
                 .filter_map(|list| elements(list.data))
@@ -211,8 +218,8 @@ impl Constraints {
         }
     }
 
-    pub(crate) fn allow(&self, name: &Name) -> bool {
-        let results = |constraints: &[Name]| -> Option<Vec<bool>> {
+    pub(crate) fn allow(&self, name: &ParsedGeneralName) -> bool {
+        let results = |constraints: &[ParsedGeneralName]| -> Option<Vec<bool>> {
             constraints
                 .iter()
                 .filter(|base| name.is_subject_to(base))
@@ -231,22 +238,22 @@ mod tests {
 
     #[test]
     fn each_kind_of_name_has_its_own_rule() {
-        type Kind = fn(String) -> Name;
+        type Kind = fn(String) -> ParsedGeneralName;
         let cases: [(Kind, &str, &str, Option<bool>); 14] = [
-            (Name::Host, "A.example.com", "example.COM", Some(true)),
-            (Name::Host, "example.com", "example.com", Some(true)),
-            (Name::Host, "badexample.com", "example.com", Some(false)),
-            (Name::Host, "example.com", ".example.com", Some(false)),
-            (Name::Email, "a@example.com", "example.com", Some(true)),
-            (Name::Email, "a@b.example.com", "example.com", Some(false)),
-            (Name::Email, "a@b.example.com", ".example.com", Some(true)),
-            (Name::Email, "A@example.com", "a@example.com", Some(false)),
-            (Name::Email, "example.com", "example.com", None),
-            (Name::Uri, "spiffe://example.com:1/a", "example.com", Some(true)),
-            (Name::Uri, "spiffe://a.example.com", "example.com", Some(false)),
-            (Name::Uri, "spiffe://example.com:a@other.com", "example.com", Some(false)),
-            (Name::Uri, "spiffe://other.com/.example.com", ".example.com", Some(false)),
-            (Name::Uri, "urn:example.com", "example.com", None),
+            (ParsedGeneralName::Host, "A.example.com", "example.COM", Some(true)),
+            (ParsedGeneralName::Host, "example.com", "example.com", Some(true)),
+            (ParsedGeneralName::Host, "badexample.com", "example.com", Some(false)),
+            (ParsedGeneralName::Host, "example.com", ".example.com", Some(false)),
+            (ParsedGeneralName::Email, "a@example.com", "example.com", Some(true)),
+            (ParsedGeneralName::Email, "a@b.example.com", "example.com", Some(false)),
+            (ParsedGeneralName::Email, "a@b.example.com", ".example.com", Some(true)),
+            (ParsedGeneralName::Email, "A@example.com", "a@example.com", Some(false)),
+            (ParsedGeneralName::Email, "example.com", "example.com", None),
+            (ParsedGeneralName::Uri, "spiffe://example.com:1/a", "example.com", Some(true)),
+            (ParsedGeneralName::Uri, "spiffe://a.example.com", "example.com", Some(false)),
+            (ParsedGeneralName::Uri, "spiffe://example.com:a@other.com", "example.com", Some(false)),
+            (ParsedGeneralName::Uri, "spiffe://other.com/.example.com", ".example.com", Some(false)),
+            (ParsedGeneralName::Uri, "urn:example.com", "example.com", None),
         ];
         for (kind, name, base, expected) in cases {
             assert_eq!(kind(name.into()).is_within(&kind(base.into())), expected, "{name} in {base}");

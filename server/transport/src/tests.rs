@@ -1,11 +1,11 @@
 //! Connections between both sides of this crate, with certificates made for the test.
 
-use crate::certificate::{Certificate, Purpose};
+use crate::certificate::{Certificate, CertificatePurpose};
 use crate::chain::TrustStore;
 use crate::context::{ClientAuth, TlsContext, TlsOptions};
 use crate::error::TlsError;
 use crate::session::{ReadOutcome, TlsSession};
-use crate::stream::Stream;
+use crate::stream::MaybeTlsStream;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::HandshakeKind;
 use std::fs;
@@ -140,7 +140,8 @@ fn data_arrives_unchanged_in_both_directions() {
             let context = context.clone();
             move || echo(&context, server)
         });
-        let mut client = Stream::connect(client, Some(&context.client), "127.0.0.1").expect("a handshake");
+        let mut client =
+            MaybeTlsStream::connect(client, Some(&context.client), "127.0.0.1").expect("a handshake");
         for len in [1, 100, 16_384, 300_000] {
             let data: Vec<u8> = (0..len).map(|at: usize| (at * 7 + len) as u8).collect();
             let mut received = vec![0; len];
@@ -169,7 +170,8 @@ fn the_second_connection_resumes_the_session_of_the_first() {
         let kinds = [0, 1].map(|_| {
             let ((client, server), context) = (sockets(), context.clone());
             let serving = std::thread::spawn(move || echo(&context, server));
-            let mut client = Stream::connect(client, Some(&config), "localhost").expect("a handshake");
+            let mut client =
+                MaybeTlsStream::connect(client, Some(&config), "localhost").expect("a handshake");
             // The ticket comes after the handshake.
             client.write_all(b"x").and_then(|()| client.read_exact(&mut [0])).expect("an echo");
             let (mut socket, mut session) = client.into_parts();
@@ -192,10 +194,11 @@ fn clients_without_a_certificate_are_refused_if_one_is_required() {
         let options = TlsOptions { client_auth, ..files.options() };
         let context = Arc::new(TlsContext::load(&options, false).expect("valid files"));
         let anonymous = TlsOptions { ca_file: files.path("ca.crt"), ..Default::default() };
-        let anonymous = TlsContext::for_client(&anonymous, crate::ServerCheck::Issuer).expect("a valid file");
+        let anonymous =
+            TlsContext::for_client(&anonymous, crate::ServerVerifyMode::Issuer).expect("a valid file");
         let (client, server) = sockets();
         let serving = std::thread::spawn(move || echo(&context, server));
-        let answer = Stream::connect(client, Some(&anonymous), "127.0.0.1").and_then(|mut client| {
+        let answer = MaybeTlsStream::connect(client, Some(&anonymous), "127.0.0.1").and_then(|mut client| {
             client.write_all(b"x")?;
             client.read_exact(&mut [0])
         });
@@ -211,8 +214,9 @@ fn a_server_of_another_authority_is_refused() {
     let trusting = TlsContext::load(&ours.options(), true).expect("valid files");
     let (client, server) = sockets();
     let serving = std::thread::spawn(move || echo(&context, server));
-    let error =
-        Stream::connect(client, Some(&trusting.client), "127.0.0.1").err().expect("an unknown issuer");
+    let error = MaybeTlsStream::connect(client, Some(&trusting.client), "127.0.0.1")
+        .err()
+        .expect("an unknown issuer");
     assert!(error.to_string().contains("its issuer is not in tls-ca-cert-file"), "{error}");
     serving.join().expect("no panic").expect_err("the client has refused the certificate");
 }
@@ -220,7 +224,9 @@ fn a_server_of_another_authority_is_refused() {
 #[test]
 fn a_client_that_checks_nothing_accepts_every_server() {
     let files = Files::create();
-    for (check, is_insecure) in [(crate::ServerCheck::Issuer, false), (crate::ServerCheck::Nothing, true)] {
+    for (check, is_insecure) in
+        [(crate::ServerVerifyMode::Issuer, false), (crate::ServerVerifyMode::Nothing, true)]
+    {
         // The certificates of the system have not signed this one.
         let config = match TlsContext::for_client(&TlsOptions::default(), check) {
             Err(TlsError::Missing("tls-ca-cert-file")) if !is_insecure => continue,
@@ -230,7 +236,7 @@ fn a_client_that_checks_nothing_accepts_every_server() {
         let context = Arc::new(TlsContext::load(&options, true).expect("valid files"));
         let (client, server) = sockets();
         let serving = std::thread::spawn(move || echo(&context, server));
-        assert_eq!(Stream::connect(client, Some(&config), "localhost").is_ok(), is_insecure);
+        assert_eq!(MaybeTlsStream::connect(client, Some(&config), "localhost").is_ok(), is_insecure);
         let _ = serving.join().expect("no panic");
     }
 }
@@ -316,7 +322,8 @@ fn damaged_certificates_are_refused() {
     let read = |name| crate::files::certificates("tls-cert-file", &files.path(name)).expect("a valid file");
     let (trusted, node) =
         (TrustStore { certificates: read("ca.crt"), strength: 0 }, read("node.crt").remove(0));
-    let verify = |peer: &Certificate| trusted.verify(peer, &[], Purpose::Client, *node.validity.start());
+    let verify =
+        |peer: &Certificate| trusted.verify(peer, &[], CertificatePurpose::Client, *node.validity.start());
     assert_eq!(verify(&node), Ok(()));
     for (at, bit) in (0..node.der.len()).flat_map(|at| [(at, 1), (at, 0x10), (at, 0x80)]) {
         let mut der = node.der.to_vec();

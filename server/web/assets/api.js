@@ -125,7 +125,7 @@
  * @property {number} idle_s
  * @property {number} memory_bytes
  *
- * @typedef {object} Overview The parts of `Overview` in tools/survey/src/overview.rs that the page uses.
+ * @typedef {object} Overview The parts of `DeploymentOverview` in tools/survey/src/overview.rs that the page uses.
  * @property {"unknown" | "standalone" | "cluster" | "sentinel"} kind
  * @property {Shard[]} shards
  * @property {ServerNode[]} sentinels
@@ -141,7 +141,7 @@
  * @typedef {Part & {types: Part[], prefixes: Prefix[]}} Prefix
  * @typedef {{name: string, type: string, bytes: number, has_expiry: boolean, database: number, source: string}} LargeKey
  *
- * @typedef {object} MemoryReport The parts of `Report` in tools/survey/src/usage/report.rs that the page uses.
+ * @typedef {object} MemoryReport The parts of `MemoryReport` in tools/survey/src/usage/report.rs that the page uses.
  * @property {boolean} is_exact
  * @property {Amount} total
  * @property {Prefix[]} prefixes

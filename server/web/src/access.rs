@@ -2,10 +2,10 @@
 
 use crate::hosts::{host_name, is_listed};
 use crate::message::{Request, Response, text};
-use acl::{Acl, Context, DatabaseScope, PasswordHash, User};
+use acl::{Acl, AclLogContext, DatabaseContext, PasswordHash, User};
 use base64ct::{Base64, Encoding};
 use command_table::{Command, table};
-use commands::{WrongPassword, check_password, check_permission_now};
+use commands::{WrongPasswordError, check_password, check_permission_now};
 use config::Settings;
 use hyper::StatusCode;
 use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
@@ -116,12 +116,12 @@ pub async fn log_in(
             &session,
             words.as_argv(),
             (name, &PasswordHash::of(password)),
-            Context::Toplevel,
+            AclLogContext::Toplevel,
         )
     };
     match checked {
         Ok(user) => Ok(user),
-        Err(WrongPassword { delay_ms }) => {
+        Err(WrongPasswordError { delay_ms }) => {
             tokio::time::sleep(Duration::from_millis(delay_ms)).await;
             Err(AccessError::WrongPassword)
         }
@@ -159,7 +159,7 @@ pub fn check(
 pub fn is_allowed(user: &User, command: &[&str]) -> bool {
     let words = words_of(command);
     let argv = words.as_argv();
-    command_of(argv).is_some_and(|found| user.check(found, argv, DatabaseScope::FIRST).is_ok())
+    command_of(argv).is_some_and(|found| user.check(found, argv, DatabaseContext::FIRST).is_ok())
 }
 
 /// Looks up a command or subcommand by its original name. Like ACL rules, this ignores `rename-command`.

@@ -1,10 +1,10 @@
 //! Serves one connection: the TLS handshake, size limits, timeouts and the checks common to all routes.
 
 use crate::access::{self, AccessError};
-use crate::deadline::Deadline;
+use crate::deadline::RenewableDeadline;
 use crate::hosts;
 use crate::message::{Request, Response, text};
-use crate::peers::PeerLimiter;
+use crate::peers::ConnectionLimiter;
 use crate::router::{Router, is_probe};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
@@ -40,15 +40,15 @@ const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// State shared by all connections.
-pub(crate) struct Shared {
+pub(crate) struct HttpServerState {
     pub server: Arc<Server>,
     pub router: Router,
-    pub peers: Mutex<PeerLimiter<AbortHandle>>,
+    pub peers: Mutex<ConnectionLimiter<AbortHandle>>,
 }
 
 /// Whether a connection uses TLS.
 #[derive(Clone, Copy)]
-enum Transport {
+enum TransportKind {
     Plain,
     /// `certificate_expires` is the client certificate's expiry in Unix seconds, or `None` if the client sent no
     /// certificate.
@@ -57,24 +57,35 @@ enum Transport {
     },
 }
 
-struct Connection<'a> {
-    shared: &'a Shared,
+struct HttpConnection<'a> {
+    shared: &'a HttpServerState,
     id: u64,
     peer: SocketAddr,
     local: SocketAddr,
-    protection: Transport,
-    deadline: Deadline,
+    protection: TransportKind,
+    deadline: RenewableDeadline,
 }
 
 /// Serves a connection until it ends.
-pub(crate) async fn serve(shared: &Shared, id: u64, stream: TcpStream, peer: SocketAddr) -> io::Result<()> {
+pub(crate) async fn serve(
+    shared: &HttpServerState,
+    id: u64,
+    stream: TcpStream,
+    peer: SocketAddr,
+) -> io::Result<()> {
     let local = stream.local_addr()?;
-    let connection =
-        |protection| Connection { shared, id, peer, local, protection, deadline: Deadline::default() };
+    let connection = |protection| HttpConnection {
+        shared,
+        id,
+        peer,
+        local,
+        protection,
+        deadline: RenewableDeadline::default(),
+    };
     let mut first = [0];
     timeout(READ_TIMEOUT, stream.peek(&mut first)).await??;
     if first[0] != TLS_HANDSHAKE {
-        return connection(Transport::Plain).run(stream).await;
+        return connection(TransportKind::Plain).run(stream).await;
     }
     let context = shared.server.tls.context().filter(|_| shared.server.settings().tls.covers_http());
     let context = context.ok_or_else(|| io::Error::other("the client uses TLS, but the port does not"))?;
@@ -82,10 +93,10 @@ pub(crate) async fn serve(shared: &Shared, id: u64, stream: TcpStream, peer: Soc
         timeout(READ_TIMEOUT, TlsAcceptor::from(context.http_server.clone()).accept(stream)).await??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate_expires = certificate.and_then(CertificateSummary::of).map(|summary| summary.expires);
-    connection(Transport::Tls { certificate_expires }).run(stream).await
+    connection(TransportKind::Tls { certificate_expires }).run(stream).await
 }
 
-impl Connection<'_> {
+impl HttpConnection<'_> {
     async fn run(self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
         let this = &self;
         let service = hyper::service::service_fn(|request| async move {
@@ -123,7 +134,7 @@ impl Connection<'_> {
             body: read_body(body).await?,
             peer: self.peer,
             local: self.local,
-            is_tls: matches!(self.protection, Transport::Tls { .. }),
+            is_tls: matches!(self.protection, TransportKind::Tls { .. }),
         };
         let response = timeout(HANDLER_TIMEOUT, self.shared.router.answer(request)).await;
         response.map_err(|_| FinalResponse::text(StatusCode::SERVICE_UNAVAILABLE, "The request timed out."))
@@ -154,10 +165,10 @@ impl Connection<'_> {
             return Ok(());
         }
         let has_certificate = match self.protection {
-            Transport::Plain if settings.tls.covers_http() => return Err(AccessError::NoTls),
-            Transport::Plain => false,
+            TransportKind::Plain if settings.tls.covers_http() => return Err(AccessError::NoTls),
+            TransportKind::Plain => false,
             // Check the expiry here, because resuming a TLS session does not verify the certificate again.
-            Transport::Tls { certificate_expires } => {
+            TransportKind::Tls { certificate_expires } => {
                 certificate_expires.is_some_and(|at| seconds_left(at) >= 0)
             }
         };

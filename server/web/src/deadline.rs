@@ -6,9 +6,9 @@ use tokio::sync::Notify;
 /// A renewable deadline. hyper's own timeout covers only reading the headers, so without this, a client that never
 /// reads its response could hold the connection open forever.
 #[derive(Default)]
-pub(crate) struct Deadline(Notify);
+pub(crate) struct RenewableDeadline(Notify);
 
-impl Deadline {
+impl RenewableDeadline {
     /// Restarts the timeout.
     pub(crate) fn renew(&self) {
         self.0.notify_one();

@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use node::{Server, ServiceLevel, Stall, StallCause, StallDetector};
 use os::clock;
 use replication::{LinkState, Replication};
-use session::HoldOwner;
+use session::PauseOwner;
 use store::Dataset;
 use threads::LoadingMode;
 
@@ -131,10 +131,10 @@ fn check_primary(server: &Server) -> Result<(), ProbeFailure> {
 /// Fails if writes are paused because this master is giving up its role or may already have lost it.
 fn check_role_is_kept(server: &Server) -> Result<(), ProbeFailure> {
     for (owner, obstacle) in [
-        (HoldOwner::Shutdown, ProbeFailure::ShuttingDown),
-        (HoldOwner::Failover, ProbeFailure::FailingOver),
-        (HoldOwner::Lease, ProbeFailure::NoLease),
-        (HoldOwner::Members, ProbeFailure::NoLease),
+        (PauseOwner::Shutdown, ProbeFailure::ShuttingDown),
+        (PauseOwner::Failover, ProbeFailure::FailingOver),
+        (PauseOwner::Lease, ProbeFailure::NoLease),
+        (PauseOwner::Members, ProbeFailure::NoLease),
     ] {
         if server.data.holds().is_in_effect(owner) {
             return Err(obstacle);

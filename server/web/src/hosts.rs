@@ -7,7 +7,7 @@ use hyper::http::uri::Authority;
 
 /// Why a request's `Host` header is invalid.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum BadHost {
+pub(crate) enum HostHeaderError {
     #[error("An HTTP/1.1 request requires a Host header.")]
     Missing,
     #[error("The request has more than one Host header.")]
@@ -18,17 +18,17 @@ pub(crate) enum BadHost {
 
 /// Validates the `Host` header (RFC 9112, 3.2). It may be empty, and HTTP/1.0 requests such as HAProxy's probes may
 /// omit it. If the request target is an absolute URL, its host replaces the header.
-pub(crate) fn normalize(head: &mut Parts) -> Result<(), BadHost> {
+pub(crate) fn normalize(head: &mut Parts) -> Result<(), HostHeaderError> {
     let is_valid = |host: &HeaderValue| host.is_empty() || host.to_str().ok().and_then(host_name).is_some();
     match head.headers.get_all(HOST).iter().collect::<Vec<_>>()[..] {
-        [] if head.version != Version::HTTP_10 => return Err(BadHost::Missing),
-        [_, _, ..] => return Err(BadHost::Repeated),
-        [host] if !is_valid(host) => return Err(BadHost::Invalid),
+        [] if head.version != Version::HTTP_10 => return Err(HostHeaderError::Missing),
+        [_, _, ..] => return Err(HostHeaderError::Repeated),
+        [host] if !is_valid(host) => return Err(HostHeaderError::Invalid),
         _ => {}
     }
     if let Some(authority) = head.uri.authority() {
         let host = HeaderValue::from_str(authority.as_str()).ok().filter(is_valid);
-        head.headers.insert(HOST, host.ok_or(BadHost::Invalid)?);
+        head.headers.insert(HOST, host.ok_or(HostHeaderError::Invalid)?);
     }
     Ok(())
 }

@@ -18,28 +18,29 @@ const BURST_MS: i64 = 500;
 const WAIT_MAX_MS: i64 = 1000;
 
 /// The open connections. `H` is a handle that can close one.
-pub(crate) struct PeerLimiter<H> {
-    connections: HashMap<u64, Connection<H>>,
+pub(crate) struct ConnectionLimiter<H> {
+    connections: HashMap<u64, TrackedConnection<H>>,
     /// For each recently active address, the time at which its leaky bucket will be empty.
     busy_until_ms: HashMap<IpAddr, i64>,
 }
 
-struct Connection<H> {
+struct TrackedConnection<H> {
     network: IpAddr,
     /// The time of the last request, or when the connection was accepted.
     active_ms: i64,
     handle: H,
 }
 
-impl<H> PeerLimiter<H> {
-    pub(crate) fn new() -> PeerLimiter<H> {
-        PeerLimiter { connections: HashMap::new(), busy_until_ms: HashMap::new() }
+impl<H> ConnectionLimiter<H> {
+    pub(crate) fn new() -> ConnectionLimiter<H> {
+        ConnectionLimiter { connections: HashMap::new(), busy_until_ms: HashMap::new() }
     }
 
     /// Adds a connection. Returns the one that must be closed to make room, if any.
     pub(crate) fn open(&mut self, id: u64, address: IpAddr, handle: H, now_ms: i64) -> Option<H> {
         let evicted = if self.connections.len() >= CONNECTIONS_MAX { self.evict() } else { None };
-        self.connections.insert(id, Connection { network: network(address), active_ms: now_ms, handle });
+        self.connections
+            .insert(id, TrackedConnection { network: network(address), active_ms: now_ms, handle });
         self.busy_until_ms.retain(|_, until_ms| *until_ms > now_ms);
         evicted
     }
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn the_address_with_most_connections_loses_its_idlest_one() {
-        let mut peers = PeerLimiter::new();
+        let mut peers = ConnectionLimiter::new();
         assert_eq!(peers.open(0, QUIET.into(), 0, 0), None);
         for id in 1..CONNECTIONS_MAX as u64 {
             assert_eq!(peers.open(id, CROWDED.into(), id, id as i64), None);
@@ -98,7 +99,7 @@ mod tests {
 
     #[test]
     fn requests_of_an_address_wait_after_a_burst_and_are_then_refused() {
-        let mut peers = PeerLimiter::new();
+        let mut peers = ConnectionLimiter::new();
         peers.open(1, CROWDED.into(), (), 0);
         peers.open(2, QUIET.into(), (), 0);
         let waits: Vec<_> =

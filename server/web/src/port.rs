@@ -1,11 +1,11 @@
 //! The `http` thread, which accepts connections and serves each in a task.
 
-use crate::connection::{self, Shared};
-use crate::peers::PeerLimiter;
+use crate::connection::{self, HttpServerState};
+use crate::peers::ConnectionLimiter;
 use crate::router::Router;
 use config::Settings;
 use node::Server;
-use os::{HttpEvent, clock, limits, log};
+use os::{HttpListenerEvent, clock, limits, log};
 use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
@@ -46,15 +46,15 @@ pub fn start_if_needed(server: &Arc<Server>) -> io::Result<()> {
 }
 
 async fn accept_forever(server: Arc<Server>) {
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(HttpServerState {
         router: Router::new(server.clone()),
         server,
-        peers: Mutex::new(PeerLimiter::new()),
+        peers: Mutex::new(ConnectionLimiter::new()),
     });
     for id in 0.. {
         match shared.server.http_listeners.next().await {
-            Ok(HttpEvent::Connection(stream, peer)) => open(&shared, id, stream, peer),
-            Ok(HttpEvent::Replaced) => {
+            Ok(HttpListenerEvent::Connection(stream, peer)) => open(&shared, id, stream, peer),
+            Ok(HttpListenerEvent::Replaced) => {
                 shared.peers.lock().close_all().iter().for_each(AbortHandle::abort);
                 announce(&shared.server.settings());
             }
@@ -76,7 +76,7 @@ fn announce(settings: &Settings) {
     }
 }
 
-fn open(shared: &Arc<Shared>, id: u64, stream: TcpStream, peer: SocketAddr) {
+fn open(shared: &Arc<HttpServerState>, id: u64, stream: TcpStream, peer: SocketAddr) {
     // The last few file descriptors are reserved for persistence. If this connection got one, close another connection
     // instead of rejecting this one, so that health probes still work.
     if limits::is_among_last_files(stream.as_raw_fd()) {

@@ -3,7 +3,9 @@
 //! The format is written directly, because the existing Prometheus crates impose their own metric names and suffixes,
 //! and so cannot reproduce redis_exporter's names.
 
-use commands::{CallTotals, Metric, MetricGroup, MetricKind, MetricVisitor, PrometheusExposure, Value};
+use commands::{
+    CallTotals, MetricDescriptor, MetricGroup, MetricKind, MetricValue, MetricVisitor, PrometheusExposure,
+};
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::{Display, Write};
@@ -34,19 +36,19 @@ pub(crate) fn text_of(metrics: &impl MetricGroup) -> String {
 struct PrometheusWriter {
     /// The output, buffered per metric. A metric's samples must be contiguous, but they arrive grouped by command or
     /// user.
-    families: Vec<Family>,
+    families: Vec<MetricFamily>,
     positions: HashMap<Cow<'static, str>, usize>,
     /// The labels of all open groups, each preceded by a comma.
     labels: String,
     /// The stack of open groups, innermost last. A group is a set of metrics that share labels, such as those of one
     /// replica.
-    groups: Vec<OpenGroup>,
+    groups: Vec<OpenLabelGroup>,
     /// The first metric name and labels of each group so far, for detecting duplicates.
     first_series: HashSet<(&'static str, String)>,
     omitted: usize,
 }
 
-struct OpenGroup {
+struct OpenLabelGroup {
     /// The length of `PrometheusWriter::labels` when this group was opened.
     outer_labels_len: usize,
     /// Whether an earlier group had the same labels, as with two replicas at one address. If so, this group is skipped,
@@ -55,12 +57,12 @@ struct OpenGroup {
 }
 
 /// A metric with its samples.
-struct Family {
+struct MetricFamily {
     name: Cow<'static, str>,
     text: String,
 }
 
-impl Family {
+impl MetricFamily {
     /// Appends one sample line. Each label in `labels` must be preceded by a comma.
     fn sample(&mut self, suffix: &str, labels: &str, value: impl Display) {
         self.text.extend([&*self.name, suffix]);
@@ -88,21 +90,21 @@ impl Family {
 }
 
 impl PrometheusWriter {
-    fn family(&mut self, name: Cow<'static, str>, kind: MetricKind, help: &str) -> &mut Family {
+    fn family(&mut self, name: Cow<'static, str>, kind: MetricKind, help: &str) -> &mut MetricFamily {
         let position = *self.positions.entry(name.clone()).or_insert_with(|| {
             let kind = kind.name();
             let mut text = String::with_capacity(3 * name.len() + help.len() + 64);
             text.extend(["# HELP ", &name, " ", help.trim_start(), "\n# TYPE ", &name, " ", kind, "\n"]);
-            self.families.push(Family { name, text });
+            self.families.push(MetricFamily { name, text });
             self.families.len() - 1
         });
         &mut self.families[position]
     }
 
-    fn add_label(&mut self, name: &str, value: Value<'_>) {
+    fn add_label(&mut self, name: &str, value: MetricValue<'_>) {
         let text = match value {
-            Value::Integer(number) => number.to_string(),
-            Value::Text(text) => text.to_string(),
+            MetricValue::Integer(number) => number.to_string(),
+            MetricValue::Text(text) => text.to_string(),
             _ => return debug_assert!(false, "the label {name} is no text"),
         };
         self.labels.extend([",", name, "=\""]);
@@ -120,7 +122,7 @@ impl PrometheusWriter {
         &mut self,
         (name, kind, divisor): (&'static str, MetricKind, f64),
         help: &str,
-        value: Value<'_>,
+        value: MetricValue<'_>,
     ) {
         let mut is_duplicate = || !self.first_series.insert((name, self.labels.clone()));
         if self
@@ -131,7 +133,7 @@ impl PrometheusWriter {
             return;
         }
         let labels = std::mem::take(&mut self.labels);
-        if let Value::Named(counts) = value {
+        if let MetricValue::Named(counts) = value {
             for (suffix, count) in counts {
                 self.family(format!("{name}{suffix}").into(), kind, help).sample("", &labels, count);
             }
@@ -142,18 +144,18 @@ impl PrometheusWriter {
     }
 }
 
-fn add_samples(family: &mut Family, labels: &str, value: Value<'_>, divisor: f64) {
+fn add_samples(family: &mut MetricFamily, labels: &str, value: MetricValue<'_>, divisor: f64) {
     match value {
-        Value::Integer(number) if divisor == 1.0 => {
+        MetricValue::Integer(number) if divisor == 1.0 => {
             family.sample("", labels, itoa::Buffer::new().format(number))
         }
-        Value::Integer(number) => family.sample("", labels, number as f64 / divisor),
-        Value::Decimal { number, decimals } if divisor == 1.0 => {
+        MetricValue::Integer(number) => family.sample("", labels, number as f64 / divisor),
+        MetricValue::Decimal { number, decimals } if divisor == 1.0 => {
             family.sample("", labels, format_args!("{number:.decimals$}"))
         }
-        Value::Decimal { number, .. } => family.sample("", labels, number / divisor),
-        Value::Status { is_good, .. } => family.sample("", labels, u8::from(is_good)),
-        Value::Percentiles(percentiles) => {
+        MetricValue::Decimal { number, .. } => family.sample("", labels, number / divisor),
+        MetricValue::Status { is_good, .. } => family.sample("", labels, u8::from(is_good)),
+        MetricValue::Percentiles(percentiles) => {
             // Skip repeated percentiles: the configuration may list one twice, and Prometheus rejects duplicate series.
             let all = &percentiles.usec;
             let firsts = all
@@ -164,7 +166,7 @@ fn add_samples(family: &mut Family, labels: &str, value: Value<'_>, divisor: f64
                 firsts.map(|(_, (share, micros))| (share as &dyn Display, micros as &dyn Display));
             family.distribution(("", labels, "quantile"), &mut lines, percentiles.total);
         }
-        Value::Histogram(histogram) => {
+        MetricValue::Histogram(histogram) => {
             let buckets = histogram
                 .buckets
                 .iter()
@@ -173,7 +175,9 @@ fn add_samples(family: &mut Family, labels: &str, value: Value<'_>, divisor: f64
                 buckets.chain([(&"+Inf" as &dyn Display, &histogram.total.calls as &dyn Display)]);
             family.distribution(("_bucket", labels, "le"), &mut lines, histogram.total);
         }
-        Value::Text(_) | Value::Named(_) => debug_assert!(false, "the metric {} is no number", family.name),
+        MetricValue::Text(_) | MetricValue::Named(_) => {
+            debug_assert!(false, "the metric {} is no number", family.name)
+        }
     }
 }
 
@@ -189,21 +193,21 @@ fn shortened(text: &str) -> Cow<'_, str> {
 }
 
 impl MetricVisitor for PrometheusWriter {
-    fn wants(&self, _: &Metric) -> bool {
+    fn wants(&self, _: &MetricDescriptor) -> bool {
         true
     }
 
-    fn limit(&mut self, metric: &Metric, len: usize) -> usize {
+    fn limit(&mut self, metric: &MetricDescriptor, len: usize) -> usize {
         let shown = if metric.role.is_unbounded { len.min(ELEMENTS_MAX) } else { len };
         self.omitted += len - shown;
         shown
     }
 
     fn begin_group(&mut self) {
-        self.groups.push(OpenGroup { outer_labels_len: self.labels.len(), is_duplicate: None });
+        self.groups.push(OpenLabelGroup { outer_labels_len: self.labels.len(), is_duplicate: None });
     }
 
-    fn metric(&mut self, metric: &'static Metric, value: Value<'_>) {
+    fn metric(&mut self, metric: &'static MetricDescriptor, value: MetricValue<'_>) {
         match metric.role.prometheus {
             PrometheusExposure::Metric { name, kind, divisor } => {
                 self.add_metric((name, kind, divisor), metric.help, value)

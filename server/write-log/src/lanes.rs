@@ -26,14 +26,14 @@ const MAX_WRITE_BYTES: usize = 16 * 1024;
 /// The maximum capacity of the merge buffer that is kept for reuse.
 const KEPT_BYTES: usize = 4 * FULL_BYTES;
 
-pub(crate) struct Lanes {
-    lanes: Box<[CachePadded<Mutex<Lane>>]>,
+pub(crate) struct WriteLanes {
+    lanes: Box<[CachePadded<Mutex<WriteLane>>]>,
     /// The number of open lanes. It changes only while they are locked.
     open: AtomicUsize,
 }
 
 #[derive(Default)]
-struct Lane {
+struct WriteLane {
     is_open: bool,
     /// The database of the last SELECT in the log. A write to another database needs a new SELECT, so it cannot use the
     /// lane.
@@ -49,7 +49,7 @@ struct BufferedWrites {
 }
 
 /// A write that a lane has accepted.
-pub(crate) struct LaneAppend {
+pub(crate) struct LaneAppendOutcome {
     /// The log offset after the write.
     pub end: u64,
     /// Whether the lane is full, in which case the caller must merge the lanes.
@@ -57,23 +57,23 @@ pub(crate) struct LaneAppend {
 }
 
 /// A lock on all open lanes. No write can reserve offsets while it is held.
-pub(crate) struct LockedLanes<'a>(Vec<MutexGuard<'a, Lane>>);
+pub(crate) struct LockedLanes<'a>(Vec<MutexGuard<'a, WriteLane>>);
 
 /// Merges the writes from all lanes in offset order.
 #[derive(Default)]
-pub(crate) struct Merger {
+pub(crate) struct LaneMerger {
     taken: Vec<BufferedWrites>,
     merged: Vec<u8>,
 }
 
-impl Default for Lanes {
-    fn default() -> Lanes {
-        let lanes = (0..MAX_LANES).map(|_| CachePadded::new(Mutex::new(Lane::default()))).collect();
-        Lanes { lanes, open: AtomicUsize::new(0) }
+impl Default for WriteLanes {
+    fn default() -> WriteLanes {
+        let lanes = (0..MAX_LANES).map(|_| CachePadded::new(Mutex::new(WriteLane::default()))).collect();
+        WriteLanes { lanes, open: AtomicUsize::new(0) }
     }
 }
 
-impl Lanes {
+impl WriteLanes {
     #[inline]
     pub(crate) fn are_open(&self) -> bool {
         self.open.load(Ordering::Relaxed) > 0
@@ -81,7 +81,12 @@ impl Lanes {
 
     /// Appends `parts` to this thread's lane, and advances `end` by their length. Returns `None` if the lane is closed,
     /// the write is too large, or `db` is not the selected database. The caller must then append directly to the log.
-    pub(crate) fn add(&self, end: &AtomicU64, db: Option<usize>, parts: &[&[u8]]) -> Option<LaneAppend> {
+    pub(crate) fn add(
+        &self,
+        end: &AtomicU64,
+        db: Option<usize>,
+        parts: &[&[u8]],
+    ) -> Option<LaneAppendOutcome> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
         let index = io_thread_index().checked_rem(self.open.load(Ordering::Relaxed))?;
         let mut lane = self.lanes[index].lock();
@@ -96,7 +101,7 @@ impl Lanes {
             Some(last) if last.end == start => last.end = end,
             _ => offsets.push(start..end),
         }
-        Some(LaneAppend { end, is_full: bytes.len() >= FULL_BYTES })
+        Some(LaneAppendOutcome { end, is_full: bytes.len() >= FULL_BYTES })
     }
 
     /// Locks all open lanes. Requires: only one thread does this at a time.
@@ -106,12 +111,12 @@ impl Lanes {
 
     /// Opens one lane per thread, and closes the rest. A single thread needs no lanes.
     ///
-    /// Requires: the lanes were [taken](Merger::take), and have been locked since.
+    /// Requires: the lanes were [taken](LaneMerger::take), and have been locked since.
     pub(crate) fn open_for<'a>(&'a self, locked: &mut LockedLanes<'a>, threads: usize) {
         let count = if threads > 1 { threads.min(MAX_LANES) } else { 0 };
         locked.0.extend(self.lanes[..count].iter().skip(locked.0.len()).map(|lane| lane.lock()));
         for (index, lane) in locked.0.iter_mut().enumerate() {
-            **lane = Lane { is_open: index < count, ..Lane::default() };
+            **lane = WriteLane { is_open: index < count, ..WriteLane::default() };
         }
         self.open.store(count, Ordering::Relaxed);
     }
@@ -124,8 +129,8 @@ impl LockedLanes<'_> {
     }
 }
 
-impl Merger {
-    /// Takes the writes out of the lanes without copying them. The caller must then call [`Merger::merge`].
+impl LaneMerger {
+    /// Takes the writes out of the lanes without copying them. The caller must then call [`LaneMerger::merge`].
     pub(crate) fn take(&mut self, locked: &mut LockedLanes<'_>) {
         self.taken.resize_with(locked.0.len(), BufferedWrites::default);
         for (lane, empty) in locked.0.iter_mut().zip(&mut self.taken) {

@@ -1,8 +1,8 @@
 //! The write log: a single ordered sequence of all writes, which replicas and the AOF each read at their own offset. It
 //! also serves as the replication backlog.
 //!
-//! Start with [`WriteLog::append`] and [`WriteLog::read`]. A [`Cursor`] marks a reader's position, and prevents unread
-//! data from being freed. [`ReplyGate`] delays replies until their writes are in the AOF.
+//! Start with [`WriteLog::append`] and [`WriteLog::read`]. A [`LogCursor`] marks a reader's position, and prevents unread
+//! data from being freed. [`AofReplyGate`] delays replies until their writes are in the AOF.
 //!
 //! `tests/models` checks the concurrency of these files with loom.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -12,6 +12,6 @@ mod log;
 mod reply_gate;
 
 pub use log::{
-    Audience, BacklogState, Cursor, OffsetUnavailable, PING, RangeHandling, SharedBytes, WriteLog,
+    BacklogState, LogAudience, LogCursor, OffsetUnavailable, PING, RangeHandling, SharedBytes, WriteLog,
 };
-pub use reply_gate::ReplyGate;
+pub use reply_gate::AofReplyGate;

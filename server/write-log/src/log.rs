@@ -17,7 +17,7 @@
 //!
 //! `tests/models` checks this file with loom, under every thread interleaving.
 
-use crate::lanes::{Lanes, LockedLanes, Merger};
+use crate::lanes::{LaneMerger, LockedLanes, WriteLanes};
 use crossbeam_utils::CachePadded;
 use keyspace::types::counted;
 use protocol::reply::write_command;
@@ -38,7 +38,7 @@ const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 pub struct WriteLog {
     /// Whether the log has been activated for a reader. Until then, writes are not encoded.
     active: AtomicBool,
-    lanes: Lanes,
+    lanes: WriteLanes,
     /// The offset after the last byte, including writes that are still in the lanes.
     end: CachePadded<AtomicU64>,
     /// The merged content of the log. This lock is taken before the lanes' locks.
@@ -71,7 +71,7 @@ struct UncountedMemory {
 
 /// The readers for which a part of the log is intended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Audience {
+pub enum LogAudience {
     #[default]
     All,
     Replicas,
@@ -83,13 +83,13 @@ pub type SharedBytes = Box<dyn AsRef<[u8]> + Send + Sync>;
 
 /// Special handling for a range of the appended bytes.
 pub enum RangeHandling {
-    For(Audience),
+    For(LogAudience),
     /// Inserts these bytes, without copying, at the position of the range, which must be empty.
     Shared(SharedBytes),
 }
 
 struct LogBuffer {
-    chunks: VecDeque<Chunk>,
+    chunks: VecDeque<LogChunk>,
     /// The total allocated size of the chunks.
     chunk_room_bytes: usize,
     /// The offset of the first byte in the log.
@@ -107,15 +107,15 @@ struct LogBuffer {
     /// The maximum size of a chunk.
     chunk_bytes: u64,
     readers: Vec<Arc<AtomicU64>>,
-    merger: Merger,
+    merger: LaneMerger,
     uncounted: Arc<CachePadded<UncountedMemory>>,
 }
 
-struct Chunk {
+struct LogChunk {
     start: u64,
     bytes: ChunkBytes,
     /// The parts meant only for replicas or only for the AOF, sorted by offset.
-    exceptions: Vec<RestrictedPart>,
+    exceptions: Vec<RestrictedAudience>,
 }
 
 enum ChunkBytes {
@@ -124,7 +124,7 @@ enum ChunkBytes {
 }
 
 /// A part of the log that is meant only for replicas or only for the AOF.
-enum RestrictedPart {
+enum RestrictedAudience {
     /// These bytes are only for replicas, such as PING and PUBLISH.
     Replicas(Range<u64>),
     /// AOF-only bytes, inserted just before the given offset. They do not advance the replication offset, because
@@ -140,11 +140,11 @@ pub const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 pub struct OffsetUnavailable;
 
 /// The position of a reader. The log keeps everything after it.
-pub struct Cursor {
+pub struct LogCursor {
     offset: Arc<AtomicU64>,
 }
 
-impl Cursor {
+impl LogCursor {
     pub fn get(&self) -> u64 {
         self.offset.load(Ordering::Relaxed)
     }
@@ -164,7 +164,7 @@ impl WriteLog {
         let uncounted = Arc::new(CachePadded::new(uncounted));
         WriteLog {
             active: AtomicBool::new(false),
-            lanes: Lanes::default(),
+            lanes: WriteLanes::default(),
             end: CachePadded::new(AtomicU64::new(0)),
             tail: CachePadded::new(Mutex::new(LogBuffer {
                 chunks: VecDeque::new(),
@@ -178,7 +178,7 @@ impl WriteLog {
                 backlog_bytes,
                 chunk_bytes: chunk_bytes(backlog_bytes),
                 readers: Vec::new(),
-                merger: Merger::default(),
+                merger: LaneMerger::default(),
                 uncounted: uncounted.clone(),
             })),
             has_backlog: AtomicBool::new(true),
@@ -203,7 +203,7 @@ impl WriteLog {
         let mut lanes = self.empty_lanes(&mut tail);
         self.lanes.open_for(&mut lanes, threads);
         lanes.select(tail.db);
-        tail.merger = Merger::default();
+        tail.merger = LaneMerger::default();
     }
 
     /// Returns the offset after the last byte.
@@ -310,7 +310,7 @@ impl WriteLog {
     pub fn append_parts(
         &self,
         (first_db, last_db): (usize, usize),
-        unit: Option<Audience>,
+        unit: Option<LogAudience>,
         commands: &[u8],
         parts: impl IntoIterator<Item = (Range<usize>, RangeHandling)>,
     ) -> u64 {
@@ -435,21 +435,21 @@ impl WriteLog {
     }
 
     /// Creates a cursor at `offset`. Fails if the log does not contain this offset.
-    pub fn cursor_at(&self, offset: u64) -> Result<Cursor, OffsetUnavailable> {
+    pub fn cursor_at(&self, offset: u64) -> Result<LogCursor, OffsetUnavailable> {
         let mut tail = self.merged_tail();
         if offset < tail.first || offset > tail.end {
             return Err(OffsetUnavailable);
         }
         let shared = Arc::new(AtomicU64::new(offset));
         tail.readers.push(shared.clone());
-        Ok(Cursor { offset: shared })
+        Ok(LogCursor { offset: shared })
     }
 
     /// Reads up to `max` bytes for a replica whose cursor is at `from`. The log keeps them until
-    /// [`Cursor::pass`] is called.
+    /// [`LogCursor::pass`] is called.
     pub fn read(&self, from: u64, max: usize, out: &mut Vec<u8>) -> Result<(), OffsetUnavailable> {
         let read = self.merged_tail().read_parts(from, max, |bytes, audience| {
-            if audience != Audience::Aof {
+            if audience != LogAudience::Aof {
                 out.extend_from_slice(bytes);
             }
         });
@@ -459,14 +459,14 @@ impl WriteLog {
     /// Reads up to `max` bytes for the AOF, and moves its cursor. Returns how far the cursor has moved.
     pub fn read_durable(
         &self,
-        cursor: &Cursor,
+        cursor: &LogCursor,
         max: usize,
         out: &mut Vec<u8>,
     ) -> Result<usize, OffsetUnavailable> {
         let mut tail = self.merged_tail();
         let from = cursor.get();
         let to = tail.read_parts(from, max, |bytes, audience| {
-            if audience != Audience::Replicas {
+            if audience != LogAudience::Replicas {
                 out.extend_from_slice(bytes);
             }
         })?;
@@ -488,7 +488,7 @@ fn chunk_bytes(backlog_bytes: u64) -> u64 {
 
 impl LogBuffer {
     fn memory_bytes(&self) -> (u64, u64) {
-        let total = (self.chunks.capacity() * size_of::<Chunk>() + self.chunk_room_bytes) as u64;
+        let total = (self.chunks.capacity() * size_of::<LogChunk>() + self.chunk_room_bytes) as u64;
         (total, total.saturating_sub(self.backlog_bytes))
     }
 
@@ -526,7 +526,7 @@ impl LogBuffer {
         &self,
         from: u64,
         max: usize,
-        mut part: impl FnMut(&[u8], Audience),
+        mut part: impl FnMut(&[u8], LogAudience),
     ) -> Result<u64, OffsetUnavailable> {
         if !(self.first..=self.end).contains(&from) {
             return Err(OffsetUnavailable);
@@ -539,22 +539,22 @@ impl LogBuffer {
             let passed = chunk.exceptions.partition_point(|exception| exception.end() < at);
             for exception in &chunk.exceptions[passed..] {
                 match exception {
-                    RestrictedPart::Replicas(range) => {
+                    RestrictedAudience::Replicas(range) => {
                         let start = range.start.clamp(at, chunk_to);
                         let end = range.end.clamp(at, chunk_to);
-                        part(chunk.slice(at, start), Audience::All);
-                        part(chunk.slice(start, end), Audience::Replicas);
+                        part(chunk.slice(at, start), LogAudience::All);
+                        part(chunk.slice(start, end), LogAudience::Replicas);
                         at = end;
                     }
-                    RestrictedPart::Aof(place, bytes) if (at..chunk_to).contains(place) => {
-                        part(chunk.slice(at, *place), Audience::All);
-                        part(bytes, Audience::Aof);
+                    RestrictedAudience::Aof(place, bytes) if (at..chunk_to).contains(place) => {
+                        part(chunk.slice(at, *place), LogAudience::All);
+                        part(bytes, LogAudience::Aof);
                         at = *place;
                     }
-                    RestrictedPart::Aof(..) => {}
+                    RestrictedAudience::Aof(..) => {}
                 }
             }
-            part(chunk.slice(at, chunk_to), Audience::All);
+            part(chunk.slice(at, chunk_to), LogAudience::All);
             at = chunk_to;
             if at == to {
                 break;
@@ -587,11 +587,11 @@ impl LogBuffer {
         self.push(&bytes[at..]);
     }
 
-    fn push_for(&mut self, audience: Audience, bytes: &[u8]) {
+    fn push_for(&mut self, audience: LogAudience, bytes: &[u8]) {
         match audience {
-            Audience::All => self.push(bytes),
-            Audience::Replicas => self.push_transient(bytes),
-            Audience::Aof => self.aof_only.push(bytes.into()),
+            LogAudience::All => self.push(bytes),
+            LogAudience::Replicas => self.push_transient(bytes),
+            LogAudience::Aof => self.aof_only.push(bytes.into()),
         }
     }
 
@@ -601,8 +601,8 @@ impl LogBuffer {
         for chunk in self.chunks.iter_mut().rev().take_while(|chunk| chunk.end() > start) {
             let range = start.max(chunk.start)..chunk.end();
             match chunk.exceptions.last_mut() {
-                Some(RestrictedPart::Replicas(last)) if last.end == range.start => last.end = range.end,
-                _ => self.chunk_room_bytes += chunk.add(RestrictedPart::Replicas(range)),
+                Some(RestrictedAudience::Replicas(last)) if last.end == range.start => last.end = range.end,
+                _ => self.chunk_room_bytes += chunk.add(RestrictedAudience::Replicas(range)),
             }
         }
         self.note_memory();
@@ -613,7 +613,7 @@ impl LogBuffer {
     fn place_aof_only(&mut self, offset: u64) {
         let chunk = self.chunks.back_mut().expect("the chunk of the offset");
         for bytes in self.aof_only.drain(..) {
-            self.chunk_room_bytes += chunk.add(RestrictedPart::Aof(offset, bytes));
+            self.chunk_room_bytes += chunk.add(RestrictedAudience::Aof(offset, bytes));
         }
     }
 
@@ -629,7 +629,7 @@ impl LogBuffer {
         let start = self.end;
         let chunk_bytes = self.chunk_bytes as usize;
         match self.chunks.back_mut() {
-            Some(Chunk { bytes: ChunkBytes::Own(own), .. }) if own.len() < chunk_bytes => {
+            Some(LogChunk { bytes: ChunkBytes::Own(own), .. }) if own.len() < chunk_bytes => {
                 let len = chunk_bytes.min(own.len() + bytes.len());
                 let room_before = own.capacity();
                 let piece = &bytes[..len - own.len()];
@@ -649,7 +649,7 @@ impl LogBuffer {
             last => {
                 // Preallocate only after a full chunk, so that a small log, or the few bytes between two shared values,
                 // does not take a whole chunk's memory.
-                let follows_full = matches!(last, Some(Chunk { bytes: ChunkBytes::Own(_), .. }));
+                let follows_full = matches!(last, Some(LogChunk { bytes: ChunkBytes::Own(_), .. }));
                 let mut own = Vec::with_capacity(if follows_full { chunk_bytes } else { 0 });
                 own.extend_from_slice(&bytes[..bytes.len().min(chunk_bytes)]);
                 self.push_chunk(ChunkBytes::Own(own));
@@ -661,10 +661,10 @@ impl LogBuffer {
     fn push_chunk(&mut self, bytes: ChunkBytes) {
         self.trim();
         let start = self.end;
-        debug_assert_eq!(self.chunks.back().map_or(self.first, Chunk::end), start, "the log has a gap");
+        debug_assert_eq!(self.chunks.back().map_or(self.first, LogChunk::end), start, "the log has a gap");
         self.chunk_room_bytes += bytes.room();
         self.end += bytes.as_slice().len() as u64;
-        self.chunks.push_back(Chunk { start, bytes, exceptions: Vec::new() });
+        self.chunks.push_back(LogChunk { start, bytes, exceptions: Vec::new() });
         self.place_aof_only(start);
         self.note_memory();
     }
@@ -722,7 +722,7 @@ impl LogBuffer {
         for piece in pieces.into_iter().rev() {
             start -= piece.len() as u64;
             self.chunk_room_bytes += counted(piece.capacity());
-            self.chunks.push_front(Chunk { start, bytes: ChunkBytes::Own(piece), exceptions: Vec::new() });
+            self.chunks.push_front(LogChunk { start, bytes: ChunkBytes::Own(piece), exceptions: Vec::new() });
         }
         self.first = backlog_start;
     }
@@ -748,18 +748,18 @@ impl ChunkBytes {
     }
 }
 
-impl RestrictedPart {
+impl RestrictedAudience {
     fn end(&self) -> u64 {
         match self {
-            RestrictedPart::Replicas(range) => range.end,
-            RestrictedPart::Aof(place, _) => *place,
+            RestrictedAudience::Replicas(range) => range.end,
+            RestrictedAudience::Aof(place, _) => *place,
         }
     }
 }
 
-impl Chunk {
+impl LogChunk {
     /// Adds an entry to `exceptions`, and returns the additional memory used.
-    fn add(&mut self, exception: RestrictedPart) -> usize {
+    fn add(&mut self, exception: RestrictedAudience) -> usize {
         let room_before = self.exceptions_room();
         self.exceptions.push(exception);
         self.exceptions_room() - room_before
@@ -768,7 +768,7 @@ impl Chunk {
     fn exceptions_room(&self) -> usize {
         match self.exceptions.capacity() {
             0 => 0,
-            capacity => counted(capacity * size_of::<RestrictedPart>()),
+            capacity => counted(capacity * size_of::<RestrictedAudience>()),
         }
     }
 

@@ -1,6 +1,6 @@
 use super::*;
 
-fn text(log: &WriteLog, cursor: &Cursor) -> String {
+fn text(log: &WriteLog, cursor: &LogCursor) -> String {
     let mut out = Vec::new();
     let from = cursor.get();
     log.read(from, usize::MAX >> 1, &mut out).unwrap();
@@ -35,7 +35,7 @@ fn a_transaction_begins_before_its_select() {
 /// A log with lanes gets the same writes as one without, from changing threads.
 #[test]
 fn lanes_change_neither_the_bytes_nor_their_offsets() {
-    let (gate, mut rng) = (threads::Gate::<()>::new(1), fastrand::Rng::with_seed(1));
+    let (gate, mut rng) = (threads::IoThreadGate::<()>::new(1), fastrand::Rng::with_seed(1));
     let logs = [(); 2].map(|()| WriteLog::new(1 << 16));
     let cursors = logs.each_ref().map(|log| log.cursor_at(0).unwrap());
     let mut db = 0;
@@ -108,10 +108,15 @@ fn commands_only_for_the_aof_are_read_once_and_in_order() {
         let (replica, aof) = (log.cursor_at(0).unwrap(), log.cursor_at(0).unwrap());
         log.append_stream(b"-");
         log.tail.lock().db = Some(0);
-        let parts = [(1..2, Audience::Aof), (3..4, Audience::Replicas), (4..5, Audience::Aof)];
+        let parts = [(1..2, LogAudience::Aof), (3..4, LogAudience::Replicas), (4..5, LogAudience::Aof)];
         let parts = parts.map(|(range, audience)| (range, RangeHandling::For(audience)));
         log.append_parts((0, 0), None, b"abcde", parts);
-        log.append_parts((0, 0), Some(Audience::All), b"f", [(0..1, RangeHandling::For(Audience::Aof))]);
+        log.append_parts(
+            (0, 0),
+            Some(LogAudience::All),
+            b"f",
+            [(0..1, RangeHandling::For(LogAudience::Aof))],
+        );
         log.append_stream(b"+");
         assert_eq!(text(&log, &replica), format!("-acd{0}{1}{2}+", ping(), MULTI_TEXT, EXEC_TEXT));
         let mut out = Vec::new();

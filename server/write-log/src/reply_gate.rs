@@ -15,7 +15,7 @@
 
 use threads::sync::{AtomicU64, Mutex, Ordering};
 
-pub struct ReplyGate {
+pub struct AofReplyGate {
     /// Replies to writes up to this log offset can be sent.
     open_up_to: AtomicU64,
     /// When the slack expires, or 0 if there is none.
@@ -26,10 +26,10 @@ pub struct ReplyGate {
     awaited: Mutex<u64>,
 }
 
-impl Default for ReplyGate {
+impl Default for AofReplyGate {
     /// Creates a gate that holds no replies, for a server without AOF.
-    fn default() -> ReplyGate {
-        ReplyGate {
+    fn default() -> AofReplyGate {
+        AofReplyGate {
             open_up_to: AtomicU64::new(u64::MAX),
             slack_until_ms: AtomicU64::new(0),
             slack_bytes: AtomicU64::new(0),
@@ -38,7 +38,7 @@ impl Default for ReplyGate {
     }
 }
 
-impl ReplyGate {
+impl AofReplyGate {
     /// Whether the reply to a write that ends at `offset` must wait. `now_ms` is called only to check whether the slack
     /// has expired.
     #[inline]

@@ -1,7 +1,7 @@
 //! Aggregations and their expressions: an error has one line, and a node understands the rows of its shards.
 
 use keyspace::types::hash::HashValue;
-use search::{Aggregation, Definition, Document, Error, HybridSearch, Index, RowQueue, SourceValue};
+use search::{AggregationPlan, Document, Error, HybridSearch, Index, IndexDefinition, RowQueue, SourceValue};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ pub fn check(input: &[u8]) {
 
 /// Each line of the input is an argument of FT.HYBRID or FT.AGGREGATE.
 pub fn reply(input: &[u8]) -> Result<Vec<u8>, Error> {
-    let definition = Arc::new(Definition::parse(&Vec::from_iter(SCHEMA.split(' ').map(str::as_bytes)))?);
+    let definition = Arc::new(IndexDefinition::parse(&Vec::from_iter(SCHEMA.split(' ').map(str::as_bytes)))?);
     let args = Vec::from_iter(input.trim_ascii_end().split(|&byte| byte == b'\n'));
     if input.starts_with(b"SEARCH") {
         return HybridSearch::parse(&definition, &args).map(|_| Vec::new());
     }
-    let aggregation = Aggregation::parse(&definition, &args)?;
+    let aggregation = AggregationPlan::parse(&definition, &args)?;
     let calls = Cell::new(0);
     let is_late = &|| calls.replace(calls.get() + 1) > TIMEOUT;
     let shard = |fields: usize| {

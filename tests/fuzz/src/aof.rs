@@ -1,6 +1,6 @@
 //! The files of the AOF, and its manifest.
 
-use persistence::aof::{AofReader, FileInfo, Manifest, Record};
+use persistence::aof::{AofReader, AofRecord, Manifest, ManifestEntry};
 
 pub fn check(input: &[u8]) {
     if let Ok(manifest) = Manifest::parse(input)
@@ -16,7 +16,7 @@ pub fn check(input: &[u8]) {
 }
 
 /// Whether the name leaves room for those of the temporary files, within the 255 bytes that Linux allows.
-fn is_possible(file: &FileInfo) -> bool {
+fn is_possible(file: &ManifestEntry) -> bool {
     file.name.len() <= 230
 }
 
@@ -25,7 +25,7 @@ fn read(file: &[u8]) -> (usize, bool) {
     let mut reader = AofReader::new(file, 0);
     let is_valid = loop {
         match reader.next() {
-            Ok(Some(Record::Command(command))) => assert_eq!(command.iter().count(), command.len()),
+            Ok(Some(AofRecord::Command(command))) => assert_eq!(command.iter().count(), command.len()),
             Ok(Some(_)) => {}
             Ok(None) => break true,
             Err(_) => break false,

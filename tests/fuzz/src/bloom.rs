@@ -3,16 +3,16 @@
 use crate::values;
 use balas_tests::mutate::with_footer;
 use keyspace::Object;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::bloom::{BloomHeader, BloomValue};
-use persistence::rdb::{Value, restore};
+use persistence::rdb::{DecodedValue, restore};
 
 /// The server checks the size in a header against its free memory.
 const BYTES_MAX: u64 = 4 << 20;
 
 pub fn filter(input: &[u8]) -> Option<BloomValue> {
-    match restore(&with_footer(input.to_vec()), &Limits::default()) {
-        Ok(Value::Object(Object::Bloom(filter))) => Some(filter),
+    match restore(&with_footer(input.to_vec()), &EncodingLimits::default()) {
+        Ok(DecodedValue::Object(Object::Bloom(filter))) => Some(filter),
         _ => {
             BloomHeader::parse(input).filter(|header| header.bytes() <= BYTES_MAX).map(BloomHeader::allocate)
         }
@@ -29,5 +29,5 @@ pub fn check(input: &[u8]) {
             Some((cursor, chunk.to_vec()))
         );
     }
-    values::value(Value::Object(Object::Bloom(filter)), &mut rng, &Limits::default());
+    values::value(DecodedValue::Object(Object::Bloom(filter)), &mut rng, &EncodingLimits::default());
 }

@@ -3,7 +3,7 @@
 use acl::Acl;
 use cluster_bus::NodesConf;
 use command_table::ProcessMode;
-use config::text_file::{self, Syntax};
+use config::text_file::{self, ConfigFileKind};
 use config::{ParamValues, Settings, rewritten, text_of};
 use protocol::request::split_quoted;
 use server::process::config_file::ParsedConfig;
@@ -20,7 +20,7 @@ static ACL_FILE: LazyLock<(NamedTempFile, Settings)> = LazyLock::new(|| {
 
 pub fn check(input: &[u8]) {
     crate::register_commands();
-    if let Ok(text) = text_file::decode(input, Syntax::Directives)
+    if let Ok(text) = text_file::decode(input, ConfigFileKind::Directives)
         && !includes_files(&text)
     {
         directives(&text_of(&text));
@@ -47,9 +47,10 @@ fn directives(text: &str) {
 }
 
 fn sentinel(text: &str) {
-    if let Ok(conf) = sentinel::Conf::parse(text, |_| true) {
+    if let Ok(conf) = sentinel::SentinelConf::parse(text, |_| true) {
         let written = conf.rewrite(text);
-        sentinel::Conf::parse(&written, |_| true).unwrap_or_else(|error| panic!("{error:?}\n{written:?}"));
+        sentinel::SentinelConf::parse(&written, |_| true)
+            .unwrap_or_else(|error| panic!("{error:?}\n{written:?}"));
     }
 }
 

@@ -1,7 +1,7 @@
 //! A JSON document as text or CBOR, a line break, and a path: the matches must be usable.
 
 use crate::values;
-use json::{Budget, CopyMode, Location, Path, SetMode, Value};
+use json::{CopyMode, EvaluationBudget, Path, SetMode, Value, ValueLocation};
 use keyspace::types::json::JsonValue;
 
 /// Returns the parts that are valid.
@@ -19,7 +19,7 @@ pub fn check(input: &[u8]) {
     values::json(&document);
     let (Some(path), root, text) = (path, document.root(), document.to_text()) else { return };
     let Some(mut locations) =
-        path.locate(root, &mut Budget::default()).ok().filter(|all| all.len() <= MATCHES_MAX)
+        path.locate(root, &mut EvaluationBudget::default()).ok().filter(|all| all.len() <= MATCHES_MAX)
     else {
         return;
     };
@@ -27,11 +27,11 @@ pub fn check(input: &[u8]) {
 
     let mut changed = [(); 3].map(|()| root.clone());
     let new = Value::parse(br#"{"a":null,"b":[1]}"#).expect("it is valid");
-    if let Ok(Some(target)) = path.target(root, SetMode::Always, &mut Budget::default()) {
+    if let Ok(Some(target)) = path.target(root, SetMode::Always, &mut EvaluationBudget::default()) {
         changed[0].set(target.clone(), &new, CopyMode::Separate);
         changed[1].merge(target, &new, CopyMode::Separate);
     }
-    Location::keep_outermost(&mut locations);
+    ValueLocation::keep_outermost(&mut locations);
     locations.dedup();
     assert!(path.is_root() || locations.iter().all(|location| changed[2].remove(location)));
     changed.into_iter().for_each(|root| values::json(&root.into()));

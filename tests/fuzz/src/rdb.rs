@@ -2,20 +2,22 @@
 
 use crate::values;
 use balas_tests::mutate::{FOOTER_BYTES, with_footer};
-use persistence::rdb::{Event, ReadOptions, Reader, ScanMode, ScannedRecord, Scanner, has_magic, restore};
+use persistence::rdb::{
+    LargeValueMode, RdbReadEvent, RdbScanner, ReadOptions, Reader, ScannedRecord, has_magic, restore,
+};
 
 pub fn check(input: &[u8]) {
     let mut rng = fastrand::Rng::with_seed(input.len() as u64);
     let limits = values::limits(&mut rng);
     if has_magic(input) {
         let mut file = input;
-        let mut scanner = Scanner::new(&mut file, ScanMode::Checking);
-        while !matches!(scanner.scan(), Ok(ScannedRecord::Other(Event::Eof(_))) | Err(_)) {}
+        let mut scanner = RdbScanner::new(&mut file, LargeValueMode::Checking);
+        while !matches!(scanner.scan(), Ok(ScannedRecord::Other(RdbReadEvent::Eof(_))) | Err(_)) {}
         let mut reader = Reader::new(input, ReadOptions { limits, ..ReadOptions::default() });
         loop {
             match reader.next() {
-                Ok(Event::Entry(entry)) => values::value(entry.value, &mut rng, &limits),
-                Ok(Event::Eof(_)) | Err(_) => return,
+                Ok(RdbReadEvent::Entry(entry)) => values::value(entry.value, &mut rng, &limits),
+                Ok(RdbReadEvent::Eof(_)) | Err(_) => return,
                 Ok(_) => {}
             }
         }

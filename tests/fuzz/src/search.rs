@@ -1,14 +1,14 @@
 //! Search queries: a query is refused with an error of one line, or it finds no more than the index has.
 
 use keyspace::types::hash::HashValue;
-use search::{Definition, Document, Hits, Index, Request, SourceValue};
+use search::{Document, Index, IndexDefinition, SearchHits, SearchRequest, SourceValue};
 use std::sync::{Arc, LazyLock};
 
 const SCHEMA: &str = "i SCHEMA title TEXT INDEXEMPTY body TEXT NOSTEM tags TAG n NUMERIC INDEXMISSING place GEO \
                       v VECTOR HNSW 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC COSINE";
 
-static INDEX: LazyLock<(Arc<Definition>, Index)> = LazyLock::new(|| {
-    let definition = Arc::new(Definition::parse(&words(SCHEMA.as_bytes())).expect("a definition"));
+static INDEX: LazyLock<(Arc<IndexDefinition>, Index)> = LazyLock::new(|| {
+    let definition = Arc::new(IndexDefinition::parse(&words(SCHEMA.as_bytes())).expect("a definition"));
     let mut index = Index::new(definition.clone(), 1);
     let fields = [
         ("title", "running dogs"),
@@ -41,12 +41,12 @@ pub fn matches(input: &[u8]) -> Option<u64> {
     let (query, options) =
         input.split_at(input.iter().position(|&byte| byte == b'\n').unwrap_or(input.len()));
     let args = [vec![query], words(b"PARAMS 6 v abce n 2 word red"), words(options)].concat();
-    let request = Request::parse(definition, &args)
+    let request = SearchRequest::parse(definition, &args)
         .inspect_err(|error| assert!(!error.to_string().contains(['\r', '\n'])))
         .ok()?;
     let hits = index.search(&request, None, &|_| None, &|| false).expect("hits");
     assert!(hits.hits.len() as u64 <= hits.total && hits.total <= index.len() as u64);
-    assert_eq!(Hits::decode(&hits.encode()).as_ref(), Some(&hits));
+    assert_eq!(SearchHits::decode(&hits.encode()).as_ref(), Some(&hits));
     request.explain(definition, &|| false).expect("no timeout");
     let page = request.page(vec![hits]);
     request.reply(&page, &mut Vec::new(), input.len().is_multiple_of(2));

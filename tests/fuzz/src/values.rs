@@ -2,22 +2,22 @@
 
 use keyspace::intset::Intset;
 use keyspace::listpack::{Element, Listpack};
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::bloom::{BloomHeader, BloomValue, FilterFull};
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use keyspace::types::list::{End, InsertSide, ListValue};
+use keyspace::types::list::{InsertSide, ListEnd, ListValue};
 use keyspace::types::set::SetValue;
-use keyspace::types::stream::{NewId, StreamId, StreamValue, TrimOptions, TrimStrategy};
+use keyspace::types::stream::{StreamId, StreamValue, TrimOptions, TrimStrategy, XaddIdSpec};
 use keyspace::types::zset::ZSetValue;
 use keyspace::{Object, ValueRef};
-use persistence::rdb::{Value, dump, restore};
+use persistence::rdb::{DecodedValue, dump, restore};
 
 /// The default limits of small encodings, or limits so low that many values exceed them.
-pub fn limits(rng: &mut fastrand::Rng) -> Limits {
+pub fn limits(rng: &mut fastrand::Rng) -> EncodingLimits {
     match rng.bool() {
-        true => Limits::default(),
-        false => Limits {
+        true => EncodingLimits::default(),
+        false => EncodingLimits {
             list_max_listpack_size: 3,
             list_plain_node_bytes: 40,
             hash_max_listpack_entries: 2,
@@ -25,7 +25,7 @@ pub fn limits(rng: &mut fastrand::Rng) -> Limits {
             set_max_listpack_entries: 3,
             zset_max_listpack_entries: 2,
             stream_node_max_entries: 3,
-            ..Limits::default()
+            ..EncodingLimits::default()
         },
     }
 }
@@ -71,17 +71,17 @@ pub fn intset(mut ints: Intset, rng: &mut fastrand::Rng) {
     assert!(Intset::from_bytes(ints.as_bytes().to_vec()).is_ok() || ints.is_empty());
 }
 
-pub fn value(value: Value, rng: &mut fastrand::Rng, limits: &Limits) {
+pub fn value(value: DecodedValue, rng: &mut fastrand::Rng, limits: &EncodingLimits) {
     round_trip(&value, limits);
     match value {
-        Value::Object(Object::List(list)) => self::list(list, rng, limits),
-        Value::Object(Object::Set(set)) => self::set(set, rng, limits),
-        Value::Object(Object::ZSet(zset)) => self::zset(zset, rng, limits),
-        Value::Object(Object::Hash(hash)) => self::hash(hash, rng, limits),
-        Value::Object(Object::Stream(stream)) => self::stream(stream, limits),
-        Value::Object(Object::Bloom(filter)) => bloom(filter),
-        Value::Object(Object::Json(document)) => json(&document),
-        Value::Int(_) | Value::Str(_) | Value::Object(Object::String(_)) => {}
+        DecodedValue::Object(Object::List(list)) => self::list(list, rng, limits),
+        DecodedValue::Object(Object::Set(set)) => self::set(set, rng, limits),
+        DecodedValue::Object(Object::ZSet(zset)) => self::zset(zset, rng, limits),
+        DecodedValue::Object(Object::Hash(hash)) => self::hash(hash, rng, limits),
+        DecodedValue::Object(Object::Stream(stream)) => self::stream(stream, limits),
+        DecodedValue::Object(Object::Bloom(filter)) => bloom(filter),
+        DecodedValue::Object(Object::Json(document)) => json(&document),
+        DecodedValue::Int(_) | DecodedValue::Str(_) | DecodedValue::Object(Object::String(_)) => {}
     }
 }
 
@@ -106,7 +106,7 @@ pub fn json(document: &JsonValue) {
 }
 
 /// Asserts that the value can be dumped and restored.
-fn round_trip(value: &Value, limits: &Limits) {
+fn round_trip(value: &DecodedValue, limits: &EncodingLimits) {
     let payload = dump(value_ref(value), true);
     let again =
         restore(&payload, limits).unwrap_or_else(|error| panic!("{value:?} cannot be restored: {error:?}"));
@@ -115,37 +115,37 @@ fn round_trip(value: &Value, limits: &Limits) {
     drop(again.into_entry(b"key", Some(1)));
 }
 
-fn value_ref(value: &Value) -> ValueRef<'_> {
+fn value_ref(value: &DecodedValue) -> ValueRef<'_> {
     match value {
-        Value::Int(value) => ValueRef::Int(*value),
-        Value::Str(text) => ValueRef::String(text[..].into()),
-        Value::Object(object) => ValueRef::of(object),
+        DecodedValue::Int(value) => ValueRef::Int(*value),
+        DecodedValue::Str(text) => ValueRef::String(text[..].into()),
+        DecodedValue::Object(object) => ValueRef::of(object),
     }
 }
 
-fn list(mut list: ListValue, rng: &mut fastrand::Rng, limits: &Limits) {
+fn list(mut list: ListValue, rng: &mut fastrand::Rng, limits: &EncodingLimits) {
     let len = list.len();
     assert_eq!(list.texts().count(), len);
     let some = rng.usize(..len) as i64;
     let element = list.texts().nth(some as usize).expect("the index is valid");
     assert!(list.get_with(-1, |_| ()) && !list.get_with(len as i64, |_| ()));
     assert!(list.insert(&element, InsertSide::Before, b"before", limits));
-    list.push_all(End::Tail, &[&b"tail"[..], &[b'x'; 100]], limits);
-    list.push(End::Head, b"head", limits);
+    list.push_all(ListEnd::Tail, &[&b"tail"[..], &[b'x'; 100]], limits);
+    list.push(ListEnd::Head, b"head", limits);
     assert!(list.set(some, b"set", limits));
     list.remove(0, &element, limits);
     assert_eq!(
-        list.pop(End::Head, limits).as_deref(),
+        list.pop(ListEnd::Head, limits).as_deref(),
         Some(&b"head"[..]).filter(|_| some != 0).or(Some(b"set"))
     );
-    let copy = Value::Object(Object::List(list.clone()));
+    let copy = DecodedValue::Object(Object::List(list.clone()));
     round_trip(&copy, limits);
     list.trim(1, -2, limits);
-    while list.pop(End::Tail, limits).is_some() {}
+    while list.pop(ListEnd::Tail, limits).is_some() {}
     assert!(list.is_empty());
 }
 
-fn set(mut set: SetValue, rng: &mut fastrand::Rng, limits: &Limits) {
+fn set(mut set: SetValue, rng: &mut fastrand::Rng, limits: &EncodingLimits) {
     let members: Vec<Vec<u8>> = set.iter().map(|member| member.to_vec()).collect();
     assert_eq!(members.len(), set.len());
     assert!(members.iter().all(|member| set.contains(member)), "every member is found");
@@ -162,7 +162,7 @@ fn set(mut set: SetValue, rng: &mut fastrand::Rng, limits: &Limits) {
     assert_eq!(seen, members.len());
     set.insert(b"a new member", limits);
     set.insert(b"77777", limits);
-    round_trip(&Value::Object(Object::Set(set.clone())), limits);
+    round_trip(&DecodedValue::Object(Object::Set(set.clone())), limits);
     assert!(set.pop(0, rng).is_some());
     for member in &members {
         set.remove(member);
@@ -170,7 +170,7 @@ fn set(mut set: SetValue, rng: &mut fastrand::Rng, limits: &Limits) {
     assert!(set.len() <= 2);
 }
 
-fn zset(mut zset: ZSetValue, rng: &mut fastrand::Rng, limits: &Limits) {
+fn zset(mut zset: ZSetValue, rng: &mut fastrand::Rng, limits: &EncodingLimits) {
     let members: Vec<(Vec<u8>, f64)> = zset.iter().map(|(member, score)| (member.to_vec(), score)).collect();
     assert_eq!(members.len(), zset.len());
     assert!(members.is_sorted_by(|a, b| a.1 <= b.1), "sorted by score");
@@ -182,7 +182,7 @@ fn zset(mut zset: ZSetValue, rng: &mut fastrand::Rng, limits: &Limits) {
     assert!(zset.by_rank(members.len()).is_none());
     zset.insert(b"a new member", 1.5, limits);
     zset.insert(&members[0].0, -7.0, limits);
-    round_trip(&Value::Object(Object::ZSet(zset.clone())), limits);
+    round_trip(&DecodedValue::Object(Object::ZSet(zset.clone())), limits);
     zset.remove_ranks(0..zset.len() / 2);
     for (member, _) in &members {
         zset.remove(member);
@@ -190,19 +190,19 @@ fn zset(mut zset: ZSetValue, rng: &mut fastrand::Rng, limits: &Limits) {
     assert!(zset.len() <= 1);
 }
 
-fn hash(mut hash: HashValue, rng: &mut fastrand::Rng, limits: &Limits) {
+fn hash(mut hash: HashValue, rng: &mut fastrand::Rng, limits: &EncodingLimits) {
     let fields: Vec<Vec<u8>> = hash.iter().map(|(name, _)| name.to_vec()).collect();
     assert_eq!(fields.len(), hash.len());
     assert!(fields.iter().all(|name| hash.get(name).is_some()), "every field is found");
     assert!(hash.stored().random(rng).is_some());
     hash.set(b"a new field", b"value", limits);
     hash.set(&fields[0], &[b'v'; 100], limits);
-    round_trip(&Value::Object(Object::Hash(hash.clone())), limits);
+    round_trip(&DecodedValue::Object(Object::Hash(hash.clone())), limits);
     fields.iter().for_each(|name| assert!(hash.remove(name) || name == b"a new field"));
     assert!(hash.len() <= 1);
 }
 
-fn stream(mut stream: StreamValue, limits: &Limits) {
+fn stream(mut stream: StreamValue, limits: &EncodingLimits) {
     let ids: Vec<StreamId> = stream.range(StreamId::MIN, StreamId::MAX).map(|entry| entry.id).collect();
     assert_eq!(ids.len(), stream.len());
     let mut back: Vec<StreamId> =
@@ -221,10 +221,10 @@ fn stream(mut stream: StreamValue, limits: &Limits) {
         assert_eq!(owned, group.pending_len());
     }
     // There is no next ID if the last one is the greatest possible.
-    if let Ok(id) = stream.append(NewId::Auto, &[(b"a", b"1")], 5, limits) {
+    if let Ok(id) = stream.append(XaddIdSpec::Auto, &[(b"a", b"1")], 5, limits) {
         assert_eq!(stream.last_entry().map(|entry| entry.id), Some(id));
     }
-    round_trip(&Value::Object(Object::Stream(stream.clone())), limits);
+    round_trip(&DecodedValue::Object(Object::Stream(stream.clone())), limits);
     let names: Vec<Vec<u8>> = stream.groups().map(|(name, _)| name.to_vec()).collect();
     for name in names {
         let group = stream.group_mut(&name).expect("the group exists");

@@ -2,7 +2,7 @@
 
 use rcgen::{CertificateParams, CustomExtension, DnType, Issuer, KeyPair, PKCS_ED25519};
 use std::sync::LazyLock;
-use transport::{Certificate, CertificateName, CertificateSummary, Purpose, TrustStore};
+use transport::{Certificate, CertificatePurpose, CertificateSummary, CertificateUserField, TrustStore};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Extension};
 
 /// The year 2033, in seconds.
@@ -18,8 +18,8 @@ pub fn check(input: &[u8]) {
         let der = (*der).into();
         drop((
             CertificateSummary::of(&der),
-            CertificateName::CommonName.of(&der),
-            CertificateName::Uri.of(&der),
+            CertificateUserField::CommonName.of(&der),
+            CertificateUserField::Uri.of(&der),
         ));
     }
     let Some(root) = ders.last() else { return };
@@ -52,7 +52,7 @@ fn is_accepted(chain: &[impl AsRef<[u8]>], root: &[u8]) -> bool {
         TrustStore { certificates: Certificate::parse_stored(root).into_iter().collect(), strength: 112 };
     let sent: Vec<_> = chain.iter().filter_map(|der| Certificate::parse(der.as_ref())).collect();
     let Some((peer, others)) = sent.split_first() else { return false };
-    [Purpose::Client, Purpose::Server]
+    [CertificatePurpose::Client, CertificatePurpose::Server]
         .into_iter()
         .any(|purpose| trusted.verify(peer, others, purpose, NOW).is_ok())
 }

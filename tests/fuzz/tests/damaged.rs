@@ -19,7 +19,7 @@ use balas_tests::server::{Kind, Server};
 use keyspace::intset::Intset;
 use keyspace::listpack::Listpack;
 use keyspace::types::lzf;
-use persistence::rdb::{Event, ReadOptions, Reader, restore};
+use persistence::rdb::{RdbReadEvent, ReadOptions, Reader, restore};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -205,8 +205,8 @@ fn damaged_rdb_files_are_refused_or_usable() {
             let mut entries = Vec::new();
             loop {
                 match reader.next() {
-                    Ok(Event::Entry(entry)) => entries.push(entry),
-                    Ok(Event::Eof(_)) => return Ok(entries),
+                    Ok(RdbReadEvent::Entry(entry)) => entries.push(entry),
+                    Ok(RdbReadEvent::Eof(_)) => return Ok(entries),
                     Ok(_) => {}
                     Err(error) => return Err(error),
                 }

@@ -32,7 +32,7 @@ pub mod sync;
 #[path = "write-log/log.rs"]
 pub mod write_log;
 
-pub use gate::{ExclusiveProof, Gate};
+pub use gate::{ExclusiveProof, IoThreadGate};
 use loom::model::Builder;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -32,10 +32,10 @@ pub fn with_lock_timeout<R>(timeout: LockTimeout, f: impl FnOnce() -> R) -> R {
 }
 
 /// The server checks the order of locks with a variable per thread. Loom finds deadlocks by itself.
-pub fn before_waiting(_: Level) {}
+pub fn before_waiting(_: LockLevel) {}
 
 #[derive(Clone, Copy)]
-pub enum Level {
+pub enum LockLevel {
     Gate,
     Part,
 }
@@ -43,7 +43,7 @@ pub enum Level {
 pub struct HeldLock;
 
 impl HeldLock {
-    pub fn new(_: Level) -> HeldLock {
+    pub fn new(_: LockLevel) -> HeldLock {
         HeldLock
     }
 }

@@ -1,6 +1,6 @@
 //! The gate: while a thread has exclusive access, no other thread may work on the keyspace.
 
-use balas_models::gate::Gate;
+use balas_models::gate::IoThreadGate;
 use balas_models::sync::{Arc, AtomicU64, Condvar, LockTimeout, Mutex, Ordering::Relaxed, with_lock_timeout};
 use balas_models::{Seen, check};
 use loom::thread;
@@ -34,13 +34,13 @@ impl Slots {
 
 struct Node {
     /// Each thread counts its batches.
-    gate: Gate<u64>,
+    gate: IoThreadGate<u64>,
     slots: Slots,
 }
 
 impl Node {
     fn new(threads: usize) -> Arc<Node> {
-        Arc::new(Node { gate: Gate::new(threads), slots: Slots::default() })
+        Arc::new(Node { gate: IoThreadGate::new(threads), slots: Slots::default() })
     }
 
     fn batch(&self, thread: usize) {
@@ -172,7 +172,7 @@ fn a_parked_thread_does_not_work_before_the_exclusive_access_that_wakes_it_has_e
     let (parked, in_use) = (Seen::default(), Seen::default());
     let seen = (parked.clone(), in_use.clone());
     check_with_all_timeouts(move || {
-        let node = Arc::new(Node { gate: Gate::with_room(1, 2), slots: Slots::default() });
+        let node = Arc::new(Node { gate: IoThreadGate::with_room(1, 2), slots: Slots::default() });
         let second = start(&node, |node| {
             let mut cell = node.gate.enter(1);
             if node.gate.threads() > 1 {

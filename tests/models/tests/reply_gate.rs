@@ -1,6 +1,6 @@
 //! The reply gate: IO threads hold replies until the AOF thread has written the commands.
 
-use balas_models::reply_gate::ReplyGate;
+use balas_models::reply_gate::AofReplyGate;
 use balas_models::sync::Arc;
 use balas_models::wake_signal::WakeSignal;
 use balas_models::{Seen, check};
@@ -16,7 +16,7 @@ fn every_held_reply_is_released() {
     let (held, let_through) = (Seen::default(), Seen::default());
     let seen = (held.clone(), let_through.clone());
     check(move || {
-        let gate = Arc::new(ReplyGate::default());
+        let gate = Arc::new(AofReplyGate::default());
         assert!(!gate.open(0), "no thread is waiting yet");
         let bells = [(); 2].map(|()| Arc::new(WakeSignal::default()));
         let io_threads = [0, 1].map(|thread| {

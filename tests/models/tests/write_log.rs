@@ -1,8 +1,8 @@
 //! The write log, with concurrent writers and readers.
 
-use balas_models::gate::Gate;
+use balas_models::gate::IoThreadGate;
 use balas_models::sync::{Arc, Mutex, set_io_thread_index};
-use balas_models::write_log::{Cursor, OffsetUnavailable, WriteLog};
+use balas_models::write_log::{LogCursor, OffsetUnavailable, WriteLog};
 use balas_models::{Seen, check};
 use loom::thread::{self, JoinHandle};
 
@@ -14,12 +14,13 @@ const SELECT_0: &str = "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n";
 struct Node {
     log: WriteLog,
     slot: Mutex<String>,
-    gate: Gate<()>,
+    gate: IoThreadGate<()>,
 }
 
 impl Node {
     fn new(backlog_bytes: u64) -> Arc<Node> {
-        let node = Node { log: WriteLog::new(backlog_bytes), slot: Mutex::default(), gate: Gate::new(2) };
+        let node =
+            Node { log: WriteLog::new(backlog_bytes), slot: Mutex::default(), gate: IoThreadGate::new(2) };
         Arc::new(node)
     }
 
@@ -41,7 +42,7 @@ impl Node {
     }
 
     /// Reads the log to its end, in pieces of so many bytes.
-    fn read(&self, cursor: &Cursor, piece_bytes: usize) -> String {
+    fn read(&self, cursor: &LogCursor, piece_bytes: usize) -> String {
         let mut out = Vec::new();
         loop {
             let (from, before) = (cursor.get(), out.len());

@@ -176,7 +176,7 @@ fn a_payload_is_complete_for_balas_and_valid_for_stock() {
 fn damaged_payloads_do_not_panic() {
     let source = Server::start(Kind::Balas, &[]);
     make_stream(&source);
-    let limits = keyspace::types::Limits::default();
+    let limits = keyspace::types::EncodingLimits::default();
     let old = source.call(&["DUMP", "s"]).bytes().unwrap().to_vec();
     let entry = persistence::rdb::restore(&old, &limits).unwrap().into_entry(b"s", None);
     let new = persistence::rdb::dump_as(entry.value(), persistence::Dialect::Redis88, false);

@@ -9,7 +9,7 @@ use balas_tests::generate::json::JsonGenerator;
 use balas_tests::resp::{Client, split_line};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use persistence::aof::{AofReader, Record};
+use persistence::aof::{AofReader, AofRecord};
 use std::fs::{self, File};
 use std::path::PathBuf;
 
@@ -178,7 +178,7 @@ fn the_log_of_the_identity_valkey_means_the_same_with_the_rules_of_redis() {
         let (before, command) = (documents(&mut to_writer), generator.write());
         to_writer.call(&command);
         let mut records = AofReader::new(&mut log, 0);
-        while let Some(Record::Command(logged)) = records.next().unwrap() {
+        while let Some(AofRecord::Command(logged)) = records.next().unwrap() {
             assert!(!to_reader.call(&Vec::from_iter(logged.iter())).is_error(), "{command:?} for {before:?}");
         }
         assert_eq!(documents(&mut to_reader), documents(&mut to_writer), "{command:?} for {before:?}");

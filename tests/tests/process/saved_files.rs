@@ -3,7 +3,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use cluster_bus::wire::{Body, Extension, Header, HeartbeatKind, Message, MessageFlags};
+use cluster_bus::wire::{HeartbeatKind, Message, MessageBody, MessageFlags, MessageHeader, PingExtension};
 use cluster_bus::{Epoch, NodeFlags, NodeId, NodeIp, SLOT_BITMAP_LEN};
 use std::fs;
 use std::io::{Read, Write};
@@ -188,7 +188,7 @@ fn any_accepted_users_are_the_same_after_a_restart() {
 /// Sends a PING with odd names for the node with this ID and port. Returns when the server has read that.
 fn send_odd_names(server: &Server, (sender, port): (NodeId, u16), random: &mut fastrand::Rng) {
     let (hostname, nodename) = (odd_text(random), odd_text(random));
-    let header = Header {
+    let header = MessageHeader {
         sender,
         master: None,
         current_epoch: Epoch(0),
@@ -205,8 +205,8 @@ fn send_odd_names(server: &Server, (sender, port): (NodeId, u16), random: &mut f
         state_ok: true,
         message_flags: MessageFlags::default(),
     };
-    let extensions = vec![Extension::Hostname(&hostname), Extension::HumanNodename(&nodename)];
-    let body = Body::Heartbeat { kind: HeartbeatKind::Ping, gossip: Vec::new(), extensions };
+    let extensions = vec![PingExtension::Hostname(&hostname), PingExtension::HumanNodename(&nodename)];
+    let body = MessageBody::Heartbeat { kind: HeartbeatKind::Ping, gossip: Vec::new(), extensions };
     let mut stream =
         TcpStream::connect(("127.0.0.1", server.port + BUS_PORT_OFFSET)).expect("the bus listens");
     stream.write_all(&Message { header, body }.encode()).expect("it is connected");

@@ -5,7 +5,7 @@ use balas_tests::dir::TempDir;
 use balas_tests::operate::wait_for;
 use balas_tests::output::text;
 use balas_tests::server::{Kind, Server};
-use persistence::rdb::{Event, ReadOptions, Reader};
+use persistence::rdb::{RdbReadEvent, ReadOptions, Reader};
 use std::process::Command;
 
 fn fill(server: &Server) {
@@ -115,7 +115,7 @@ fn a_restart_and_a_full_sync_keep_the_graph_and_stock_skips_it() {
         let mut reader =
             Reader::new(std::fs::File::open(server.dir.join("dump.rdb")).unwrap(), ReadOptions::default());
         let graph = (0..1000).find_map(|_| match reader.next().unwrap() {
-            Event::Aux { name, value } if name == b"balas-graph" => Some(value.len()),
+            RdbReadEvent::Aux { name, value } if name == b"balas-graph" => Some(value.len()),
             _ => None,
         });
         graph.expect("a graph")

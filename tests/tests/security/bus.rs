@@ -3,7 +3,7 @@
 use balas_tests::cluster::Cluster;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use cluster_bus::wire::{Body, Header, HeartbeatKind, Message, MessageFlags};
+use cluster_bus::wire::{HeartbeatKind, Message, MessageBody, MessageFlags, MessageHeader};
 use cluster_bus::{Epoch, NodeFlags, NodeId, NodeIp, SLOT_BITMAP_LEN};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -35,24 +35,24 @@ fn attack(target: &Server, members: &[NodeId]) {
     let stranger = NodeId::random(&mut fastrand::Rng::with_seed(1));
     let (all, none) = ([0xff; SLOT_BITMAP_LEN], [0; SLOT_BITMAP_LEN]);
     for &sender in members.iter().chain([&stranger]) {
-        let heartbeat = |kind| Body::Heartbeat { kind, gossip: Vec::new(), extensions: Vec::new() };
+        let heartbeat = |kind| MessageBody::Heartbeat { kind, gossip: Vec::new(), extensions: Vec::new() };
         let mut bodies =
             [HeartbeatKind::Meet, HeartbeatKind::Ping, HeartbeatKind::Pong].map(heartbeat).to_vec();
-        bodies.extend(members.iter().map(|&node| Body::Fail { node }));
-        bodies.extend(members.iter().map(|&node| Body::Update {
+        bodies.extend(members.iter().map(|&node| MessageBody::Fail { node }));
+        bodies.extend(members.iter().map(|&node| MessageBody::Update {
             config_epoch: Epoch(900),
             node,
             slots: &all,
         }));
-        bodies.push(Body::Publish { channel: b"news", message: b"forged", sharded: false });
-        bodies.extend([Body::AuthRequest, Body::AuthAck, Body::MfStart]);
+        bodies.push(MessageBody::Publish { channel: b"news", message: b"forged", sharded: false });
+        bodies.extend([MessageBody::AuthRequest, MessageBody::AuthAck, MessageBody::MfStart]);
         for body in bodies {
-            let header = Header {
+            let header = MessageHeader {
                 sender,
                 master: None,
                 current_epoch: Epoch(1000),
                 config_epoch: Epoch(1000),
-                slots: if matches!(body, Body::Heartbeat { .. }) { &all } else { &none },
+                slots: if matches!(body, MessageBody::Heartbeat { .. }) { &all } else { &none },
                 repl_offset: 1 << 40,
                 ip: NodeIp::new("127.0.0.1").expect("an address"),
                 port: 1,

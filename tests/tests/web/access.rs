@@ -6,7 +6,7 @@ use balas_tests::http::{Response, connect, get, get_with};
 use balas_tests::server::free_port;
 use balas_tests::wait::{SOON, now, wait_until};
 use std::net::TcpStream;
-use transport::{Stream, TlsContext, TlsOptions};
+use transport::{MaybeTlsStream, TlsContext, TlsOptions};
 
 /// `default:secret`
 const DEFAULT: &str = "Authorization: Basic ZGVmYXVsdDpzZWNyZXQ=";
@@ -81,9 +81,13 @@ fn get_securely(port: u16, path: &str, trusted: &Authority, own: Option<&Authori
     let (cert_file, key_file, ca_file) = (file("node.crt"), file("node.key"), trusted.dir.file("ca.crt"));
     let config = TlsContext::for_client(
         &TlsOptions { cert_file, key_file, ca_file, ..Default::default() },
-        transport::ServerCheck::Issuer,
+        transport::ServerVerifyMode::Issuer,
     );
-    Some(get_with(Stream::connect(connect(port), Some(&config.unwrap()), "localhost").ok()?, path, &[]))
+    Some(get_with(
+        MaybeTlsStream::connect(connect(port), Some(&config.unwrap()), "localhost").ok()?,
+        path,
+        &[],
+    ))
 }
 
 #[test]

@@ -14,10 +14,10 @@ pub(crate) mod top;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use client::{Address, ConnectionSettings};
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use std::path::PathBuf;
 
-pub(crate) use common::connection::{self, LoginArgs, SeedArgs, SeedLocation, SentinelLoginArgs};
+pub(crate) use common::connection::{self, LoginArgs, SeedAddressArgs, SeedArgs, SentinelLoginArgs};
 pub(crate) use local::{DEFAULT_DIR, DownArgs, FailoverTestArgs, RunArgs, UpArgs};
 pub(crate) use sentinel::{
     SentinelCommand, SentinelFailoverArgs, SentinelFailoverTestArgs, SentinelRecoverArgs, SentinelSeedArgs,
@@ -31,7 +31,7 @@ pub(crate) use sentinel::{
     after_help = "Run 'balas help COMMAND' for a command's options and examples.",
     disable_version_flag = true
 )]
-pub(crate) enum Command {
+pub(crate) enum AdminCommand {
     /// Manages clusters
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -53,7 +53,7 @@ pub(crate) enum Command {
     /// Loads a backup or RDB files into a running server or cluster
     Restore(backup::args::RestoreArgs),
     /// Compares the data in two servers, clusters, backups or RDB files (read-only)
-    Diff(Box<backup::diff::Args>),
+    Diff(Box<backup::diff::DiffArgs>),
     /// Checks whether a running Redis or Valkey deployment can migrate to Balas (read-only)
     CheckMove(CheckMoveArgs),
     /// Copies search index definitions from a running Redis or Valkey server to Balas
@@ -82,7 +82,7 @@ pub(crate) struct CheckMoveArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub place: SeedLocation,
+    pub place: SeedAddressArgs,
     #[command(flatten)]
     pub login: SentinelLoginArgs,
 }
@@ -103,7 +103,7 @@ pub(crate) struct CopyIndexesArgs {
     #[arg(long, value_name = "NAME")]
     pub dictionary: Vec<String>,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub login: LoginArgs,
 }
@@ -168,7 +168,7 @@ pub(crate) struct SmokeTestArgs {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub seed: SeedArgs,
 }
@@ -182,7 +182,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, default_value_t = 0)]
     pub replicas: u16,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub login: LoginArgs,
 }

@@ -12,16 +12,17 @@ use common::print_line;
 use inspect::{Severity, inspect};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::{Error, Kind, Node, Role, Survey, by_text};
+use survey::{DeploymentKind, DeploymentSurvey, Error, NodeOverview, NodeRole, by_text};
 
-pub use inspect::ServerChecks;
+pub use inspect::CompatibilityCallbacks;
 
-pub(crate) fn run(args: &CheckMoveArgs, abilities: ServerChecks) -> Result<(), Error> {
+pub(crate) fn run(args: &CheckMoveArgs, abilities: CompatibilityCallbacks) -> Result<(), Error> {
     let logins = args.login.load()?;
-    let (mut nodes, mut findings, mut kinds) = (BTreeMap::<String, Node>::new(), Vec::new(), Vec::new());
+    let (mut nodes, mut findings, mut kinds) =
+        (BTreeMap::<String, NodeOverview>::new(), Vec::new(), Vec::new());
     let mut seeds = vec![args.node.clone()];
     while let Some(seed) = seeds.pop() {
-        let (overview, doubt) = Survey::of_any(&seed, &logins)?;
+        let (overview, doubt) = DeploymentSurvey::of_any(&seed, &logins)?;
         let is_empty = overview.servers().next().is_none();
         let doubt = doubt.map(|problem| problem.text).or(is_empty.then(|| "it lists no servers".into()));
         findings.extend(doubt.map(|text| ((Severity::Unknown, text), seed.to_string())));
@@ -31,13 +32,16 @@ pub(crate) fn run(args: &CheckMoveArgs, abilities: ServerChecks) -> Result<(), E
             in_parallel(new, |node| Ok((node, inspect(node, &logins, abilities, args.to_cluster))))?
         {
             // A monitored master may belong to a cluster. If so, check the rest of that cluster too.
-            if overview.kind == Kind::Sentinel && node.role == Role::Master && report.is_in_cluster {
+            if overview.kind == DeploymentKind::Sentinel
+                && node.role == NodeRole::Master
+                && report.is_in_cluster
+            {
                 seeds.extend(node.target.clone());
             }
-            if overview.kind == Kind::Standalone && report.has_sentinels {
+            if overview.kind == DeploymentKind::Standalone && report.has_sentinels {
                 let text = "it is monitored by Sentinels: pass a Sentinel's address to check them and their other masters";
                 findings.push(((Severity::Note, text.into()), node.address.clone()));
-                kinds.push(Kind::Sentinel);
+                kinds.push(DeploymentKind::Sentinel);
             }
             findings.extend(report.findings.into_iter().map(|finding| (finding, node.address.clone())));
             nodes.insert(node.address.clone(), node.clone());
@@ -56,12 +60,17 @@ pub(crate) fn run(args: &CheckMoveArgs, abilities: ServerChecks) -> Result<(), E
 }
 
 /// Prints the report as JSON. The format is stable: fields may be added, but never changed.
-fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Severity, String), String)], can_move: bool) {
+fn print_json(
+    nodes: &BTreeMap<String, NodeOverview>,
+    findings: &[((Severity, String), String)],
+    can_move: bool,
+) {
     let of = |wanted| {
         let found = findings.iter().filter(|((weight, _), _)| *weight == wanted);
         Vec::from_iter(found.map(|((_, text), address)| json!({"address": address, "text": text})))
     };
-    let node = |node: &Node| json!({"address": node.address, "role": node.role, "version": node.version});
+    let node =
+        |node: &NodeOverview| json!({"address": node.address, "role": node.role, "version": node.version});
     let report = json!({
         "can_move": can_move,
         "nodes": Vec::from_iter(nodes.values().map(node)),
@@ -72,19 +81,19 @@ fn print_json(nodes: &BTreeMap<String, Node>, findings: &[((Severity, String), S
     print_line!("{report}");
 }
 
-fn print_nodes(nodes: &BTreeMap<String, Node>) {
+fn print_nodes(nodes: &BTreeMap<String, NodeOverview>) {
     let count = |role| nodes.values().filter(|node| node.role == role).count();
-    let [masters, replicas, sentinels] = [Role::Master, Role::Replica, Role::Sentinel].map(count);
+    let [masters, replicas, sentinels] = [NodeRole::Master, NodeRole::Replica, NodeRole::Sentinel].map(count);
     let versions: BTreeSet<&str> = nodes.values().filter_map(|node| node.version.as_deref()).collect();
     let versions = Vec::from_iter(versions).join(", ");
     print_line!("Masters: {masters}, replicas: {replicas}, Sentinels: {sentinels}. {versions}");
 }
 
-fn print_next_step(kinds: &[Kind], to_cluster: bool) {
+fn print_next_step(kinds: &[DeploymentKind], to_cluster: bool) {
     let section = match () {
-        () if kinds.contains(&Kind::Cluster) => "Live: a cluster",
+        () if kinds.contains(&DeploymentKind::Cluster) => "Live: a cluster",
         () if to_cluster => "From one server to a cluster",
-        () if kinds.contains(&Kind::Sentinel) => "Live: Sentinel",
+        () if kinds.contains(&DeploymentKind::Sentinel) => "Live: Sentinel",
         () => "Live: a single server",
     };
     print_line!("Nothing blocks the move.");

@@ -1,8 +1,10 @@
 //! Implements `--data-from` for `cluster recover` and `sentinel recover`. The option names the node whose data replaces
 //! the data on the other nodes of its shard.
 
-use client::{Address, Info};
-use common::approval::{AffectedData, Approval, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
+use client::{Address, InfoReply};
+use common::approval::{
+    AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, KeySelection, PlanApproval,
+};
 use common::print_line;
 use survey::Error;
 use survey::table::{Align, Table, plural};
@@ -11,14 +13,14 @@ use survey::table::{Align, Table, plural};
 pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;
 
 /// A node's address and INFO reply. The reply is `None` if the node is unreachable.
-pub(crate) type ShardNodeInfo = (Address, Option<Info>);
+pub(crate) type ShardNodeInfo = (Address, Option<InfoReply>);
 
 /// Shows which data each node keeps or loses, and asks for confirmation. Returns `None` for a dry run.
 pub(crate) fn approve(
-    (address, info): (&Address, &Info),
+    (address, info): (&Address, &InfoReply),
     others: &[ShardNodeInfo],
-    consent: ConfirmOptions,
-) -> Result<Option<Approval>, Error> {
+    consent: ConfirmArgs,
+) -> Result<Option<PlanApproval>, Error> {
     if info.is_loading() || info.text("master_sync_in_progress") == "1" {
         return Err(Error::refused(
             address,
@@ -31,9 +33,10 @@ pub(crate) fn approve(
         ("keys", Align::Right),
         ("data", Align::Left),
     ]);
-    let role = |info: &Info| if info.is_master() { "master" } else { "replica" }.to_owned();
+    let role = |info: &InfoReply| if info.is_master() { "master" } else { "replica" }.to_owned();
     table.row([address.to_string(), role(info), info.keys().to_string(), "wins".to_owned()]);
-    let mut plan = Plan::of_steps([format!("Make {address} the master, without waiting for other nodes.")]);
+    let mut plan =
+        ChangePlan::of_steps([format!("Make {address} the master, without waiting for other nodes.")]);
     for (other, info) in others {
         table.row(match info {
             Some(info) => [other.to_string(), role(info), info.keys().to_string(), "is replaced".to_owned()],
@@ -44,10 +47,10 @@ pub(crate) fn approve(
                 "is replaced when it returns".to_owned(),
             ],
         });
-        plan.losses.push(Loss::deletion(
+        plan.losses.push(DataLoss::deletion(
             other,
             AffectedData::Keys(KeySelection::all()),
-            info.as_ref().map(Info::keys),
+            info.as_ref().map(InfoReply::keys),
         ));
     }
     print_line!("{table}");
@@ -61,17 +64,17 @@ pub(crate) fn approve(
             "Make sure that the unreachable nodes are stopped, or two masters may accept writes.".to_owned(),
         );
     }
-    let permit = LossPermit::of(&plan.losses);
+    let permit = AllowedDataLoss::of(&plan.losses);
     plan.approve_asking(Some(&format!("Use the data on {address}?")), &permit, consent)
 }
 
 /// Returns a message if the node has not finished syncing from `master`.
-pub(crate) fn lacks_copy(address: &Address, info: &Info, master: &Info) -> Option<String> {
+pub(crate) fn lacks_copy(address: &Address, info: &InfoReply, master: &InfoReply) -> Option<String> {
     let has_copy = info.is_linked() && info.text("master_replid") == master.text("master_replid");
     (!has_copy).then(|| format!("{address} has not finished syncing"))
 }
 
-pub(crate) fn report(address: &Address, info: &Info, others: &[ShardNodeInfo]) {
+pub(crate) fn report(address: &Address, info: &InfoReply, others: &[ShardNodeInfo]) {
     let copies = others.iter().filter(|(_, info)| info.is_some()).count();
     print_line!(
         "{address} is the master, with {}. {copies} of {} synced from it.",

@@ -7,8 +7,8 @@ use crate::program::{self, stock, suggest};
 use clap::Command;
 use common::connection::address_or_uri;
 use common::print_error;
-use local::dir::{DeploymentDir, Role};
-use local::options::Topology;
+use local::dir::{DeploymentDir, LocalNodeRole};
+use local::options::TopologyKind;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
@@ -70,7 +70,7 @@ fn local_target(
     }
     if is_cli(command)
         && !line.has_address
-        && let Some(dir) = locate::deployment_of_run(Topology::Cluster)
+        && let Some(dir) = locate::deployment_of_run(TopologyKind::Cluster)
     {
         return Ok((Some(dir), vec!["-c".into()]));
     }
@@ -164,7 +164,7 @@ fn address_options(word: &OsStr) -> Option<Vec<OsString>> {
 fn options_for(dir: &DeploymentDir, command: &Command) -> Result<Vec<String>, Error> {
     let scheme = if dir.has_tls() { "rediss" } else { "redis" };
     let mut options = vec!["-u".to_owned(), format!("{scheme}://{}", locate::server_in(dir)?)];
-    if dir.with_role(Role::ClusterNode).next().is_some() {
+    if dir.with_role(LocalNodeRole::ClusterNode).next().is_some() {
         options.push(if is_cli(command) { "-c" } else { "--cluster" }.into());
     }
     if let Some(password) = dir.password() {

@@ -4,18 +4,18 @@
 use crate::args::CopyIndexesArgs;
 use backup::index_info;
 use client::{Client, Value, field, printable};
-use common::approval::{LossPermit, Plan};
+use common::approval::{AllowedDataLoss, ChangePlan};
 use common::print_line;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 
-type Command = Vec<Vec<u8>>;
+type CommandArgv = Vec<Vec<u8>>;
 
 struct IndexCopier {
     source: Client,
     target: Client,
     /// The description and commands of each step in the plan.
-    steps: Vec<(String, Vec<Command>)>,
+    steps: Vec<(String, Vec<CommandArgv>)>,
     notes: BTreeSet<String>,
     failures: Vec<String>,
 }
@@ -38,10 +38,10 @@ pub(crate) fn run(args: CopyIndexesArgs) -> Result<(), Error> {
                 .into();
         return Err(Error::Refused { address: copy.target.address().clone(), reason });
     }
-    let plan = Plan::of_steps(
+    let plan = ChangePlan::of_steps(
         copy.steps.iter().map(|(text, _)| text.clone()).chain(std::mem::take(&mut copy.notes)),
     );
-    if plan.approve(&LossPermit::default(), args.consent)?.is_some() {
+    if plan.approve(&AllowedDataLoss::default(), args.consent)?.is_some() {
         for command in copy.steps.iter().flat_map(|(_, commands)| commands) {
             if let Err(refusal) = ask(&mut copy.target, command)? {
                 copy.failures.push(format!("{}: {refusal}", printable(command[..2].join(&b' '))));
@@ -124,7 +124,7 @@ impl IndexCopier {
 
     /// Whether the target already has the terms that `command` adds, ignoring case. Replanning alone cannot verify
     /// synonym and dictionary commands, because they are idempotent and so appear in every plan.
-    fn has_effect_of(&mut self, command: &Command) -> Result<bool, Error> {
+    fn has_effect_of(&mut self, command: &CommandArgv) -> Result<bool, Error> {
         let (question, terms) = match &command[0][..] {
             b"FT.SYNUPDATE" => ("FT.SYNDUMP", &command[3..]),
             b"FT.DICTADD" => ("FT.DICTDUMP", &command[2..]),
@@ -170,7 +170,7 @@ impl IndexCopier {
     }
 
     fn synonyms(&mut self, name: &[u8]) -> Result<(), Error> {
-        let mut groups = BTreeMap::<_, Command>::new();
+        let mut groups = BTreeMap::<_, CommandArgv>::new();
         for [term, names] in
             self.read("FT.SYNDUMP", name, "The source does not list synonyms.")?.items().as_chunks().0
         {

@@ -1,7 +1,7 @@
 //! The advice that each command prints if a signal interrupts it after its plan was approved.
 
 use crate::args::resize::ResizeCommand;
-use crate::args::{ClusterCommand, Command, SentinelCommand};
+use crate::args::{AdminCommand, ClusterCommand, SentinelCommand};
 
 const UP: &str =
     "The nodes that this command started have been stopped. Run the same command again to start them.";
@@ -9,32 +9,32 @@ const DOWN: &str = "Some nodes may still be running. Run the same command again 
 const CHOSEN_DATA: &str = "The chosen node may be the master, and the others may be syncing from it. Run the same command again to finish.";
 
 /// Returns the advice for `command`, or `None` if it is read-only or is normally stopped by a signal.
-pub(crate) fn advice(command: &Command) -> Option<&'static str> {
+pub(crate) fn advice(command: &AdminCommand) -> Option<&'static str> {
     Some(match command {
-        Command::Cluster(command) => return of_cluster(command),
-        Command::Sentinel(command) => return of_sentinel(command),
-        Command::Change(_) => {
+        AdminCommand::Cluster(command) => return of_cluster(command),
+        AdminCommand::Sentinel(command) => return of_sentinel(command),
+        AdminCommand::Change(_) => {
             "The change may have reached only some nodes. Run the same command again to finish it, or set the old \
              value in the same way."
         }
-        Command::Backup(args) if args.list || args.verify => return None,
-        Command::Backup(_) => "Run the same command again.",
-        Command::Restore(args) if args.abandon => {
+        AdminCommand::Backup(args) if args.list || args.verify => return None,
+        AdminCommand::Backup(_) => "Run the same command again.",
+        AdminCommand::Restore(args) if args.abandon => {
             "The restore may still be unfinished. Run the same command again."
         }
-        Command::Restore(_) => {
+        AdminCommand::Restore(_) => {
             "The restore is unfinished, so the target may be missing keys, and Balas refuses to back it up. Run \
              the same command again to finish it, or abandon it with 'balas restore --abandon'."
         }
-        Command::CopyIndexes(_) => {
+        AdminCommand::CopyIndexes(_) => {
             "Some definitions may not have been copied. Run the same command again to copy the rest."
         }
-        Command::Top(_)
-        | Command::Memory(_)
-        | Command::Diff(_)
-        | Command::CheckMove(_)
-        | Command::Completions { .. }
-        | Command::Man { .. } => {
+        AdminCommand::Top(_)
+        | AdminCommand::Memory(_)
+        | AdminCommand::Diff(_)
+        | AdminCommand::CheckMove(_)
+        | AdminCommand::Completions { .. }
+        | AdminCommand::Man { .. } => {
             return None;
         }
     })

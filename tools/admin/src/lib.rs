@@ -28,14 +28,14 @@ mod copy_indexes;
 mod check_move;
 mod usage;
 
-use args::Command;
+use args::AdminCommand;
 use common::{print_error, print_line};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use survey::{Error, Interrupt, interrupt_message};
+use survey::{Error, InterruptCounter, interrupt_message};
 
-pub use args::top::{TopArgs, View};
-pub use check_move::ServerChecks;
+pub use args::top::{TopArgs, TopView};
+pub use check_move::CompatibilityCallbacks;
 pub use clients::{run_benchmark, run_cli};
 pub use program::is_command;
 pub use program::reference::reference_page;
@@ -46,42 +46,44 @@ pub use program::suggest::advice_for_directive;
 ///
 /// Returns 0 on success. On failure, prints the reason to stderr and returns 1. `check`, `status` and `test` succeed
 /// only if the cluster is healthy. `balas diff` uses the exit codes of `diff(1)`.
-pub fn run(args: &[OsString], top: fn(&TopArgs) -> ExitCode, abilities: ServerChecks) -> ExitCode {
+pub fn run(args: &[OsString], top: fn(&TopArgs) -> ExitCode, abilities: CompatibilityCallbacks) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command).and_then(explain_signals),
         Err(code) => return code,
     };
     let result = match command {
-        Ok(Command::Cluster(command)) => cluster::run(command),
-        Ok(Command::Sentinel(command)) => sentinel::run(command).map(|()| ExitCode::SUCCESS),
-        Ok(Command::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
-        Ok(Command::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
-        Ok(Command::Diff(args)) => Ok(backup::diff::run(&args)),
-        Ok(Command::Change(command)) => change::run(command).map(|()| ExitCode::SUCCESS),
-        Ok(Command::CheckMove(args)) => check_move::run(&args, abilities).map(|()| ExitCode::SUCCESS),
-        Ok(Command::CopyIndexes(args)) => copy_indexes::run(args).map(|()| ExitCode::SUCCESS),
-        Ok(Command::Memory(args)) => usage::run(&args).map(|()| ExitCode::SUCCESS),
-        Ok(Command::Top(args)) => return top(&args),
-        Ok(Command::Completions { shell }) => {
+        Ok(AdminCommand::Cluster(command)) => cluster::run(command),
+        Ok(AdminCommand::Sentinel(command)) => sentinel::run(command).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Diff(args)) => Ok(backup::diff::run(&args)),
+        Ok(AdminCommand::Change(command)) => change::run(command).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::CheckMove(args)) => check_move::run(&args, abilities).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::CopyIndexes(args)) => copy_indexes::run(args).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Memory(args)) => usage::run(&args).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Top(args)) => return top(&args),
+        Ok(AdminCommand::Completions { shell }) => {
             print_line!("{}", program::completion_script(shell).trim_end());
             Ok(ExitCode::SUCCESS)
         }
-        Ok(Command::Man { directory }) => program::man::write_all(&directory).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Man { directory }) => {
+            program::man::write_all(&directory).map(|()| ExitCode::SUCCESS)
+        }
         Err(error) => Err(error),
     };
     result.unwrap_or_else(|error| {
         print_error!("balas: {error}");
-        if Interrupt::has_happened() {
+        if InterruptCounter::has_happened() {
             interrupt_message::print();
         }
         ExitCode::FAILURE
     })
 }
 
-fn explain_signals(command: Command) -> Result<Command, Error> {
+fn explain_signals(command: AdminCommand) -> Result<AdminCommand, Error> {
     if let Some(advice) = interruption::advice(&command) {
         interrupt_message::declare(advice);
-        Interrupt::explain_signals()?;
+        InterruptCounter::explain_signals()?;
     }
     Ok(command)
 }

@@ -13,20 +13,20 @@
 use crate::args::local::DEFAULT_SENTINEL_DIR;
 use crate::args::resize::ResizeCommand;
 use crate::args::{
-    ClusterCommand, Command, DEFAULT_DIR, LoginArgs, SeedArgs, SeedLocation, SentinelCommand,
+    AdminCommand, ClusterCommand, DEFAULT_DIR, LoginArgs, SeedAddressArgs, SeedArgs, SentinelCommand,
     SentinelSeedArgs,
 };
-use client::{Address, Auth, ConnectionSettings};
+use client::{Address, ConnectConfig, ConnectionSettings};
 use common::connection::{environment_has_address, member_address};
 use common::print_error;
-use local::dir::{DeploymentDir, DeploymentKind, NodeDir, Role};
-use local::options::Topology;
+use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole, NodeDir};
+use local::options::TopologyKind;
 use local::process;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
-use survey::{Error, Logins, Scope, Survey};
+use survey::{DeploymentCredentials, DeploymentSurvey, Error, PollScope};
 
 const SENTINEL_PORT: u16 = 26379;
 const SERVER_PORT: u16 = 6379;
@@ -42,35 +42,41 @@ enum CommandEffect {
 }
 
 /// Fills in the seed node's address and default credentials in the parsed arguments.
-pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
+pub(crate) fn first_node(mut command: AdminCommand) -> Result<AdminCommand, Error> {
     match &mut command {
-        Command::Cluster(command) => of_cluster_command(command)?,
-        Command::Sentinel(SentinelCommand::Status(args)) => sentinel(&mut args.seed, CommandEffect::Reads)?,
-        Command::Sentinel(SentinelCommand::Check(args)) => sentinel(&mut args.seed, CommandEffect::Confirms)?,
-        Command::Sentinel(SentinelCommand::Failover(args)) => {
+        AdminCommand::Cluster(command) => of_cluster_command(command)?,
+        AdminCommand::Sentinel(SentinelCommand::Status(args)) => {
+            sentinel(&mut args.seed, CommandEffect::Reads)?
+        }
+        AdminCommand::Sentinel(SentinelCommand::Check(args)) => {
+            sentinel(&mut args.seed, CommandEffect::Confirms)?
+        }
+        AdminCommand::Sentinel(SentinelCommand::Failover(args)) => {
             sentinel(&mut args.seed, CommandEffect::Writes)?
         }
-        Command::Sentinel(SentinelCommand::Recover(args)) => sentinel(&mut args.seed, CommandEffect::Writes)?,
-        Command::Sentinel(SentinelCommand::FailoverTest(args)) => {
+        AdminCommand::Sentinel(SentinelCommand::Recover(args)) => {
+            sentinel(&mut args.seed, CommandEffect::Writes)?
+        }
+        AdminCommand::Sentinel(SentinelCommand::FailoverTest(args)) => {
             sentinel(&mut args.failover.seed, CommandEffect::Writes)?
         }
-        Command::Memory(args) => {
-            let place = SeedLocation::instead_of(&args.sources, args.place.clone())?;
+        AdminCommand::Memory(args) => {
+            let place = SeedAddressArgs::instead_of(&args.sources, args.place.clone())?;
             args.node = place
                 .map(|place| any_node(&place, &mut args.login.servers, CommandEffect::Reads))
                 .transpose()?;
         }
-        Command::Top(args) => {
+        AdminCommand::Top(args) => {
             args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?
         }
-        Command::Change(command) => {
+        AdminCommand::Change(command) => {
             let target = command.target();
             target.node = any_node(&target.place, &mut target.login.servers, CommandEffect::Writes)?;
         }
-        Command::CheckMove(args) => {
+        AdminCommand::CheckMove(args) => {
             args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?
         }
-        Command::Backup(args) => {
+        AdminCommand::Backup(args) => {
             let place = args.read_words()?;
             // `--dated` adds to an existing series of backups. Treat it as a write, so that it never borrows a local
             // deployment's credentials and adds that deployment's data to the series by accident.
@@ -79,12 +85,12 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
                 args.access.node = any_node(&place, &mut args.access.login.servers, effect)?;
             }
         }
-        Command::Restore(args) => {
+        AdminCommand::Restore(args) => {
             let place = if args.abandon {
-                SeedLocation::instead_of(&args.sources, args.place.clone())?
+                SeedAddressArgs::instead_of(&args.sources, args.place.clone())?
                     .ok_or_else(|| Error::Usage("--abandon takes only an address".into()))?
             } else {
-                SeedLocation::after(&mut args.sources, args.place.clone())?
+                SeedAddressArgs::after(&mut args.sources, args.place.clone())?
             };
             args.access.node = any_node(&place, &mut args.access.login.servers, CommandEffect::Writes)?;
             // Require an explicit target, so that an unset variable in a script cannot cause a restore to the default
@@ -93,11 +99,11 @@ pub(crate) fn first_node(mut command: Command) -> Result<Command, Error> {
                 return Err(Error::Usage("specify the target address after the files".into()));
             }
         }
-        Command::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
-        | Command::CopyIndexes(_)
-        | Command::Diff(_)
-        | Command::Man { .. }
-        | Command::Completions { .. } => {}
+        AdminCommand::Sentinel(SentinelCommand::Up(_) | SentinelCommand::Down(_))
+        | AdminCommand::CopyIndexes(_)
+        | AdminCommand::Diff(_)
+        | AdminCommand::Man { .. }
+        | AdminCommand::Completions { .. } => {}
     }
     Ok(command)
 }
@@ -109,7 +115,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
         Check(args) | Status(args) => {
             args.dir = cluster_node(&mut args.seed, CommandEffect::Reads)?;
             if args.dir.is_none() && !args.seed.place.is_given() {
-                args.dir = deployment_of_run(Topology::Server);
+                args.dir = deployment_of_run(TopologyKind::Server);
             }
             return Ok(());
         }
@@ -136,7 +142,7 @@ fn of_cluster_command(command: &mut ClusterCommand) -> Result<(), Error> {
     cluster_node(seed, CommandEffect::Writes).map(drop)
 }
 
-fn is_named(place: &SeedLocation) -> bool {
+fn is_named(place: &SeedAddressArgs) -> bool {
     place.is_given() || environment_has_address()
 }
 
@@ -199,11 +205,11 @@ fn sentinel(seed: &mut SentinelSeedArgs, effect: CommandEffect) -> Result<(), Er
 
 /// If this process was started under `cluster run`, returns that deployment. Returns `None` if its topology differs, or
 /// if `BALASCLI_PORT` has been changed to a port outside the deployment.
-pub(crate) fn deployment_of_run(topology: Topology) -> Option<DeploymentDir> {
+pub(crate) fn deployment_of_run(topology: TopologyKind) -> Option<DeploymentDir> {
     let dir = open_any(Path::new(&std::env::var_os("BALAS_DIR")?)).ok()?;
     let port: u16 = std::env::var("BALASCLI_PORT").ok()?.parse().ok()?;
     let is_member = dir.nodes.iter().any(|node| node.port == port);
-    (is_member && Topology::of(&dir) == topology).then_some(dir)
+    (is_member && TopologyKind::of(&dir) == topology).then_some(dir)
 }
 
 fn sentinel_of_run() -> Option<Address> {
@@ -211,7 +217,7 @@ fn sentinel_of_run() -> Option<Address> {
 }
 
 /// Finds the seed for a command that works with any kind of deployment.
-fn any_node(place: &SeedLocation, login: &mut LoginArgs, effect: CommandEffect) -> Result<Address, Error> {
+fn any_node(place: &SeedAddressArgs, login: &mut LoginArgs, effect: CommandEffect) -> Result<Address, Error> {
     match &place.options.nodes_dir {
         Some(dir) => in_dir(&open_any(dir)?, login),
         None if is_named(place) => at_address(place, login),
@@ -219,7 +225,7 @@ fn any_node(place: &SeedLocation, login: &mut LoginArgs, effect: CommandEffect) 
     }
 }
 
-fn at_address(place: &SeedLocation, login: &mut LoginArgs) -> Result<Address, Error> {
+fn at_address(place: &SeedAddressArgs, login: &mut LoginArgs) -> Result<Address, Error> {
     login.defaults = place.access();
     login.defaults.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
     Ok(login.defaults.address())
@@ -287,7 +293,7 @@ pub(crate) fn open_any(dir: &Path) -> Result<DeploymentDir, Error> {
 
 /// Returns the seed node of a local deployment, and uses its credentials as the defaults in `login`.
 fn in_dir(dir: &DeploymentDir, login: &mut LoginArgs) -> Result<Address, Error> {
-    let Auth { password, socket, wants_internal_addresses, .. } = dir.auth()?;
+    let ConnectConfig { password, socket, wants_internal_addresses, .. } = dir.auth()?;
     login.defaults.password = password;
     login.defaults.has_tls = Some(dir.has_tls());
     login.dir_tls = socket.tls;
@@ -297,8 +303,10 @@ fn in_dir(dir: &DeploymentDir, login: &mut LoginArgs) -> Result<Address, Error> 
 
 /// Picks the seed node of a local deployment. Prefers Sentinels to the servers they monitor, and then running nodes.
 fn first_in(dir: &DeploymentDir) -> &NodeDir {
-    let first =
-        dir.nodes.iter().min_by_key(|node| (node.role == Role::Server, process::pid_of(node).is_none()));
+    let first = dir
+        .nodes
+        .iter()
+        .min_by_key(|node| (node.role == LocalNodeRole::Server, process::pid_of(node).is_none()));
     first.expect("a deployment has a node")
 }
 
@@ -307,14 +315,14 @@ pub(crate) fn server_in(dir: &DeploymentDir) -> Result<Address, Error> {
     let first = first_in(dir);
     // Fail if the node is not running, because another deployment may now be using its port.
     if process::pid_of(first).is_none() {
-        let nodes = if first.role == Role::Sentinel { "Sentinel" } else { "node" };
+        let nodes = if first.role == LocalNodeRole::Sentinel { "Sentinel" } else { "node" };
         return Err(Error::Usage(format!("no {nodes} is running in {}", dir.path.display())));
     }
-    if first.role != Role::Sentinel {
+    if first.role != LocalNodeRole::Sentinel {
         return Ok(first.address());
     }
-    let logins = Logins::same(&dir.auth()?);
-    let group = Survey::of_sentinels(&first.address(), &logins, Scope::FirstSentinel)?;
+    let logins = DeploymentCredentials::same(&dir.auth()?);
+    let group = DeploymentSurvey::of_sentinels(&first.address(), &logins, PollScope::FirstSentinel)?;
     match &group.first.views[..] {
         [view] => Ok(view.master_address()),
         _ => Err(Error::refused(&group.seed, "does not monitor exactly one master: pass an address")),

@@ -1,16 +1,16 @@
 //! An archive is a set of RDB files to verify or restore: either a backup with its manifest, or individual files.
 
 use crate::gzip;
-use crate::lease::{Lease, Stage};
+use crate::lease::{BackupLease, RestoreStage};
 use crate::manifest::{self, Manifest, ManifestFile, SCANNED};
-use crate::storage::{Location, OpenFile, SectionReader, if_found};
+use crate::storage::{OpenFile, SectionReader, StorageLocation, if_found};
 use client::{Address, printable};
 use common::progress::counted;
 use persistence::gzip::skip_padding;
-use persistence::rdb::{LargeValueInfo, ScanMode};
+use persistence::rdb::{LargeValueInfo, LargeValueMode};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
-use records::{DatabaseMap, ReadError, ReadSummary, Record};
+use records::{DatabaseMap, RdbRecord, ReadError, ReadSummary};
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
@@ -21,10 +21,10 @@ use survey::{Error, table};
 /// The length of the full-sync EOF marker that `redis-cli --rdb -` leaves at the end of a file.
 const EOF_MARK_BYTES: u64 = 40;
 
-pub struct Archive {
+pub struct BackupArchive {
     pub manifest: Option<Manifest>,
     pub files: Vec<RdbFile>,
-    leases: Vec<Lease>,
+    leases: Vec<BackupLease>,
 }
 
 /// An RDB file. It is kept open, so that a server cannot replace it between verification and restore.
@@ -33,7 +33,7 @@ pub struct RdbFile {
     pub bytes: u64,
     pub listed: Option<ManifestFile>,
     /// The directory of the backup that this file belongs to, if any.
-    backup: Option<Location>,
+    backup: Option<StorageLocation>,
     /// Whether a manifest reliably states which slots the file covers.
     has_certain_slots: bool,
     is_of_cluster: bool,
@@ -44,11 +44,13 @@ pub struct RdbFile {
     file: OpenFile,
 }
 
-impl Archive {
-    pub fn open(sources: &[Location]) -> Result<Archive, Error> {
+impl BackupArchive {
+    pub fn open(sources: &[StorageLocation]) -> Result<BackupArchive, Error> {
         match sources {
-            [one] if one.is_directory().map_err(|error| one.error("read", error))? => Archive::of_backup(one),
-            _ => Ok(Archive {
+            [one] if one.is_directory().map_err(|error| one.error("read", error))? => {
+                BackupArchive::of_backup(one)
+            }
+            _ => Ok(BackupArchive {
                 manifest: None,
                 leases: Vec::new(),
                 files: sources.iter().map(RdbFile::named).collect::<Result<_, _>>()?,
@@ -56,12 +58,16 @@ impl Archive {
         }
     }
 
-    pub fn of_backup(directory: &Location) -> Result<Archive, Error> {
+    pub fn of_backup(directory: &StorageLocation) -> Result<BackupArchive, Error> {
         let manifest = Manifest::read(directory)?;
         let files = manifest.files.iter().map(|listed| {
             RdbFile::open(&directory.join(&listed.name))?.listed_in(directory, &manifest, listed)
         });
-        Ok(Archive { files: files.collect::<Result<_, _>>()?, manifest: Some(manifest), leases: Vec::new() })
+        Ok(BackupArchive {
+            files: files.collect::<Result<_, _>>()?,
+            manifest: Some(manifest),
+            leases: Vec::new(),
+        })
     }
 
     /// Applies `--map-db FROM:TO` to later reads: the two database numbers are swapped, so keys saved in database FROM
@@ -73,12 +79,13 @@ impl Archive {
     /// Takes a lease (an "in use" marker file) on each backup that the files belong to, so that the backup is not
     /// pruned while being restored to `target`.
     pub fn lease_for(&mut self, target: &Address) {
-        let mut backups: Vec<Location> = self.files.iter().filter_map(|file| file.backup.clone()).collect();
+        let mut backups: Vec<StorageLocation> =
+            self.files.iter().filter_map(|file| file.backup.clone()).collect();
         backups.dedup_by(|one, other| one.path == other.path);
-        self.leases.extend(backups.into_iter().map(|backup| Lease::take(backup, target)));
+        self.leases.extend(backups.into_iter().map(|backup| BackupLease::take(backup, target)));
     }
 
-    pub fn tell_leases(&self, stage: Stage) {
+    pub fn tell_leases(&self, stage: RestoreStage) {
         self.leases.iter().for_each(|lease| lease.reach(stage));
     }
 
@@ -129,7 +136,7 @@ impl Archive {
 impl RdbFile {
     /// Opens a file named by the user. The file is treated as part of a backup if a manifest in the same directory
     /// lists a file with that name and size.
-    fn named(location: &Location) -> Result<RdbFile, Error> {
+    fn named(location: &StorageLocation) -> Result<RdbFile, Error> {
         let named = RdbFile::with_manifest(location)?;
         // Skip gzip detection for a backup's files. They are never compressed, and must not be read until a lease
         // protects them from pruning.
@@ -140,7 +147,7 @@ impl RdbFile {
         Ok(RdbFile { bytes: file.bytes, file, ..named })
     }
 
-    fn with_manifest(location: &Location) -> Result<RdbFile, Error> {
+    fn with_manifest(location: &StorageLocation) -> Result<RdbFile, Error> {
         let file = RdbFile::open(location)?;
         let Some((directory, name)) = location.split() else { return Ok(file) };
         let text = match if_found(manifest::text_in(&directory)) {
@@ -156,7 +163,7 @@ impl RdbFile {
         }
     }
 
-    fn open(location: &Location) -> Result<RdbFile, Error> {
+    fn open(location: &StorageLocation) -> Result<RdbFile, Error> {
         let file = location.open().map_err(|error| location.error("read", error))?;
         let path = location.path.clone();
         let bytes = file.bytes;
@@ -175,7 +182,7 @@ impl RdbFile {
 
     fn listed_in(
         self,
-        backup: &Location,
+        backup: &StorageLocation,
         manifest: &Manifest,
         listed: &ManifestFile,
     ) -> Result<RdbFile, Error> {
@@ -259,9 +266,9 @@ impl RdbFile {
     pub fn read(
         &self,
         input: &mut dyn Read,
-        visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+        visit: impl FnMut(RdbRecord<'_>) -> Result<(), ReadError>,
     ) -> Result<ReadSummary, Error> {
-        self.scan(input, ScanMode::Checking, visit)
+        self.scan(input, LargeValueMode::Checking, visit)
     }
 
     /// Like [`RdbFile::read`], but skips the byte ranges of the `large` values, which were located by an earlier read
@@ -269,28 +276,28 @@ impl RdbFile {
     pub fn read_without(
         &self,
         large: &[LargeValueInfo],
-        visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+        visit: impl FnMut(RdbRecord<'_>) -> Result<(), ReadError>,
     ) -> Result<ReadSummary, Error> {
         let starts = [0].into_iter().chain(large.iter().map(|value| value.range.end));
         let ends = large.iter().map(|value| value.range.start).chain([self.bytes]);
         let sections = starts.zip(ends).map(|(start, end)| self.section(start..end));
-        self.scan(&mut ChainedSections(sections.collect()), ScanMode::Without(large), visit)
+        self.scan(&mut ChainedSectionReader(sections.collect()), LargeValueMode::Without(large), visit)
     }
 
     pub(crate) fn scan(
         &self,
         input: &mut dyn Read,
-        pass: ScanMode<'_>,
-        mut visit: impl FnMut(Record<'_>) -> Result<(), ReadError>,
+        pass: LargeValueMode<'_>,
+        mut visit: impl FnMut(RdbRecord<'_>) -> Result<(), ReadError>,
     ) -> Result<ReadSummary, Error> {
-        let mut visit = |record: Record<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
+        let mut visit = |record: RdbRecord<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
         records::read(input, pass, self.slots(), &mut visit).map_err(|error| self.error(error))
     }
 }
 
-struct ChainedSections<'f>(VecDeque<SectionReader<'f>>);
+struct ChainedSectionReader<'f>(VecDeque<SectionReader<'f>>);
 
-impl Read for ChainedSections<'_> {
+impl Read for ChainedSectionReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(section) = self.0.front_mut() {
             match section.read(buffer)? {

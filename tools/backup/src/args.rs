@@ -3,9 +3,9 @@
 use clap::{Arg, Args, Command, ValueHint};
 use client::Address;
 use client::topology::SlotRange;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::connection::SentinelLoginArgs;
-use common::connection::{SeedLocation, SeedOptions, address_or_uri};
+use common::connection::{SeedAddressArgs, SeedFlagArgs, address_or_uri};
 use common::invocation::{program, shell_word};
 use records::DatabaseMap;
 use std::ffi::OsString;
@@ -57,7 +57,7 @@ pub struct BackupArgs {
     #[arg(skip)]
     pub directory: PathBuf,
     #[command(flatten)]
-    place: SeedOptions,
+    place: SeedFlagArgs,
     /// Write the backup to a new subdirectory named after the current time
     #[arg(long)]
     pub dated: bool,
@@ -82,7 +82,7 @@ pub struct BackupArgs {
     #[command(flatten)]
     pub retention: RetentionArgs,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     /// Read from the masters, not from their replicas
     #[arg(long)]
     pub from_masters: bool,
@@ -105,13 +105,13 @@ pub struct BackupArgs {
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub max_pause: u64,
     #[command(flatten)]
-    pub access: AccessOptions,
+    pub access: BackupAccessArgs,
 }
 
 impl BackupArgs {
     /// Extracts the subcommand and directory from the positional arguments. Returns the server to connect to, as
     /// specified by the positional address or the connection options.
-    pub fn read_words(&mut self) -> Result<SeedLocation, Error> {
+    pub fn read_words(&mut self) -> Result<SeedAddressArgs, Error> {
         let usage = || {
             Error::Usage(
                 "expected HOST:PORT, list, verify, prune or release, followed by one directory".into(),
@@ -126,7 +126,7 @@ impl BackupArgs {
             Some("release") => self.release = true,
             Some(word) => match address_or_uri(word) {
                 Ok(access) => address = Some(access),
-                Err(_) if SeedLocation::address_in(&self.directory).is_some() => {
+                Err(_) if SeedAddressArgs::address_in(&self.directory).is_some() => {
                     let [node, dir] = [&*self.directory.to_string_lossy(), word]
                         .map(|word| shell_word(&client::secrets::hide(word)));
                     let command = format!("{} backup {node} {dir}", program());
@@ -140,7 +140,7 @@ impl BackupArgs {
         if address.is_some() && (self.list || self.verify || self.prune) {
             return Err(Error::Usage("list, verify and prune do not take an address".into()));
         }
-        let place = SeedLocation::new(address, self.place.clone())?;
+        let place = SeedAddressArgs::new(address, self.place.clone())?;
         if self.saves() {
             self.check_destination(&place)?;
         }
@@ -149,7 +149,7 @@ impl BackupArgs {
 
     /// Rejects a destination that was probably not meant as a directory, such as `-` or `HOST:PORT`. A destination
     /// named like a subcommand is accepted with a note.
-    fn check_destination(&self, place: &SeedLocation) -> Result<(), Error> {
+    fn check_destination(&self, place: &SeedAddressArgs) -> Result<(), Error> {
         let name = self.directory.to_string_lossy();
         let is_verb = VERBS.iter().any(|(verb, ..)| *verb == name);
         if is_verb && !self.dated && !place.is_given() {
@@ -157,7 +157,7 @@ impl BackupArgs {
                 "note: this saves a backup in ./{name}. For the subcommand, add a directory after '{name}'."
             );
         }
-        let is_address = !place.is_given() && SeedLocation::address_in(&self.directory).is_some();
+        let is_address = !place.is_given() && SeedAddressArgs::address_in(&self.directory).is_some();
         if is_address && !name.contains(':') {
             common::print_error!(
                 "note: this saves a backup in ./{name}. To use '{name}' as the address, add a directory after it."
@@ -179,7 +179,7 @@ impl BackupArgs {
     }
 
     /// Refuses options that would have no effect.
-    fn check(&self, place: &SeedLocation) -> Result<(), Error> {
+    fn check(&self, place: &SeedAddressArgs) -> Result<(), Error> {
         let has_retention = self.retention.is_given();
         let actions =
             [self.dated, self.list, self.verify, self.prune].into_iter().filter(|is_given| *is_given);
@@ -249,14 +249,14 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "RANGES", value_delimiter = ',', value_parser = slot_range)]
     pub slots: Vec<SlotRange>,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     /// Proceed even if the keys may not fit in free memory
     #[arg(long)]
     pub no_memory_check: bool,
     #[command(flatten)]
-    pub place: SeedOptions,
+    pub place: SeedFlagArgs,
     #[command(flatten)]
-    pub access: AccessOptions,
+    pub access: BackupAccessArgs,
 }
 
 pub(crate) fn slot_range(text: &str) -> Result<SlotRange, &'static str> {
@@ -279,7 +279,7 @@ pub struct StorageArgs {
 
 /// How both commands reach the nodes and the files.
 #[derive(Args)]
-pub struct AccessOptions {
+pub struct BackupAccessArgs {
     /// Set when the arguments are parsed.
     #[arg(skip)]
     pub node: Address,

@@ -1,6 +1,6 @@
 //! Verifies the RDB files of an archive, and collects the information needed to plan a restore.
 
-use crate::archive::{Archive, RdbFile};
+use crate::archive::{BackupArchive, RdbFile};
 use crate::manifest::hex;
 use crate::storage::SectionReader;
 use client::printable;
@@ -9,11 +9,11 @@ use indicatif::ProgressBar;
 use keyspace::Type;
 use keyspace::compression::DictionaryContent;
 use keyspace::types::{LARGE_BYTES, allocated};
-use persistence::index_catalog::{self, Catalog};
+use persistence::index_catalog::{self, IndexCatalog};
 use persistence::rdb::{ChecksumStatus, LargeValueInfo, MemoryFootprint, RawEncoding, ValueBody, library};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
-use records::{Key, ReadError, Record, Selection};
+use records::{KeyFilter, KeyRecord, RdbRecord, ReadError};
 use ring::digest::{Context, SHA256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -57,7 +57,7 @@ pub(crate) struct ArchiveContents {
     /// The source code of each function library, keyed by library name.
     pub libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     /// The search indexes of all files.
-    pub indexes: Catalog,
+    pub indexes: IndexCatalog,
     /// Whether a file may contain Redis or Valkey indexes, whose definitions cannot be read.
     pub has_stock_indexes: bool,
     /// The large values of each file, selected or not.
@@ -73,7 +73,7 @@ pub(crate) struct ArchiveContents {
 }
 
 impl ArchiveContents {
-    pub(crate) fn verify(archive: &Archive, selection: &Selection) -> Result<ArchiveContents, Error> {
+    pub(crate) fn verify(archive: &BackupArchive, selection: &KeyFilter) -> Result<ArchiveContents, Error> {
         let mut contents =
             ArchiveContents { slots: vec![SlotUsage::default(); SLOT_COUNT], ..ArchiveContents::default() };
         let bar = progress::of_bytes("verifying", archive.bytes());
@@ -84,7 +84,7 @@ impl ArchiveContents {
     }
 
     /// Whether `key`, from the file at index `number`, will be restored.
-    pub(crate) fn has(&self, number: usize, key: &Key<'_>, selection: &Selection) -> bool {
+    pub(crate) fn has(&self, number: usize, key: &KeyRecord<'_>, selection: &KeyFilter) -> bool {
         selection.matches(key)
             && !selection.has_expired(key)
             && !self.empty.contains(&(number, key.raw.range.start))
@@ -94,7 +94,7 @@ impl ArchiveContents {
         &mut self,
         number: usize,
         file: &RdbFile,
-        selection: &Selection,
+        selection: &KeyFilter,
         bar: &ProgressBar,
     ) -> Result<(), Error> {
         let mut input = HashingReader { inner: file.whole(), hash: Context::new(&SHA256), bar };
@@ -102,20 +102,20 @@ impl ArchiveContents {
         self.large.push(Vec::new());
         let end = file.read(&mut input, |record| {
             match record {
-                Record::Key(key) => {
+                RdbRecord::Key(key) => {
                     keys += 1;
                     self.large[number].extend(key.raw.large());
                     self.add_key(number, file, &key, selection)?;
                 }
-                Record::Library(code) => self.add_library(code),
-                Record::Indexes(catalog) => drop(self.indexes.merge(catalog)),
-                Record::Dictionary(encoded) => {
+                RdbRecord::Library(code) => self.add_library(code),
+                RdbRecord::Indexes(catalog) => drop(self.indexes.merge(catalog)),
+                RdbRecord::Dictionary(encoded) => {
                     self.dictionaries.extend(DictionaryContent::decode(&encoded).map(|valid| (number, valid)))
                 }
-                Record::UnfinishedRestore => {
+                RdbRecord::UnfinishedRestore => {
                     self.notes.insert("A file was saved during a restore and may be missing keys.".into());
                 }
-                Record::ModuleData(name) => {
+                RdbRecord::ModuleData(name) => {
                     self.has_stock_indexes |= index_catalog::is_of_stock(&name);
                     self.notes.insert(format!(
                         "Skipping auxiliary data of the module '{name}' that belongs to no key."
@@ -154,8 +154,8 @@ impl ArchiveContents {
         &mut self,
         number: usize,
         file: &RdbFile,
-        key: &Key<'_>,
-        selection: &Selection,
+        key: &KeyRecord<'_>,
+        selection: &KeyFilter,
     ) -> Result<(), ReadError> {
         self.used_slots.insert(key.slot);
         if !selection.matches(key) {
@@ -214,7 +214,10 @@ pub(crate) fn library_name(code: &[u8]) -> Vec<u8> {
 
 /// Validates a value by decoding it, if its type is supported and decoding needs little memory. Returns the value's
 /// estimated memory footprint, or `None` for an empty collection.
-pub fn check_value(file: &RdbFile, Key { raw, .. }: &Key<'_>) -> Result<Option<MemoryFootprint>, ReadError> {
+pub fn check_value(
+    file: &RdbFile,
+    KeyRecord { raw, .. }: &KeyRecord<'_>,
+) -> Result<Option<MemoryFootprint>, ReadError> {
     raw.check(|error| {
         let key = printable(&raw.key);
         let offset = raw.range.start;

@@ -1,19 +1,19 @@
 //! Discovers the shards of a deployment from the address of a server, Sentinel or cluster node.
 
-use crate::args::AccessOptions;
-use client::topology::{SlotRange, View};
-use client::{Address, Auth, Client, ClientError, Info, printable};
+use crate::args::BackupAccessArgs;
+use client::topology::{SlotRange, TopologyView};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, printable};
 use operations::cluster::view_of;
 use protocol::Slot;
 use std::time::Duration;
 use survey::clock::Stopwatch;
 use survey::sentinel::address_of;
-use survey::{Error, Logins};
+use survey::{DeploymentCredentials, Error};
 
 pub(crate) const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum DeploymentKind {
     Server,
     Sentinel,
     Cluster,
@@ -23,17 +23,17 @@ pub(crate) struct Deployment {
     /// The address used for discovery. This is the address that the user passed, except that a cluster's load balancer
     /// is replaced with one of the nodes behind it.
     pub seed: Address,
-    pub kind: Kind,
-    logins: Logins,
+    pub kind: DeploymentKind,
+    logins: DeploymentCredentials,
     pub master_name: Option<String>,
     /// The cluster's nodes, used as fallbacks if the seed is unreachable or has left the cluster.
     members: Vec<Address>,
     /// The most recent INFO reply from a standalone server, and the time since it was fetched.
-    server: Option<(Info, Stopwatch)>,
+    server: Option<(InfoReply, Stopwatch)>,
 }
 
 pub(crate) struct Shard {
-    /// The address of the shard's master. For [`Kind::Server`], this is the seed, even if it is a replica.
+    /// The address of the shard's master. For [`DeploymentKind::Server`], this is the seed, even if it is a replica.
     pub master: Address,
     pub slots: Vec<SlotRange>,
 }
@@ -42,7 +42,7 @@ pub(crate) struct ShardLayout {
     /// The masters that own slots, sorted by their first slot.
     pub shards: Vec<Shard>,
     /// The CLUSTER NODES output that `shards` was derived from.
-    pub view: Option<View>,
+    pub view: Option<TopologyView>,
 }
 
 impl ShardLayout {
@@ -52,7 +52,7 @@ impl ShardLayout {
 
     /// Reads a cluster's layout. Also records its nodes in `auth.known_nodes`, so that later connections can verify
     /// that each address still leads to the same node.
-    fn of_cluster(client: &mut Client, auth: &Auth) -> Result<ShardLayout, Error> {
+    fn of_cluster(client: &mut Client, auth: &ConnectConfig) -> Result<ShardLayout, Error> {
         let mut view = view_of(client)?;
         // Use the address that we connected to, because the node may be unreachable at the address that it announces.
         for node in view.nodes.iter_mut().filter(|node| node.is("myself")) {
@@ -70,7 +70,7 @@ impl ShardLayout {
 }
 
 impl Deployment {
-    pub(crate) fn find(access: &AccessOptions) -> Result<Deployment, Error> {
+    pub(crate) fn find(access: &BackupAccessArgs) -> Result<Deployment, Error> {
         Deployment::at(&access.node, access.login.load()?, access.master.clone())
     }
 
@@ -78,7 +78,7 @@ impl Deployment {
     /// masters.
     pub(crate) fn at(
         seed: &Address,
-        logins: Logins,
+        logins: DeploymentCredentials,
         master_name: Option<String>,
     ) -> Result<Deployment, Error> {
         let info = match Client::open(seed, &logins.servers).and_then(|mut client| client.info()) {
@@ -93,17 +93,17 @@ impl Deployment {
             info => info?,
         };
         let is = |mode| [info.text("redis_mode"), info.text("server_mode")].contains(&mode);
-        let kind = [("cluster", Kind::Cluster), ("sentinel", Kind::Sentinel)]
+        let kind = [("cluster", DeploymentKind::Cluster), ("sentinel", DeploymentKind::Sentinel)]
             .into_iter()
             .find(|(mode, _)| is(*mode));
-        let kind = kind.map_or(Kind::Server, |(_, kind)| kind);
-        if master_name.is_some() && kind != Kind::Sentinel {
+        let kind = kind.map_or(DeploymentKind::Server, |(_, kind)| kind);
+        if master_name.is_some() && kind != DeploymentKind::Sentinel {
             return Err(Error::Usage(format!(
                 "--master requires a Sentinel address, but {seed} is not a Sentinel"
             )));
         }
         Ok(Deployment {
-            seed: if kind == Kind::Cluster {
+            seed: if kind == DeploymentKind::Cluster {
                 Client::resolve_seed(seed, &logins.servers)?
             } else {
                 seed.clone()
@@ -117,27 +117,27 @@ impl Deployment {
     }
 
     /// Returns the credentials for servers, as opposed to Sentinels.
-    pub(crate) fn auth(&self) -> &Auth {
+    pub(crate) fn auth(&self) -> &ConnectConfig {
         &self.logins.servers
     }
 
     pub(crate) fn layout(&mut self) -> Result<ShardLayout, Error> {
         match self.kind {
-            Kind::Server => self.server_layout(),
-            Kind::Sentinel => self.monitored_layout(),
-            Kind::Cluster => self.cluster_layout(),
+            DeploymentKind::Server => self.server_layout(),
+            DeploymentKind::Sentinel => self.monitored_layout(),
+            DeploymentKind::Cluster => self.cluster_layout(),
         }
     }
 
     /// If the seed is a Sentinel whose master belongs to a cluster, makes that master the seed and returns its slots.
     /// For any other seed, returns all slots.
     pub(crate) fn enter_cluster(&mut self) -> Result<Vec<SlotRange>, Error> {
-        if self.kind == Kind::Sentinel
+        if self.kind == DeploymentKind::Sentinel
             && let ShardLayout { mut shards, view: Some(_) } = self.monitored_layout()?
             && let Some(shard) = shards.pop()
         {
             self.seed = shard.master;
-            self.kind = Kind::Cluster;
+            self.kind = DeploymentKind::Cluster;
             return Ok(shard.slots);
         }
         Ok(vec![ALL_SLOTS])
@@ -187,16 +187,16 @@ impl Deployment {
         }
         let question = ["SENTINEL", "REPLICAS", master.text("name")];
         let reply = discover(&self.seed, &self.logins.sentinels)?.request(&question)?;
-        let is_able = |replica: &Info| {
+        let is_able = |replica: &InfoReply| {
             !replica.text("flags").contains("s_down") && replica.text("slave-priority") != "0"
         };
-        Ok(reply.items().iter().map(Info::from_pairs).filter(is_able).count())
+        Ok(reply.items().iter().map(InfoReply::from_pairs).filter(is_able).count())
     }
 
-    fn monitored_master(&self) -> Result<Info, Error> {
+    fn monitored_master(&self) -> Result<InfoReply, Error> {
         let reply = discover(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
-        let masters: Vec<Info> = reply.items().iter().map(Info::from_pairs).collect();
-        let is_wanted = |master: &&Info| match &self.master_name {
+        let masters: Vec<InfoReply> = reply.items().iter().map(InfoReply::from_pairs).collect();
+        let is_wanted = |master: &&InfoReply| match &self.master_name {
             Some(name) => master.text("name") == name,
             None => masters.len() == 1,
         };
@@ -219,17 +219,18 @@ impl Deployment {
         };
         let layout = ask(&self.seed)
             .or_else(|error| self.members.iter().find_map(|node| ask(node).ok()).ok_or(error))?;
-        self.members = layout.view.iter().flat_map(View::members).map(|node| node.address.clone()).collect();
+        self.members =
+            layout.view.iter().flat_map(TopologyView::members).map(|node| node.address.clone()).collect();
         Ok(layout)
     }
 }
 
-fn discover(address: &Address, auth: &Auth) -> Result<Client, Error> {
+fn discover(address: &Address, auth: &ConnectConfig) -> Result<Client, Error> {
     Ok(Client::discover(address, auth).map_err(|error| error.at(address))?)
 }
 
 /// Returns `auth` with one-second timeouts, for nodes that the backup does not depend on.
-pub(crate) fn with_short_timeout(auth: &Auth) -> Auth {
+pub(crate) fn with_short_timeout(auth: &ConnectConfig) -> ConnectConfig {
     let mut auth = auth.clone();
     let timeouts = &mut auth.socket.timeouts;
     (timeouts.connect, timeouts.io) = (Some(Duration::from_secs(1)), Some(Duration::from_secs(1)));
@@ -238,7 +239,7 @@ pub(crate) fn with_short_timeout(auth: &Auth) -> Auth {
 
 /// Fails if the node is migrating or importing a slot key by key, because that slot's keys are then split across two
 /// nodes.
-pub(crate) fn check_no_open_slot(address: &Address, view: &View) -> Result<(), Error> {
+pub(crate) fn check_no_open_slot(address: &Address, view: &TopologyView) -> Result<(), Error> {
     match view.myself().and_then(|node| node.open_slots.first()) {
         Some(_) => Err(Error::not_ready(
             address,
@@ -248,10 +249,10 @@ pub(crate) fn check_no_open_slot(address: &Address, view: &View) -> Result<(), E
     }
 }
 
-pub(crate) fn check_is_master(address: &Address, info: &Info) -> Result<(), Error> {
+pub(crate) fn check_is_master(address: &Address, info: &InfoReply) -> Result<(), Error> {
     if info.is_master() { Ok(()) } else { Err(Error::not_ready(address, "is a replica")) }
 }
 
-pub(crate) fn online_replicas(info: &Info) -> Vec<Address> {
+pub(crate) fn online_replicas(info: &InfoReply) -> Vec<Address> {
     info.replicas().filter(|replica| replica.is_online).map(|replica| replica.address).collect()
 }

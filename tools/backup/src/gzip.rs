@@ -2,9 +2,9 @@
 //!
 //! The output goes to a temporary file, because readers make several passes and seek to large values.
 
-use crate::storage::{Location, OpenFile};
+use crate::storage::{OpenFile, StorageLocation};
 use common::progress;
-use persistence::gzip::{Decoder, MAGIC};
+use persistence::gzip::{GzipDecoder, MAGIC};
 use std::fs::File;
 use std::io::{self, Read, Write};
 use survey::{Error, table};
@@ -14,7 +14,7 @@ const PIECE_BYTES: u64 = 256 << 10;
 const RESERVE_BYTES: u128 = 64 << 20;
 
 /// Decompresses `file` if it is gzipped, and otherwise returns it unchanged.
-pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, Error> {
+pub(crate) fn unpacked(file: OpenFile, location: &StorageLocation) -> Result<OpenFile, Error> {
     let mut piece = Vec::new();
     let head = file.section(0..file.bytes.min(MAGIC.len() as u64)).read_to_end(&mut piece);
     head.map_err(|error| location.error("read", error))?;
@@ -23,7 +23,7 @@ pub(crate) fn unpacked(file: OpenFile, location: &Location) -> Result<OpenFile, 
     }
     let unwritable = |error| Error::file("use a temporary file in (TMPDIR)", std::env::temp_dir(), error);
     let bar = progress::of_bytes("unpacking", file.bytes);
-    let mut input = Decoder::new(bar.wrap_read(file.section(0..file.bytes)));
+    let mut input = GzipDecoder::new(bar.wrap_read(file.section(0..file.bytes)));
     let mut copy = tempfile::tempfile().map_err(unwritable)?;
     for number in 0.. {
         piece.clear();

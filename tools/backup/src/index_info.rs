@@ -1,18 +1,18 @@
 //! Reconstructs a search index definition from an FT.INFO reply.
 
 use client::{Value, field};
-use protocol::{Decoder, Limits};
-use search::{Definition, Stats};
+use protocol::{DecodeLimits, Decoder};
+use search::{IndexDefinition, IndexStats};
 use std::collections::BTreeMap;
 
 /// Whether `info` matches the FT.INFO reply that Balas would return for `definition`.
-pub fn describes(info: &Value, definition: &Definition) -> bool {
+pub fn describes(info: &Value, definition: &IndexDefinition) -> bool {
     let found = PARTS.map(|name| field(info, name).cloned());
     description(definition).is_some_and(|expected| expected == found)
 }
 
 /// Returns a fingerprint that is equal for two definitions if Balas reports them identically in FT.INFO.
-pub(crate) fn fingerprint(definition: &Definition) -> Vec<u8> {
+pub(crate) fn fingerprint(definition: &IndexDefinition) -> Vec<u8> {
     description(definition)
         .map_or_else(|| definition.arguments().join(&0), |parts| format!("{parts:?}").into())
 }
@@ -20,10 +20,11 @@ pub(crate) fn fingerprint(definition: &Definition) -> Vec<u8> {
 /// The fields of FT.INFO that do not depend on the documents.
 const PARTS: [&str; 4] = ["index_options", "index_definition", "attributes", "stopwords_list"];
 
-fn description(definition: &Definition) -> Option<[Option<Value>; 4]> {
+fn description(definition: &IndexDefinition) -> Option<[Option<Value>; 4]> {
     let mut bytes = Vec::new();
-    search::info(definition, &Stats::default(), 1.0, &mut bytes, false);
-    let limits = Limits { line_bytes: bytes.len(), bulk_bytes: bytes.len(), elements: bytes.len(), depth: 8 };
+    search::info(definition, &IndexStats::default(), 1.0, &mut bytes, false);
+    let limits =
+        DecodeLimits { line_bytes: bytes.len(), bulk_bytes: bytes.len(), elements: bytes.len(), depth: 8 };
     let info = Decoder::new(limits).decode(&mut &bytes[..]).ok()??;
     Some(PARTS.map(|name| field(&info, name).cloned()))
 }
@@ -61,14 +62,14 @@ fn word(value: &Value) -> Option<Vec<u8>> {
 
 /// The properties that FT.INFO reports for an index or for one of its fields.
 #[derive(Default)]
-struct Properties<'v> {
+struct FtInfoProperties<'v> {
     values: BTreeMap<String, &'v Value>,
     flags: Vec<&'static str>,
 }
 
-impl<'v> Properties<'v> {
-    fn of(description: &'v Value) -> Properties<'v> {
-        let mut all = Properties::default();
+impl<'v> FtInfoProperties<'v> {
+    fn of(description: &'v Value) -> FtInfoProperties<'v> {
+        let mut all = FtInfoProperties::default();
         let mut lists = vec![description];
         while let Some(list) = lists.pop() {
             let mut items = list.items().iter().peekable();
@@ -107,10 +108,10 @@ impl<'v> Properties<'v> {
 }
 
 /// Builds the definition of the index `name` from the options in its FT.INFO reply.
-pub fn definition(name: &[u8], info: &Value) -> Result<Definition, search::Error> {
+pub fn definition(name: &[u8], info: &Value) -> Result<IndexDefinition, search::Error> {
     let counted =
         |head: Vec<u8>, words: Vec<Vec<u8>>| [vec![head, words.len().to_string().into()], words].concat();
-    let index = Properties::of(info);
+    let index = FtInfoProperties::of(info);
     let mut words = vec![name.to_vec()];
     words.extend(index.options(OF_INDEX));
     for &(option, names) in LISTS {
@@ -120,7 +121,7 @@ pub fn definition(name: &[u8], info: &Value) -> Result<Definition, search::Error
     }
     words.extend(index.items("index_options").iter().filter_map(word));
     words.push("SCHEMA".into());
-    for field in index.items("attributes").iter().map(Properties::of) {
+    for field in index.items("attributes").iter().map(FtInfoProperties::of) {
         words.extend([
             field.word(&["identifier"]),
             "AS".into(),
@@ -133,5 +134,5 @@ pub fn definition(name: &[u8], info: &Value) -> Result<Definition, search::Error
         words.extend(field.options(OF_FIELD));
         words.extend(FLAGS.into_iter().filter(|flag| field.flags.contains(flag)).map(Vec::from));
     }
-    Definition::parse(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+    IndexDefinition::parse(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
 }

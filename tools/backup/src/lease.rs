@@ -2,7 +2,7 @@
 //! named `in-use-TARGET-UNTIL` after a hash of the target's address and the lease's expiration time.
 
 use crate::manifest::{self, hex};
-use crate::storage::Location;
+use crate::storage::StorageLocation;
 use crate::timeout::unix_ms;
 use client::Address;
 use common::print_error;
@@ -23,7 +23,7 @@ pub(crate) fn end_ms(name: &str) -> Option<i64> {
 
 /// The progress of a restore, which determines the lease files that remain when it exits.
 #[derive(Clone, Copy)]
-pub enum Stage {
+pub enum RestoreStage {
     /// The target is unchanged. This run's lease is removed, but leases from earlier runs are kept.
     Planning,
     /// The restore must be rerun if it stops here, so the lease is kept.
@@ -32,33 +32,33 @@ pub enum Stage {
     Ended,
 }
 
-pub(crate) struct Lease(Option<(Sender<Stage>, JoinHandle<()>)>);
+pub(crate) struct BackupLease(Option<(Sender<RestoreStage>, JoinHandle<()>)>);
 
-impl Lease {
+impl BackupLease {
     /// Takes a lease on `backup`. If the backup is read-only, prints a warning instead.
-    pub(crate) fn take(backup: Location, target: &Address) -> Lease {
+    pub(crate) fn take(backup: StorageLocation, target: &Address) -> BackupLease {
         let holder = Sha256::digest(format!("{target} {}", manifest::machine_of(target).unwrap_or_default()));
         let prefix = format!("in-use-{}-", hex(&holder[..8]));
         match write(&backup, &prefix) {
             Ok(own) => {
                 let (sender, stages) = mpsc::channel();
-                Lease(Some((sender, std::thread::spawn(move || keep(&backup, &prefix, own, &stages)))))
+                BackupLease(Some((sender, std::thread::spawn(move || keep(&backup, &prefix, own, &stages)))))
             }
             Err(error) => {
                 print_error!("Warning: {error}. Do not prune this backup until the restore is complete.");
-                Lease(None)
+                BackupLease(None)
             }
         }
     }
 
-    pub(crate) fn reach(&self, stage: Stage) {
+    pub(crate) fn reach(&self, stage: RestoreStage) {
         if let Some((sender, _)) = &self.0 {
             let _ = sender.send(stage);
         }
     }
 }
 
-impl Drop for Lease {
+impl Drop for BackupLease {
     fn drop(&mut self) {
         if let Some((sender, thread)) = self.0.take() {
             drop(sender);
@@ -68,17 +68,17 @@ impl Drop for Lease {
 }
 
 /// Creates a lease file, and returns its name.
-fn write(backup: &Location, prefix: &str) -> Result<String, Error> {
+fn write(backup: &StorageLocation, prefix: &str) -> Result<String, Error> {
     let name = format!("{prefix}{}", unix_ms() + TERM_MS);
     backup.mark(&name).map(|()| name)
 }
 
-/// Periodically renews the lease, whose current file name is `own`. Once the `Lease` is dropped, cleans up according to
-/// the last `Stage` received.
-fn keep(backup: &Location, prefix: &str, mut own: String, stages: &Receiver<Stage>) {
+/// Periodically renews the lease, whose current file name is `own`. Once the `BackupLease` is dropped, cleans up according to
+/// the last `RestoreStage` received.
+fn keep(backup: &StorageLocation, prefix: &str, mut own: String, stages: &Receiver<RestoreStage>) {
     // Ignore errors, because a leftover lease eventually expires.
     let remove = |name: String| drop(backup.join(&name).remove());
-    let mut stage = Stage::Planning;
+    let mut stage = RestoreStage::Planning;
     loop {
         match stages.recv_timeout(RENEWAL) {
             Ok(next) => stage = next,
@@ -91,9 +91,9 @@ fn keep(backup: &Location, prefix: &str, mut own: String, stages: &Receiver<Stag
         }
     }
     match stage {
-        Stage::Planning => remove(own),
-        Stage::Writing => {}
-        Stage::Ended => {
+        RestoreStage::Planning => remove(own),
+        RestoreStage::Writing => {}
+        RestoreStage::Ended => {
             let names = backup.list().unwrap_or_default().files.into_keys();
             names.filter(|name| name.starts_with(prefix)).for_each(remove);
         }

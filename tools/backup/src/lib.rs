@@ -1,8 +1,8 @@
 //! `balas backup`, `balas restore` and `balas diff`. See `docs/internals/backup.md` for the design and the manifest
 //! format.
 //!
-//! Start at [`run`], `restore::run` or `diff::run`. A `Manifest` describes a backup, an `Archive` reads one, and a
-//! [`Location`] says where it is stored.
+//! Start at [`run`], `restore::run` or `diff::run`. A `Manifest` describes a backup, a `BackupArchive` reads one, and a
+//! [`StorageLocation`] says where it is stored.
 //!
 //! ```text
 //!  nodes ──▶ save ──▶ RDB files, manifest ──▶ archive ──▶ contents ──▶ restore ──▶ nodes
@@ -38,20 +38,20 @@ pub mod diff;
 
 pub use restore::usable_bytes;
 
-use crate::args::{AccessOptions, BackupArgs};
-use archive::Archive;
+use crate::args::{BackupAccessArgs, BackupArgs};
+use archive::BackupArchive;
 use common::print_line;
 use common::progress::counted;
 use contents::ArchiveContents;
 use protocol::slot_set::SlotSet;
-use records::Selection;
+use records::KeyFilter;
 use std::path::Path;
-pub use storage::Location;
+pub use storage::StorageLocation;
 use survey::Error;
 use survey::table::plural;
 
 pub use contents::check_value;
-pub use records::Record;
+pub use records::RdbRecord;
 pub use restore::run as restore;
 pub use series::open;
 
@@ -85,18 +85,18 @@ pub fn run(args: &BackupArgs) -> Result<(), Error> {
     if args.retention.is_given() { prune::run(&read()?, args.retention, args.consent) } else { Ok(()) }
 }
 
-impl AccessOptions {
-    fn location(&self, path: &Path) -> Result<Location, Error> {
-        Location::parse(path, self.storage, self.wait)
+impl BackupAccessArgs {
+    fn location(&self, path: &Path) -> Result<StorageLocation, Error> {
+        StorageLocation::parse(path, self.storage, self.wait)
     }
 }
 
-fn verify(directory: &Location, is_json: bool) -> Result<(), Error> {
-    let archive = Archive::of_backup(directory)?;
+fn verify(directory: &StorageLocation, is_json: bool) -> Result<(), Error> {
+    let archive = BackupArchive::of_backup(directory)?;
     if !is_json {
         print_line!("{}", archive.description());
     }
-    let all = Selection { db: None, slots: SlotSet::all(), pattern: None, now_ms: timeout::unix_ms() };
+    let all = KeyFilter { db: None, slots: SlotSet::all(), pattern: None, now_ms: timeout::unix_ms() };
     let contents = ArchiveContents::verify(&archive, &all)?;
     if let Some(manifest) = archive.manifest.as_ref().filter(|manifest| manifest.lacks_slots()) {
         let missing = protocol::SLOT_COUNT - manifest.slot_count;

@@ -3,7 +3,7 @@
 //! **Invariant:** every release reads all earlier formats. Adding a field that readers may ignore keeps the format
 //! version; any other change increments it.
 
-use crate::storage::Location;
+use crate::storage::StorageLocation;
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
@@ -132,7 +132,7 @@ impl Manifest {
         self.files.iter().any(|file| self.original_of(file).is_some())
     }
 
-    pub fn read(directory: &Location) -> Result<Manifest, Error> {
+    pub fn read(directory: &StorageLocation) -> Result<Manifest, Error> {
         let file = directory.join(NAME);
         let text = text_in(directory).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if directory.list().is_ok() => Error::Usage(format!(
@@ -203,7 +203,7 @@ impl Manifest {
     }
 }
 
-pub(crate) fn text_in(directory: &Location) -> io::Result<Vec<u8>> {
+pub(crate) fn text_in(directory: &StorageLocation) -> io::Result<Vec<u8>> {
     directory.join(NAME).read(BYTES_MAX)
 }
 

@@ -9,7 +9,7 @@
 use crate::args::RetentionArgs;
 use crate::lease;
 use crate::manifest::{Manifest, ManifestFile};
-use crate::storage::Location;
+use crate::storage::StorageLocation;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ const GOES_BACK_MS_MAX: i64 = 7 * 24 * 3_600_000;
 #[derive(Default)]
 pub(crate) struct BackupEntry {
     pub name: String,
-    pub location: Location,
+    pub location: StorageLocation,
     pub manifest: Manifest,
     /// The size in bytes of each file in the directory, keyed by name.
     pub files: BTreeMap<String, u64>,
@@ -124,24 +124,25 @@ fn may_be_related(a: &Manifest, b: &Manifest) -> bool {
 }
 
 /// The backups of one deployment, oldest first. Never empty.
-pub(crate) struct Series(pub Vec<BackupEntry>);
+pub(crate) struct BackupSeries(pub Vec<BackupEntry>);
 
 /// Groups the backups in a directory into series, and sets `is_held` on the held backups.
-pub(crate) fn group(entries: Vec<BackupEntry>, now_ms: i64) -> Vec<Series> {
-    let mut groups: Vec<Series> = Vec::new();
+pub(crate) fn group(entries: Vec<BackupEntry>, now_ms: i64) -> Vec<BackupSeries> {
+    let mut groups: Vec<BackupSeries> = Vec::new();
     for entry in entries {
         let new = &entry.manifest;
         let is_same = |BackupEntry { manifest: old, .. }: &BackupEntry| {
             old.series == new.series
                 && (new.series.is_some() || are_related(old, new, old.machine == new.machine))
         };
-        let mut joined = groups.extract_if(.., |group| group.0.iter().any(is_same)).reduce(Series::join);
-        joined.get_or_insert(Series(Vec::new())).0.push(entry);
+        let mut joined =
+            groups.extract_if(.., |group| group.0.iter().any(is_same)).reduce(BackupSeries::join);
+        joined.get_or_insert(BackupSeries(Vec::new())).0.push(entry);
         groups.extend(joined);
     }
     groups.iter_mut().for_each(|group| group.0.sort_by_key(BackupEntry::time));
     groups.sort_by_key(|group| Reverse(group.newest().time()));
-    let mut all: Vec<Series> = Vec::new();
+    let mut all: Vec<BackupSeries> = Vec::new();
     for group in groups {
         match &mut all.iter_mut().filter(|later| later.continues(&group)).collect::<Vec<_>>()[..] {
             [heir] => drop(heir.0.splice(..0, group.0)),
@@ -152,8 +153,8 @@ pub(crate) fn group(entries: Vec<BackupEntry>, now_ms: i64) -> Vec<Series> {
     all
 }
 
-impl Series {
-    fn join(mut self, other: Series) -> Series {
+impl BackupSeries {
+    fn join(mut self, other: BackupSeries) -> BackupSeries {
         self.0.extend(other.0);
         self
     }
@@ -172,7 +173,7 @@ impl Series {
     /// Whether this series may be the continuation of an `earlier`, unnamed one. One deployment's backups are initially
     /// split into two series if the user starts passing `--series`, or upgrades from a release whose manifests did not
     /// record the machine.
-    fn continues(&self, earlier: &Series) -> bool {
+    fn continues(&self, earlier: &BackupSeries) -> bool {
         let old = &earlier.newest().manifest;
         let follows = |new: &BackupEntry| may_be_related(old, &new.manifest);
         old.series.is_none() && old.created_unix_ms < self.0[0].time() && self.0.iter().any(follows)
@@ -281,7 +282,7 @@ mod tests {
             ("one shard before a collapse", "50+50 50+_ 0+0 0+0 0+0", "0134", "0"),
         ] {
             for retention in [RetentionArgs { keep: Some(2), keep_for: None }, by_age] {
-                let mut series = Series(Vec::new());
+                let mut series = BackupSeries(Vec::new());
                 for (time, shards) in history.split(' ').enumerate() {
                     for held in series.0.iter_mut().filter(|entry| entry.is_held) {
                         held.files.insert(HELD.into(), 0);

@@ -2,17 +2,17 @@
 //! loss.
 
 use crate::args::RetentionArgs;
-use crate::policy::{ACCEPTED, BackupEntry, HELD, Series};
+use crate::policy::{ACCEPTED, BackupEntry, BackupSeries, HELD};
 use crate::storage::if_found;
 use crate::timeout::{self, unix_ms};
 use crate::{lease, manifest, series};
 use client::printable;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::progress::counted;
 use common::{print_error, print_line};
 use survey::{Error, interrupt_message, prompt};
 
-pub(crate) fn run(all: &[Series], retention: RetentionArgs, consent: ConfirmOptions) -> Result<(), Error> {
+pub(crate) fn run(all: &[BackupSeries], retention: RetentionArgs, consent: ConfirmArgs) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
     for series in all {
         for entry @ BackupEntry { name, manifest, .. } in &series.0 {
@@ -85,7 +85,7 @@ fn delete(BackupEntry { name, location, manifest, .. }: &BackupEntry) -> Result<
     Ok(true)
 }
 
-pub(crate) fn release(mut all: Vec<Series>) -> Result<(), Error> {
+pub(crate) fn release(mut all: Vec<BackupSeries>) -> Result<(), Error> {
     all.retain(|series| series.0.iter().any(|entry| entry.is_held));
     if all.len() > 1 {
         return Err(Error::Usage(format!("pass --series with one of these names: {}", series::names(&all))));

@@ -4,7 +4,7 @@
 //! throughout. In a cluster, the caller must also verify that no slot has moved.
 
 use crate::deployment::{Shard, ShardLayout};
-use client::{Address, Auth, Client, Info, MasterLink, Value};
+use client::{Address, Client, ConnectConfig, InfoReply, MasterLinkStatus, Value};
 use protocol::slot_set::SlotSet;
 use records::{KeyReader, RateLimiter};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,13 +20,13 @@ const THREADS_MAX: usize = 8;
 /// A connection older than this is reopened before the scan starts, because the node may have closed it as idle.
 const IDLE_MS_MAX: u64 = 500;
 
-pub(crate) struct Node {
+pub(crate) struct ScannedNode {
     pub reader: KeyReader,
-    pub info: Info,
+    pub info: InfoReply,
     pub slots: SlotSet,
-    /// The databases that [`Node::next_database`] has returned.
+    /// The databases that [`ScannedNode::next_database`] has returned.
     begun: BTreeSet<u64>,
-    pub auth: Auth,
+    pub auth: ConnectConfig,
     age: Stopwatch,
     /// The number of evictions observed on earlier connections.
     evicted_keys: u64,
@@ -34,17 +34,17 @@ pub(crate) struct Node {
 
 /// The result of a command that the node may refuse. The inner error is the refusal, and the outer error is any other
 /// failure.
-pub(crate) type CommandResult<T> = Result<Result<T, Error>, Error>;
+pub(crate) type RefusableResult<T> = Result<Result<T, Error>, Error>;
 
-impl Node {
+impl ScannedNode {
     /// Connects to a shard's master. The IO timeout is at least `wait_s` seconds, because DUMP can be slow for a large
     /// value.
     pub(crate) fn open(
         shard: &Shard,
-        auth: &Auth,
+        auth: &ConnectConfig,
         pace: &Arc<RateLimiter>,
         wait_s: u32,
-    ) -> Result<Node, Error> {
+    ) -> Result<ScannedNode, Error> {
         let mut auth = auth.clone();
         auth.socket.timeouts.io = auth.socket.timeouts.io.max(Some(Duration::from_secs(wait_s.into())));
         let (reader, info) = KeyReader::new(Client::open(&shard.master, &auth)?, pace.clone())?;
@@ -53,7 +53,7 @@ impl Node {
         }
         let slots = SlotSet::of(shard.slots.iter().copied());
         let age = Stopwatch::start();
-        Ok(Node { reader, info, slots, begun: BTreeSet::new(), auth, age, evicted_keys: 0 })
+        Ok(ScannedNode { reader, info, slots, begun: BTreeSet::new(), auth, age, evicted_keys: 0 })
     }
 
     /// Opens a new connection and resets the scan state. Safe to call after an error.
@@ -101,7 +101,7 @@ impl Node {
                 self.reader.needs_memory_usage(),
                 "does not support or allow MEMORY USAGE, so reading is slow, and a large value may evict keys",
             ),
-            (self.info.link() == Some(MasterLink::Down), "is a replica without a link to its master"),
+            (self.info.link() == Some(MasterLinkStatus::Down), "is a replica without a link to its master"),
         ];
         all.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| format!("{} {text}.", self.address()))
     }
@@ -121,7 +121,7 @@ impl Node {
         Ok(all.find(|&db| only.is_none_or(|only| only == db) && self.begun.insert(db)))
     }
 
-    fn ask(&mut self, command: &[&[u8]]) -> CommandResult<Value> {
+    fn ask(&mut self, command: &[&[u8]]) -> RefusableResult<Value> {
         match self.reader.client.request(command) {
             Err(error) if error.cause.is_unavailable() => Ok(Err(error.into())),
             reply => Ok(Ok(reply?)),
@@ -129,7 +129,7 @@ impl Node {
     }
 
     /// Returns the code of each function library, keyed by name.
-    pub(crate) fn libraries(&mut self) -> CommandResult<BTreeMap<Vec<u8>, Vec<u8>>> {
+    pub(crate) fn libraries(&mut self) -> RefusableResult<BTreeMap<Vec<u8>, Vec<u8>>> {
         let reply = self.ask(&[b"FUNCTION", b"LIST", b"WITHCODE"])?;
         Ok(match (reply, self.info.number("number_of_libraries")) {
             (Ok(reply), _) => Ok(client::libraries(&reply)),
@@ -140,7 +140,7 @@ impl Node {
     }
 
     /// Returns the names of the search indexes of database 0.
-    pub(crate) fn index_names(&mut self) -> CommandResult<Vec<Vec<u8>>> {
+    pub(crate) fn index_names(&mut self) -> RefusableResult<Vec<Vec<u8>>> {
         self.reader.select(0)?;
         let refusal = match self.ask(&[b"FT._LIST"])? {
             Ok(names) => {
@@ -149,7 +149,7 @@ impl Node {
             Err(refusal) => refusal,
         };
         let is_unknown = matches!(&refusal, Error::Node(error) if error.cause.code() == "ERR");
-        let has_none = match self.ask(&[b"INFO", b"search"])?.map(|text| Info::parse(&text.text())) {
+        let has_none = match self.ask(&[b"INFO", b"search"])?.map(|text| InfoReply::parse(&text.text())) {
             // Balas omits this INFO section when it has no indexes, so a missing count means zero.
             Ok(info) => {
                 info.number("search_number_of_indexes").map_or(is_unknown || self.info.is_balas(), |n| n == 0)
@@ -159,7 +159,7 @@ impl Node {
         Ok(if has_none { Ok(Vec::new()) } else { Err(refusal) })
     }
 
-    pub(crate) fn index_info(&mut self, name: &[u8]) -> CommandResult<Value> {
+    pub(crate) fn index_info(&mut self, name: &[u8]) -> RefusableResult<Value> {
         match self.reader.client.request(&[b"FT.INFO", name]).map_err(Error::from) {
             Err(error) if error.is_reply() && !error.is_temporary() => Ok(Err(error)),
             reply => reply.map(Ok),
@@ -197,8 +197,8 @@ pub(crate) fn in_few_threads<T: Send, S: Default + Send>(
 }
 
 /// Fails unless the nodes that were scanned are still the masters of the same slots.
-pub(crate) fn check_layout(nodes: &[Node], layout: &ShardLayout, seed: &Address) -> Result<(), Error> {
-    let is_same = |(node, shard): (&Node, &Shard)| {
+pub(crate) fn check_layout(nodes: &[ScannedNode], layout: &ShardLayout, seed: &Address) -> Result<(), Error> {
+    let is_same = |(node, shard): (&ScannedNode, &Shard)| {
         *node.address() == shard.master && node.slots == SlotSet::of(shard.slots.iter().copied())
     };
     if nodes.len() == layout.shards.len() && nodes.iter().zip(&layout.shards).all(is_same) {

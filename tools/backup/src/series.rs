@@ -1,10 +1,10 @@
 //! Finds and lists the backups under a directory, and opens the latest one. The backups of one deployment form a
 //! *series*.
 
-use crate::archive::Archive;
+use crate::archive::BackupArchive;
 use crate::manifest::{self, Manifest};
-use crate::policy::{self, BackupEntry, Series};
-use crate::storage::{Listing, Location, UNFINISHED, if_found};
+use crate::policy::{self, BackupEntry, BackupSeries};
+use crate::storage::{DirectoryListing, StorageLocation, UNFINISHED, if_found};
 use crate::timeout::{self, unix_ms};
 use client::printable;
 use common::parallel::in_parallel;
@@ -33,12 +33,12 @@ struct UnreadableBackup {
 
 /// Returns all series in `directory`, or only the one called `name`. The directory itself may be a backup. Prints a
 /// warning for each unreadable backup.
-pub(crate) fn read(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
+pub(crate) fn read(directory: &StorageLocation, name: Option<&str>) -> Result<Vec<BackupSeries>, Error> {
     Ok(read_all(directory, name)?.0)
 }
 
 /// Like [`read`], but fails if a transient error may be hiding the latest backup.
-fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Series>, Error> {
+fn read_for_latest(directory: &StorageLocation, name: Option<&str>) -> Result<Vec<BackupSeries>, Error> {
     let (all, unreadable) = read_all(directory, name)?;
     let newest = all.iter().filter_map(|series| series.0.iter().rfind(|entry| entry.is_complete()));
     let newest = newest.map(|entry| name_at(entry.manifest.created_unix_ms)).min().unwrap_or_default();
@@ -47,7 +47,10 @@ fn read_for_latest(directory: &Location, name: Option<&str>) -> Result<Vec<Serie
     hidden.map_or(Ok(all), |one| Err(one.error))
 }
 
-fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Vec<UnreadableBackup>), Error> {
+fn read_all(
+    directory: &StorageLocation,
+    name: Option<&str>,
+) -> Result<(Vec<BackupSeries>, Vec<UnreadableBackup>), Error> {
     let failed = |error| directory.error("list", error);
     let listing = directory.list().map_err(failed)?;
     // Treat an empty S3 prefix as a missing directory. Apart from the bucket's root, a prefix exists only while it
@@ -101,18 +104,18 @@ fn read_all(directory: &Location, name: Option<&str>) -> Result<(Vec<Series>, Ve
     Ok((all, unreadable))
 }
 
-pub(crate) fn names(all: &[Series]) -> String {
-    printable(Vec::from_iter(all.iter().map(Series::name)).join(", "))
+pub(crate) fn names(all: &[BackupSeries]) -> String {
+    printable(Vec::from_iter(all.iter().map(BackupSeries::name)).join(", "))
 }
 
-fn note_unusable(location: &Location, reason: &str) {
+fn note_unusable(location: &StorageLocation, reason: &str) {
     print_error!("{}", printable(format!("{} is not a usable backup: {reason}.", location.path.display())));
 }
 
 fn read_entry(
     name: &str,
-    location: &Location,
-    Listing { files, .. }: &Listing,
+    location: &StorageLocation,
+    DirectoryListing { files, .. }: &DirectoryListing,
 ) -> io::Result<Option<BackupEntry>> {
     if !files.contains_key(manifest::NAME) {
         if files.keys().any(|name| manifest::is_of_shard(name.trim_end_matches(UNFINISHED))) {
@@ -152,7 +155,7 @@ pub(crate) fn remark(entry: &BackupEntry) -> Option<String> {
 }
 
 /// Formats the backups as a table, followed by any remarks about them.
-fn describe(entries: &[(&Series, &BackupEntry)]) -> String {
+fn describe(entries: &[(&BackupSeries, &BackupEntry)]) -> String {
     use Align::{Left, Right};
     let titles = ["name", "created", "source", "slots", "keys", "size", "series"];
     let columns = titles.into_iter().zip([Left, Left, Left, Right, Right, Right, Left]);
@@ -176,7 +179,10 @@ fn describe(entries: &[(&Series, &BackupEntry)]) -> String {
 }
 
 /// Returns the backups that `of` selects from each series, oldest first.
-fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&BackupEntry>) -> Vec<(&Series, &BackupEntry)> {
+fn select(
+    all: &[BackupSeries],
+    of: impl Fn(&BackupSeries) -> Vec<&BackupEntry>,
+) -> Vec<(&BackupSeries, &BackupEntry)> {
     let mut entries = Vec::from_iter(all.iter().flat_map(|series| std::iter::repeat(series).zip(of(series))));
     entries.sort_by_key(|(_, entry)| entry.manifest.created_unix_ms);
     entries
@@ -185,7 +191,10 @@ fn select(all: &[Series], of: impl Fn(&Series) -> Vec<&BackupEntry>) -> Vec<(&Se
 /// Returns the backups for `--verify --latest`. After a large data loss, "latest" can mean either the newest backup or
 /// the last one before the loss. A restore makes the user choose, but verification is read-only, so it covers all such
 /// candidates.
-pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<Location>, Error> {
+pub(crate) fn to_verify(
+    directory: &StorageLocation,
+    name: Option<&str>,
+) -> Result<Vec<StorageLocation>, Error> {
     let all = read_for_latest(directory, name)?;
     if let [series] = &all[..]
         && let candidates @ [earlier @ .., _] = &series.candidates()[..]
@@ -197,7 +206,7 @@ pub(crate) fn to_verify(directory: &Location, name: Option<&str>) -> Result<Vec<
 }
 
 /// Prints the chosen backup to stderr, and returns its directory.
-fn announce(entry: &BackupEntry) -> Location {
+fn announce(entry: &BackupEntry) -> StorageLocation {
     let which = if entry.is_held { "latest good" } else { "latest" };
     print_error!("The {which} backup is {}.", printable(entry.location.path.display().to_string()));
     if let Some(remark) = remark(entry) {
@@ -207,9 +216,9 @@ fn announce(entry: &BackupEntry) -> Location {
 }
 
 /// Returns the backup that `--latest` selects. Fails unless there is exactly one candidate.
-fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
+fn latest(directory: &StorageLocation, all: &[BackupSeries]) -> Result<StorageLocation, Error> {
     let path = directory.path.display();
-    match &select(all, Series::candidates)[..] {
+    match &select(all, BackupSeries::candidates)[..] {
         [] => Err(Error::Usage(format!("{path} has no complete backup"))),
         [(_, entry)] => Ok(announce(entry)),
         several => Err(Error::Usage(format!(
@@ -221,19 +230,23 @@ fn latest(directory: &Location, all: &[Series]) -> Result<Location, Error> {
 }
 
 /// Opens `sources` or, if `takes_latest`, the latest backup in the single source directory.
-pub fn open(sources: &[Location], takes_latest: bool, name: Option<&str>) -> Result<Archive, Error> {
+pub fn open(
+    sources: &[StorageLocation],
+    takes_latest: bool,
+    name: Option<&str>,
+) -> Result<BackupArchive, Error> {
     match sources {
         _ if !takes_latest && name.is_some() => Err(Error::Usage("--series requires --latest".into())),
-        _ if !takes_latest => Archive::open(sources),
-        [directory] => Archive::of_backup(&latest(directory, &read_for_latest(directory, name)?)?),
+        _ if !takes_latest => BackupArchive::open(sources),
+        [directory] => BackupArchive::of_backup(&latest(directory, &read_for_latest(directory, name)?)?),
         _ => Err(Error::Usage("--latest requires a single directory".into())),
     }
 }
 
-pub(crate) fn list(directory: &Location, name: Option<&str>, is_json: bool) -> Result<(), Error> {
+pub(crate) fn list(directory: &StorageLocation, name: Option<&str>, is_json: bool) -> Result<(), Error> {
     let all = read(directory, name)?;
     let entries = select(&all, |series| series.0.iter().filter(|entry| entry.is_complete()).collect());
-    let to_json = |(series, entry): &(&Series, &BackupEntry)| {
+    let to_json = |(series, entry): &(&BackupSeries, &BackupEntry)| {
         serde_json::json!({
             "name": entry.name,
             "location": entry.location.path.to_string_lossy(),

@@ -5,19 +5,19 @@ use indicatif::ProgressBar;
 use std::sync::OnceLock;
 use std::time::UNIX_EPOCH;
 use survey::clock::{self, POLL_MS, Stopwatch};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// How long a problem must last before it is printed. Also the maximum delay between retries.
 const NOTICE_MS: u64 = 1000;
 /// The grace period for cleanup after a signal.
 const CLEANUP_MS: u64 = 5000;
 
-static SIGNALS: OnceLock<Interrupt> = OnceLock::new();
+static SIGNALS: OnceLock<InterruptCounter> = OnceLock::new();
 
 /// Installs signal handlers, so that [`check_signal`] fails once a signal has arrived. The process exits at most
 /// [`CLEANUP_MS`] after the signal, even if a node or a disk hangs.
 pub(crate) fn catch_signals() -> Result<(), Error> {
-    let interrupt = Interrupt::catch_signals()?;
+    let interrupt = InterruptCounter::catch_signals()?;
     let interrupt = SIGNALS.get_or_init(|| interrupt);
     std::thread::spawn(move || {
         let _ = clock::pause(u64::MAX, interrupt);
@@ -29,7 +29,7 @@ pub(crate) fn catch_signals() -> Result<(), Error> {
 }
 
 pub(crate) fn check_signal() -> Result<(), Error> {
-    SIGNALS.get().map_or(Ok(()), Interrupt::check)
+    SIGNALS.get().map_or(Ok(()), InterruptCounter::check)
 }
 
 pub(crate) fn unix_ms() -> i64 {
@@ -37,7 +37,7 @@ pub(crate) fn unix_ms() -> i64 {
 }
 
 pub(crate) fn sleep(ms: u64) {
-    let _ = clock::pause(ms, &Interrupt::default());
+    let _ = clock::pause(ms, &InterruptCounter::default());
 }
 
 #[derive(Clone)]

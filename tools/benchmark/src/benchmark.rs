@@ -3,13 +3,13 @@
 use crate::clock;
 use crate::error::{Error, name};
 use crate::load::Workload;
-use crate::node::{self, Node};
-use crate::options::{Format, MAX_VALUE_BYTES, Options};
+use crate::node::{self, TargetNode};
+use crate::options::{BenchmarkOptions, MAX_VALUE_BYTES, OutputFormat};
 use crate::output::{ProgressLine, print, warn};
-use crate::report::{self, CSV_HEAD, Measurement, Report};
-use crate::suite::{self, Test};
+use crate::report::{self, CSV_HEAD, TestMeasurement, TestReport};
+use crate::suite::{self, BenchmarkTest};
 use crate::topology::Topology;
-use crate::workers::Workers;
+use crate::workers::WorkerPool;
 use client::printable;
 use fastrand::Rng;
 use std::io::{self, Read};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 const NO_KEEP_ALIVE: &str = "Keepalive disabled: each request opens a connection, so a long run can use up \
     the local ports. The sysctl net.ipv4.tcp_tw_reuse=1 prevents that.";
 
-pub(crate) fn run(mut options: Options) -> Result<(), Error> {
+pub(crate) fn run(mut options: BenchmarkOptions) -> Result<(), Error> {
     // Ignore SIGHUP, so that a background benchmark keeps running after its terminal is closed.
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default()).map_err(Error::System)?;
     options.warnings.iter().for_each(warn);
@@ -38,7 +38,7 @@ pub(crate) fn run(mut options: Options) -> Result<(), Error> {
     if benchmark.options.is_idle {
         return benchmark.idle();
     }
-    if benchmark.options.format == Format::Csv {
+    if benchmark.options.format == OutputFormat::Csv {
         print(CSV_HEAD)?;
     }
     if benchmark.options.command.is_empty() { benchmark.run_built_in() } else { benchmark.run_command() }
@@ -46,7 +46,7 @@ pub(crate) fn run(mut options: Options) -> Result<(), Error> {
 
 /// Validates the test names in `-t`. Unknown names are skipped, as in `redis-benchmark`, but at least one must be
 /// known.
-fn check_test_names(options: &Options) -> Result<(), Error> {
+fn check_test_names(options: &BenchmarkOptions) -> Result<(), Error> {
     let Some(names) = &options.tests else { return Ok(()) };
     if !options.command.is_empty() {
         warn("Option -t is ignored.");
@@ -60,15 +60,15 @@ fn check_test_names(options: &Options) -> Result<(), Error> {
     Ok(())
 }
 
-fn find_server(options: &Options) -> Result<Topology, Error> {
-    let node = Node::visit(&options.endpoint, &options.auth)?;
+fn find_server(options: &BenchmarkOptions) -> Result<Topology, Error> {
+    let node = TargetNode::visit(&options.endpoint, &options.auth)?;
     if node.persistence.is_none() {
         warn("Could not fetch server CONFIG");
     }
     Ok(Topology::standalone(node))
 }
 
-fn find_cluster(options: &Options) -> Result<Topology, Error> {
+fn find_cluster(options: &BenchmarkOptions) -> Result<Topology, Error> {
     let (topology, without_slots) = Topology::of_cluster(&options.endpoint, &options.auth)?;
     for master in without_slots {
         warn(format_args!("Master node {master} has no slots, skipping..."));
@@ -87,7 +87,7 @@ fn find_cluster(options: &Options) -> Result<Topology, Error> {
 }
 
 struct Benchmark {
-    options: Arc<Options>,
+    options: Arc<BenchmarkOptions>,
     topology: Arc<Topology>,
     /// Generates a random seed for each test.
     seeds: Rng,
@@ -102,7 +102,7 @@ impl Benchmark {
             for test in suite::select(options.tests.as_deref()) {
                 self.run_test(test.build(&options, &value))?;
             }
-            if options.format != Format::Csv {
+            if options.format != OutputFormat::Csv {
                 print("\n")?;
             }
             if !options.repeats {
@@ -114,14 +114,17 @@ impl Benchmark {
     fn run_command(&mut self) -> Result<(), Error> {
         let last_argument = self.options.reads_last_argument.then(read_argument).transpose()?;
         loop {
-            self.run_test(Test::custom(&self.options.command, last_argument.as_deref()))?;
+            self.run_test(BenchmarkTest::custom(&self.options.command, last_argument.as_deref()))?;
             if !self.options.repeats {
                 return Ok(());
             }
         }
     }
 
-    fn run_test(&mut self, Test { title, request, payload_bytes }: Test) -> Result<(), Error> {
+    fn run_test(
+        &mut self,
+        BenchmarkTest { title, request, payload_bytes }: BenchmarkTest,
+    ) -> Result<(), Error> {
         if let Some(warmup) = self.options.warmup {
             let options = Arc::new(self.options.lasting(warmup));
             self.measure(options, request.clone(), &format!("Warming up {title}"))?;
@@ -129,16 +132,16 @@ impl Benchmark {
         let measurement = self.measure(self.options.clone(), request, &title)?;
         let options = &*self.options;
         let masters = &self.topology.masters();
-        print(Report { title: &title, payload_bytes, options, masters, measurement })
+        print(TestReport { title: &title, payload_bytes, options, masters, measurement })
     }
 
     fn measure(
         &mut self,
-        options: Arc<Options>,
+        options: Arc<BenchmarkOptions>,
         request: Vec<u8>,
         title: &str,
-    ) -> Result<Measurement, Error> {
-        let mut line = (options.format != Format::Csv).then(ProgressLine::default);
+    ) -> Result<TestMeasurement, Error> {
+        let mut line = (options.format != OutputFormat::Csv).then(ProgressLine::default);
         let measurement = self.spawn(options, request)?.measure(|previous, current| match &mut line {
             Some(line) => line.show(&report::progress(title, previous, current)),
             None => Ok(()),
@@ -151,14 +154,14 @@ impl Benchmark {
         let (clients, format) = (self.options.clients, self.options.format);
         print(format_args!("Creating {clients} idle connections and waiting forever (Ctrl+C when done)\n"))?;
         let show = |connected| match format {
-            Format::Csv => Ok(()),
-            Format::Full | Format::Quiet => print(format_args!("clients: {connected}\r")),
+            OutputFormat::Csv => Ok(()),
+            OutputFormat::Full | OutputFormat::Quiet => print(format_args!("clients: {connected}\r")),
         };
         match self.spawn(self.options.clone(), Vec::new())?.idle(show)? {}
     }
 
-    fn spawn(&mut self, options: Arc<Options>, request: Vec<u8>) -> Result<Workers, Error> {
-        Workers::spawn(Workload::new(options, request, self.seeds.u64(..))?, self.topology.clone())
+    fn spawn(&mut self, options: Arc<BenchmarkOptions>, request: Vec<u8>) -> Result<WorkerPool, Error> {
+        WorkerPool::spawn(Workload::new(options, request, self.seeds.u64(..))?, self.topology.clone())
     }
 }
 

@@ -3,14 +3,14 @@
 
 use crate::clock;
 use crate::error::Error;
-use crate::load::{Batch, Workload};
-use crate::node::Node;
-use crate::replies::{Failure, RefusedRequests, ReplyCounter};
-use crate::stream::Stream;
+use crate::load::{RequestRange, Workload};
+use crate::node::TargetNode;
+use crate::replies::{RefusedRequests, ReplyCounter, ReplyError};
+use crate::stream::MaybeTlsStream;
 use client::ClientError;
 use mio::event::Event;
 use mio::{Registry, Token};
-use protocol::tags::Tag;
+use protocol::tags::PaddedHashTag;
 use std::borrow::Cow;
 use std::io;
 use std::ops::Range;
@@ -21,13 +21,13 @@ use std::time::Instant;
 ///  Connecting ─▶ SettingUp ─▶ Ready ◀─▶ Waiting
 ///                               ╰─▶ Retired
 /// ```
-enum State {
+enum ConnectionState {
     Connecting,
     /// Waiting for the replies to setup commands such as AUTH and SELECT.
     SettingUp,
     Ready,
     Waiting {
-        batch: Batch,
+        batch: RequestRange,
         sent_at: Instant,
         answered_at: Option<Instant>,
     },
@@ -43,7 +43,7 @@ pub(crate) enum ReadyReason {
 
 /// The result of a batch.
 pub(crate) struct BatchResult {
-    pub batch: Batch,
+    pub batch: RequestRange,
     /// The time from sending the batch to the first reply byte. It excludes the time spent reading replies.
     pub latency_us: u64,
     pub refusal: Option<RefusedRequests>,
@@ -51,9 +51,9 @@ pub(crate) struct BatchResult {
 
 pub(crate) struct Connection<'a> {
     load: &'a Workload,
-    node: Arc<Node>,
-    stream: Stream,
-    state: State,
+    node: Arc<TargetNode>,
+    stream: MaybeTlsStream,
+    state: ConnectionState,
     /// The encoded batch. It is borrowed from `load`, and copied when its placeholders are first filled in.
     batch_bytes: Cow<'a, [u8]>,
     /// The byte range that remains to be sent: of the setup commands while `SettingUp`, and of the batch otherwise.
@@ -64,25 +64,33 @@ pub(crate) struct Connection<'a> {
 impl<'a> Connection<'a> {
     pub(crate) fn open(
         load: &'a Workload,
-        node: Arc<Node>,
+        node: Arc<TargetNode>,
         registry: &Registry,
         token: Token,
     ) -> Result<Self, Error> {
-        let stream = Stream::open(&node, load.options.auth.socket.tls.as_ref(), registry, token)
+        let stream = MaybeTlsStream::open(&node, load.options.auth.socket.tls.as_ref(), registry, token)
             .map_err(|error| unreachable_node(&node, error))?;
         let batch_bytes = Cow::Borrowed(&load.batch_bytes[..]);
         let replies = ReplyCounter::default();
-        Ok(Connection { load, node, stream, state: State::Connecting, batch_bytes, unsent: 0..0, replies })
+        Ok(Connection {
+            load,
+            node,
+            stream,
+            state: ConnectionState::Connecting,
+            batch_bytes,
+            unsent: 0..0,
+            replies,
+        })
     }
 
-    pub(crate) fn node(&self) -> &Arc<Node> {
+    pub(crate) fn node(&self) -> &Arc<TargetNode> {
         &self.node
     }
 
     /// Starts sending `batch`, substituting the hash tag `tag` for any `{tag}` placeholders.
     ///
     /// Requires: the connection is in the `Ready` state.
-    pub(crate) fn send(&mut self, batch: Batch, tag: Tag) -> Result<(), Error> {
+    pub(crate) fn send(&mut self, batch: RequestRange, tag: PaddedHashTag) -> Result<(), Error> {
         let template = &self.load.template;
         let requests = batch.end - batch.start;
         self.unsent = 0..requests as usize * template.request().len();
@@ -94,24 +102,24 @@ impl<'a> Connection<'a> {
             );
         }
         self.replies.expect(requests, template.has_tags());
-        self.state = State::Waiting { batch, sent_at: clock::now(), answered_at: None };
+        self.state = ConnectionState::Waiting { batch, sent_at: clock::now(), answered_at: None };
         self.write()
     }
 
     pub(crate) fn retire(&mut self) {
-        self.state = State::Retired;
+        self.state = ConnectionState::Retired;
     }
 
     /// Handles a socket event, using `buffer` for reads.
     pub(crate) fn handle(&mut self, event: &Event, buffer: &mut [u8]) -> Result<Option<ReadyReason>, Error> {
-        if matches!(self.state, State::Retired) {
+        if matches!(self.state, ConnectionState::Retired) {
             return Ok(None);
         }
-        if matches!(self.state, State::Connecting) {
+        if matches!(self.state, ConnectionState::Connecting) {
             if !self.stream.establish().map_err(|error| unreachable_node(&self.node, error))? {
                 return Ok(None);
             }
-            self.state = State::SettingUp;
+            self.state = ConnectionState::SettingUp;
             self.unsent = 0..self.load.setup.bytes.len();
             self.replies.expect(self.load.setup.commands, false);
         }
@@ -124,7 +132,7 @@ impl<'a> Connection<'a> {
 
     /// Reads all available data. If `is_closed`, reads to the end of the stream, because no further event will arrive.
     fn read(&mut self, buffer: &mut [u8], is_closed: bool) -> Result<(), Error> {
-        if let State::Waiting { answered_at, .. } = &mut self.state {
+        if let ConnectionState::Waiting { answered_at, .. } = &mut self.state {
             answered_at.get_or_insert_with(clock::now);
         }
         while let Some(received) = self.stream.read(buffer).map_err(Error::Lost)? {
@@ -141,8 +149,11 @@ impl<'a> Connection<'a> {
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        let bytes =
-            if matches!(self.state, State::SettingUp) { &self.load.setup.bytes } else { &*self.batch_bytes };
+        let bytes = if matches!(self.state, ConnectionState::SettingUp) {
+            &self.load.setup.bytes
+        } else {
+            &*self.batch_bytes
+        };
         match self.stream.write(&bytes[self.unsent.clone()]) {
             Ok(sent) => self.unsent.start += sent,
             Err(error) => {
@@ -156,7 +167,7 @@ impl<'a> Connection<'a> {
     }
 
     fn is_answered(&self) -> bool {
-        matches!(self.state, State::Waiting { .. }) && self.replies.are_complete()
+        matches!(self.state, ConnectionState::Waiting { .. }) && self.replies.are_complete()
     }
 
     /// Moves to the `Ready` state if everything has been sent and all replies have arrived.
@@ -164,10 +175,10 @@ impl<'a> Connection<'a> {
         if !self.unsent.is_empty() || !self.replies.are_complete() {
             return None;
         }
-        match std::mem::replace(&mut self.state, State::Ready) {
-            State::Connecting | State::SettingUp => Some(ReadyReason::Opened),
-            State::Ready | State::Retired => None,
-            State::Waiting { batch, sent_at, answered_at } => {
+        match std::mem::replace(&mut self.state, ConnectionState::Ready) {
+            ConnectionState::Connecting | ConnectionState::SettingUp => Some(ReadyReason::Opened),
+            ConnectionState::Ready | ConnectionState::Retired => None,
+            ConnectionState::Waiting { batch, sent_at, answered_at } => {
                 let latency_us = answered_at.unwrap_or(sent_at).duration_since(sent_at).as_micros() as u64;
                 Some(ReadyReason::Answered(BatchResult {
                     batch,
@@ -178,16 +189,16 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn error(&self, failure: Failure) -> Error {
+    fn error(&self, failure: ReplyError) -> Error {
         match failure {
-            Failure::Reply(text) => {
+            ReplyError::Reply(text) => {
                 Error::Reply(self.load.options.is_cluster.then(|| self.node.endpoint.clone()), text)
             }
-            Failure::Protocol(invalid) => Error::Protocol(invalid),
+            ReplyError::Protocol(invalid) => Error::Protocol(invalid),
         }
     }
 }
 
-fn unreachable_node(node: &Node, error: io::Error) -> Error {
+fn unreachable_node(node: &TargetNode, error: io::Error) -> Error {
     Error::Connect(node.endpoint.clone(), ClientError::Unreachable(error))
 }

@@ -1,6 +1,6 @@
 //! Benchmark errors. Each is one line, worded like its `redis-benchmark` equivalent if there is one.
 
-use client::{ClientError, Endpoint, InvalidVariable, TlsFlagsError, UriError, printable};
+use client::{ClientError, Endpoint, EnvVarError, TlsFlagsError, UriError, printable};
 use protocol::InvalidReply;
 use std::io;
 
@@ -13,7 +13,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Uri(#[from] UriError),
     #[error(transparent)]
-    Variable(#[from] InvalidVariable),
+    Variable(#[from] EnvVarError),
     #[error("Options -n and --duration are mutually exclusive.")]
     CountAndDuration,
     #[error("Could not negotiate a TLS connection: {0}")]

@@ -9,7 +9,7 @@ const MAX_US: u64 = 3_000_000;
 /// The maximum number of significant digits.
 pub(crate) const MAX_PRECISION: u8 = 4;
 
-pub(crate) struct Latencies(Histogram<u64>);
+pub(crate) struct LatencyHistogram(Histogram<u64>);
 
 /// One line of a distribution: `count` requests took at most `us`.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -19,11 +19,11 @@ pub(crate) struct DistributionRow {
     pub count: u64,
 }
 
-impl Latencies {
+impl LatencyHistogram {
     /// Creates an empty histogram with `precision` significant digits.
-    pub(crate) fn new(precision: u8) -> Latencies {
+    pub(crate) fn new(precision: u8) -> LatencyHistogram {
         let histogram = Histogram::new_with_bounds(RESOLUTION_US, MAX_US, precision.min(MAX_PRECISION));
-        Latencies(histogram.expect("the bounds and the precision are valid"))
+        LatencyHistogram(histogram.expect("the bounds and the precision are valid"))
     }
 
     pub(crate) fn record(&mut self, us: u64, count: u64) {
@@ -32,7 +32,7 @@ impl Latencies {
         }
     }
 
-    pub(crate) fn add(&mut self, other: &Latencies) {
+    pub(crate) fn add(&mut self, other: &LatencyHistogram) {
         self.0.add(&other.0).expect("all histograms have the same bounds");
     }
 
@@ -113,7 +113,7 @@ mod tests {
     fn every_precision_gives_complete_distributions() {
         for precision in 0..=MAX_PRECISION {
             for values in [&[0][..], &[3, 3, 700], &[50, 2500, u64::MAX]] {
-                let mut latencies = Latencies::new(precision);
+                let mut latencies = LatencyHistogram::new(precision);
                 values.iter().for_each(|&us| latencies.record(us, 2));
                 for steps in [latencies.by_percentile(), latencies.by_latency()] {
                     let last = steps.last().unwrap();

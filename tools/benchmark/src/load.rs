@@ -1,9 +1,9 @@
 //! State shared by a test's threads: the requests to send, and counters of sent and completed requests.
 
 use crate::error::Error;
-use crate::options::Options;
+use crate::options::BenchmarkOptions;
 use crate::pace::RateLimiter;
-use crate::template::{NumberSource, Template};
+use crate::template::{RandIntSource, RequestTemplate};
 use fastrand::Rng;
 use protocol::reply::write_command;
 use std::ops::Range;
@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 const MAX_BATCHES_GIB: usize = 16;
 
 /// The sequence numbers of the requests in one pipeline.
-pub(crate) type Batch = Range<u64>;
+pub(crate) type RequestRange = Range<u64>;
 
 pub(crate) struct Workload {
-    pub options: Arc<Options>,
-    pub template: Template,
+    pub options: Arc<BenchmarkOptions>,
+    pub template: RequestTemplate,
     /// One copy of the request for each position in the pipeline.
     pub batch_bytes: Vec<u8>,
     pub setup: SetupCommands,
@@ -37,8 +37,12 @@ pub(crate) struct RequestTotals {
 }
 
 impl Workload {
-    pub(crate) fn new(options: Arc<Options>, request: Vec<u8>, seed: u64) -> Result<Workload, Error> {
-        let template = Template::new(request, options.keyspace, options.is_cluster);
+    pub(crate) fn new(
+        options: Arc<BenchmarkOptions>,
+        request: Vec<u8>,
+        seed: u64,
+    ) -> Result<Workload, Error> {
+        let template = RequestTemplate::new(request, options.keyspace, options.is_cluster);
         // A batch without placeholders never changes, so all clients share one copy.
         let copies = if template.has_placeholders() { options.clients } else { 1 };
         if template.request().len().saturating_mul(options.pipeline).saturating_mul(copies)
@@ -60,7 +64,7 @@ impl Workload {
     }
 
     /// Claims the next batch. The last batch is also full-sized, even if that exceeds the requested total.
-    pub(crate) fn take_batch(&self) -> Option<Batch> {
+    pub(crate) fn take_batch(&self) -> Option<RequestRange> {
         let len = self.options.pipeline as u64;
         let first = self.issued.fetch_add(len, Relaxed);
         (first < self.options.requests).then(|| first..first + len)
@@ -76,11 +80,11 @@ impl Workload {
     }
 
     /// Returns the values of `__rand_int__` for the batch that begins with request `number`.
-    pub(crate) fn numbers(&self, number: u64) -> NumberSource {
+    pub(crate) fn numbers(&self, number: u64) -> RandIntSource {
         if self.options.is_sequential {
-            NumberSource::Sequential(number.wrapping_mul(self.template.numbers_per_request()))
+            RandIntSource::Sequential(number.wrapping_mul(self.template.numbers_per_request()))
         } else {
-            NumberSource::Random(self.rng(number))
+            RandIntSource::Random(self.rng(number))
         }
     }
 
@@ -112,7 +116,7 @@ pub(crate) struct SetupCommands {
 }
 
 impl SetupCommands {
-    fn of(options: &Options) -> SetupCommands {
+    fn of(options: &BenchmarkOptions) -> SetupCommands {
         let mut setup = SetupCommands::default();
         if let Some(command) = options.auth.command() {
             setup.add(&command);

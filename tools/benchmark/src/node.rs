@@ -1,11 +1,11 @@
 //! A server under test, and the setup and health checks that run outside the measurement.
 
 use crate::error::Error;
-use client::{Auth, ClientError, Connection, Endpoint, Value, printable};
+use client::{ClientError, ConnectConfig, Connection, Endpoint, Value, printable};
 use std::io::ErrorKind;
 use std::net::IpAddr;
 
-pub(crate) struct Node {
+pub(crate) struct TargetNode {
     pub endpoint: Endpoint,
     /// The resolved IP address that accepted a connection. `None` for a Unix socket.
     pub ip: Option<IpAddr>,
@@ -19,9 +19,9 @@ pub(crate) struct PersistenceConfig {
     pub appendonly: String,
 }
 
-impl Node {
+impl TargetNode {
     /// Checks that the server accepts connections and the password, and reads its configuration.
-    pub(crate) fn visit(endpoint: &Endpoint, auth: &Auth) -> Result<Node, Error> {
+    pub(crate) fn visit(endpoint: &Endpoint, auth: &ConnectConfig) -> Result<TargetNode, Error> {
         let mut connection = log_in(endpoint, auth)?;
         let ip = connection.socket().peer_ip();
         let persistence = match PersistenceConfig::ask(&mut connection) {
@@ -35,11 +35,11 @@ impl Node {
             }
             Err(error) => return Err(Error::Connect(endpoint.clone(), error)),
         };
-        Ok(Node { endpoint: endpoint.clone(), ip, persistence })
+        Ok(TargetNode { endpoint: endpoint.clone(), ip, persistence })
     }
 
     /// Whether a PING on a new connection times out.
-    pub(crate) fn is_silent(&self, auth: &Auth) -> bool {
+    pub(crate) fn is_silent(&self, auth: &ConnectConfig) -> bool {
         match ping(&self.endpoint, auth) {
             Err(ClientError::NoAnswer { .. } | ClientError::NoHandshake { .. }) => true,
             Err(ClientError::Unreachable(error)) => error.kind() == ErrorKind::TimedOut,
@@ -66,19 +66,19 @@ impl PersistenceConfig {
 }
 
 /// Sends PING on a new connection. Any reply, even an error, shows that the server is alive.
-fn ping(endpoint: &Endpoint, auth: &Auth) -> Result<Value, ClientError> {
+fn ping(endpoint: &Endpoint, auth: &ConnectConfig) -> Result<Value, ClientError> {
     Connection::open(endpoint, &auth.socket)?.call(&["PING"])
 }
 
 /// Whether the server rejects AUTH because its default user has no password.
-pub(crate) fn needs_no_password(endpoint: &Endpoint, auth: &Auth) -> bool {
+pub(crate) fn needs_no_password(endpoint: &Endpoint, auth: &ConnectConfig) -> bool {
     auth.user.is_none()
         && auth.password.is_some()
         && matches!(log_in(endpoint, auth), Err(Error::Refused(_, text)) if text.starts_with("ERR "))
 }
 
 /// Opens and authenticates a blocking connection.
-pub(crate) fn log_in(endpoint: &Endpoint, auth: &Auth) -> Result<Connection, Error> {
+pub(crate) fn log_in(endpoint: &Endpoint, auth: &ConnectConfig) -> Result<Connection, Error> {
     let failed = |error| Error::Connect(endpoint.clone(), error);
     let mut connection = Connection::open(endpoint, &auth.socket).map_err(failed)?;
     if let Some(command) = auth.command()

@@ -5,7 +5,7 @@
 
 use crate::error::Error;
 use crate::latency::MAX_PRECISION;
-use client::{Address, Auth, ConnectionSettings, Endpoint, Timeouts, UriError};
+use client::{Address, ConnectConfig, ConnectionSettings, Endpoint, Timeouts, UriError};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
@@ -24,20 +24,20 @@ const TIMEOUTS: Timeouts =
 pub(crate) enum CliAction {
     Help,
     Version,
-    Run(Box<Options>),
+    Run(Box<BenchmarkOptions>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Format {
+pub(crate) enum OutputFormat {
     Full,
     Quiet,
     Csv,
 }
 
 #[derive(Clone)]
-pub(crate) struct Options {
+pub(crate) struct BenchmarkOptions {
     pub endpoint: Endpoint,
-    pub auth: Auth,
+    pub auth: ConnectConfig,
     /// Whether the password came from the command line rather than the environment.
     pub is_password_given: bool,
     pub database: i64,
@@ -74,17 +74,17 @@ pub(crate) struct Options {
     /// How long a test may go without a successful reply before it checks that the servers are alive.
     pub stall_limit: Duration,
 
-    pub format: Format,
+    pub format: OutputFormat,
     pub precision: u8,
     /// Warnings about options that will not have the expected effect.
     pub warnings: Vec<String>,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for BenchmarkOptions {
+    fn default() -> BenchmarkOptions {
+        BenchmarkOptions {
             endpoint: Endpoint::Tcp(Address::local(6379)),
-            auth: Auth::default(),
+            auth: ConnectConfig::default(),
             is_password_given: false,
             database: 0,
             resp3: false,
@@ -108,7 +108,7 @@ impl Default for Options {
             repeats: false,
             is_idle: false,
             stall_limit: Duration::from_secs(45),
-            format: Format::Full,
+            format: OutputFormat::Full,
             precision: DEFAULT_PRECISION,
             warnings: Vec::new(),
         }
@@ -117,8 +117,8 @@ impl Default for Options {
 
 pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction, Error> {
     let mut args = ArgCursor { rest: args.into_iter(), option: String::new() };
-    let mut options = Options::default();
-    let mut server = ServerOptions::default();
+    let mut options = BenchmarkOptions::default();
+    let mut server = ConnectionOptions::default();
     let mut has_count = false;
     while let Some(arg) = args.rest.next() {
         if !arg.as_encoded_bytes().starts_with(b"-") {
@@ -144,10 +144,10 @@ pub(crate) fn parse(args: Vec<OsString>) -> Result<CliAction, Error> {
     Ok(CliAction::Run(Box::new(options)))
 }
 
-impl Options {
+impl BenchmarkOptions {
     /// Returns a copy of these options for a test that runs for `duration` rather than for a fixed number of requests.
-    pub(crate) fn lasting(&self, duration: Duration) -> Options {
-        Options { requests: ENDLESS, duration: Some(duration), ..self.clone() }
+    pub(crate) fn lasting(&self, duration: Duration) -> BenchmarkOptions {
+        BenchmarkOptions { requests: ENDLESS, duration: Some(duration), ..self.clone() }
     }
 
     /// Parses the current option, consuming its value if it has one. Returns false if the option is unknown.
@@ -172,9 +172,9 @@ impl Options {
             "-x" => self.reads_last_argument = true,
             "-l" => self.repeats = true,
             "-I" => self.is_idle = true,
-            "-q" if self.format == Format::Csv => {}
-            "-q" => self.format = Format::Quiet,
-            "--csv" => self.format = Format::Csv,
+            "-q" if self.format == OutputFormat::Csv => {}
+            "-q" => self.format = OutputFormat::Quiet,
+            "--csv" => self.format = OutputFormat::Csv,
             "--precision" => {
                 let digits = args.number()?.min(MAX_PRECISION.into());
                 self.precision = digits.try_into().unwrap_or(DEFAULT_PRECISION);
@@ -197,12 +197,12 @@ impl Options {
 
 /// The connection options. Later options override earlier ones, including parts of a URI.
 #[derive(Default)]
-struct ServerOptions {
+struct ConnectionOptions {
     access: ConnectionSettings,
     unix_socket: Option<PathBuf>,
 }
 
-impl ServerOptions {
+impl ConnectionOptions {
     /// Parses the current option, consuming its value if it has one. Returns false if it is not a connection option.
     fn take(&mut self, args: &mut ArgCursor) -> Result<bool, Error> {
         match args.option.as_str() {
@@ -228,8 +228,8 @@ impl ServerOptions {
         Ok(true)
     }
 
-    fn apply(self, options: &mut Options) -> Result<(), Error> {
-        let ServerOptions { mut access, unix_socket } = self;
+    fn apply(self, options: &mut BenchmarkOptions) -> Result<(), Error> {
+        let ConnectionOptions { mut access, unix_socket } = self;
         if unix_socket.is_some() {
             access.has_tls.get_or_insert(false);
         }
@@ -294,7 +294,7 @@ impl ArgCursor {
 mod tests {
     use super::*;
 
-    fn options(line: &str) -> Box<Options> {
+    fn options(line: &str) -> Box<BenchmarkOptions> {
         match parse(line.split(' ').map(OsString::from).collect()) {
             Ok(CliAction::Run(options)) => options,
             _ => panic!("{line} does not ask for a run"),
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn the_first_other_word_begins_the_command() {
         let options = options("-a -q lrange -n 0 -1");
-        assert_eq!((options.auth.password.unwrap(), options.format), (b"-q".to_vec(), Format::Full));
+        assert_eq!((options.auth.password.unwrap(), options.format), (b"-q".to_vec(), OutputFormat::Full));
         assert_eq!(options.command, [&b"lrange"[..], b"-n", b"0", b"-1"]);
     }
 
@@ -312,7 +312,7 @@ mod tests {
     fn later_options_replace_parts_of_a_uri() {
         let options = options("-a secret -p 1 -u redis://example:2/3 -h other --csv -q");
         assert_eq!(options.endpoint, Endpoint::Tcp(Address::new("other", 2)));
-        assert_eq!((options.database, options.format), (3, Format::Csv));
+        assert_eq!((options.database, options.format), (3, OutputFormat::Csv));
         assert_eq!(options.auth.password.unwrap(), b"secret");
     }
 

@@ -6,7 +6,7 @@ use protocol::{InvalidReply, ReplySkipper, SkippedReply};
 const RETRIED_ERRORS: [&[u8]; 4] = [b"MOVED ", b"ASK ", b"TRYAGAIN ", b"CLUSTERDOWN "];
 
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) enum Failure {
+pub(crate) enum ReplyError {
     Reply(Vec<u8>),
     Protocol(InvalidReply),
 }
@@ -44,7 +44,7 @@ impl ReplyCounter {
         self.refusal.take()
     }
 
-    pub(crate) fn feed(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) -> Result<(), ReplyError> {
         if self.partial.is_empty() {
             let used = self.count(bytes)?;
             self.partial.extend_from_slice(&bytes[used..]);
@@ -59,9 +59,9 @@ impl ReplyCounter {
     }
 
     /// Counts the replies in `bytes`, and returns the number of bytes consumed.
-    fn count(&mut self, bytes: &[u8]) -> Result<usize, Failure> {
+    fn count(&mut self, bytes: &[u8]) -> Result<usize, ReplyError> {
         let mut rest = bytes;
-        while let Some(reply) = self.skipper.skip(&mut rest).map_err(Failure::Protocol)? {
+        while let Some(reply) = self.skipper.skip(&mut rest).map_err(ReplyError::Protocol)? {
             match reply {
                 SkippedReply::Push => continue,
                 SkippedReply::Other => {}
@@ -73,10 +73,10 @@ impl ReplyCounter {
         Ok(bytes.len() - rest.len())
     }
 
-    fn refuse(&mut self, text: &[u8]) -> Result<(), Failure> {
+    fn refuse(&mut self, text: &[u8]) -> Result<(), ReplyError> {
         let is_retried = RETRIED_ERRORS.iter().any(|code| text.starts_with(code));
         if !(is_retried && self.can_retry && self.awaited > 0) {
-            return Err(Failure::Reply(text.to_vec()));
+            return Err(ReplyError::Reply(text.to_vec()));
         }
         let requests = self.refusal.as_ref().map_or(0, |refusal| refusal.requests) + 1;
         self.refusal = Some(RefusedRequests { requests, text: text.to_vec() });
@@ -111,7 +111,7 @@ mod tests {
         for (text, can_retry) in [("OOM no memory", true), ("MOVED 1 a:1", false)] {
             let mut replies = ReplyCounter::default();
             replies.expect(1, can_retry);
-            assert_eq!(replies.feed(format!("-{text}\r\n").as_bytes()), Err(Failure::Reply(text.into())));
+            assert_eq!(replies.feed(format!("-{text}\r\n").as_bytes()), Err(ReplyError::Reply(text.into())));
         }
     }
 }

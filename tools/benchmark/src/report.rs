@@ -1,8 +1,8 @@
 //! Formats results like `redis-benchmark`.
 
-use crate::latency::{DistributionRow, Latencies};
+use crate::latency::{DistributionRow, LatencyHistogram};
 use crate::load::RequestTotals;
-use crate::options::{Format, Options};
+use crate::options::{BenchmarkOptions, OutputFormat};
 use crate::topology::Master;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
@@ -11,31 +11,33 @@ pub(crate) const CSV_HEAD: &str = "\"test\",\"rps\",\"avg_latency_ms\",\"min_lat
                             \"p95_latency_ms\",\"p99_latency_ms\",\"max_latency_ms\"\n";
 
 /// The result of a test.
-pub(crate) struct Measurement {
+pub(crate) struct TestMeasurement {
     pub requests: u64,
     pub elapsed: Duration,
-    pub latencies: Latencies,
+    pub latencies: LatencyHistogram,
 }
 
-pub(crate) struct Report<'a> {
+pub(crate) struct TestReport<'a> {
     pub title: &'a str,
     pub payload_bytes: usize,
-    pub options: &'a Options,
+    pub options: &'a BenchmarkOptions,
     pub masters: &'a [Master],
-    pub measurement: Measurement,
+    pub measurement: TestMeasurement,
 }
 
-impl Display for Report<'_> {
+impl Display for TestReport<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let rate = per_second(self.measurement.requests, self.measurement.elapsed);
         let summary @ [_, _, p50, ..] = summary_ms(&self.measurement.latencies);
         match self.options.format {
-            Format::Quiet => writeln!(f, "{}: {rate:.2} requests per second, p50={p50:.3} msec", self.title),
-            Format::Csv => {
+            OutputFormat::Quiet => {
+                writeln!(f, "{}: {rate:.2} requests per second, p50={p50:.3} msec", self.title)
+            }
+            OutputFormat::Csv => {
                 let latencies = summary.map(|ms| format!("\"{ms:.3}\"")).join(",");
                 writeln!(f, "\"{}\",\"{rate:.2}\",{latencies}", self.title.replace('"', "\"\""))
             }
-            Format::Full => {
+            OutputFormat::Full => {
                 self.write_conditions(f)?;
                 write_steps(
                     f,
@@ -56,9 +58,9 @@ impl Display for Report<'_> {
     }
 }
 
-impl Report<'_> {
+impl TestReport<'_> {
     fn write_conditions(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Measurement { requests, elapsed, .. } = self.measurement;
+        let TestMeasurement { requests, elapsed, .. } = self.measurement;
         writeln!(f, "====== {} ======", self.title)?;
         writeln!(f, "  {requests} requests completed in {:.2} seconds", elapsed.as_secs_f64())?;
         writeln!(f, "  {} parallel clients", self.options.clients)?;
@@ -95,7 +97,7 @@ fn write_steps(f: &mut Formatter<'_>, heading: &str, steps: Vec<DistributionRow>
 }
 
 /// Returns the mean, minimum, p50, p95, p99 and maximum latencies.
-fn summary_ms(latencies: &Latencies) -> [f64; 6] {
+fn summary_ms(latencies: &LatencyHistogram) -> [f64; 6] {
     let [p50, p95, p99] = [50.0, 95.0, 99.0].map(|percent| latencies.percentile_us(percent) as f64);
     [latencies.mean_us(), latencies.min_us() as f64, p50, p95, p99, latencies.max_us() as f64]
         .map(|us| us / 1000.0)
@@ -103,14 +105,14 @@ fn summary_ms(latencies: &Latencies) -> [f64; 6] {
 
 /// A snapshot of a running test's progress.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Sample {
+pub(crate) struct ProgressSample {
     pub elapsed: Duration,
     pub tally: RequestTotals,
 }
 
-impl Sample {
+impl ProgressSample {
     /// Returns the requests per second and the mean latency in milliseconds for the interval since `earlier`.
-    fn since(self, earlier: Sample) -> (f64, f64) {
+    fn since(self, earlier: ProgressSample) -> (f64, f64) {
         let requests = self.tally.requests - earlier.tally.requests;
         let sum_us = self.tally.latency_sum_us.wrapping_sub(earlier.tally.latency_sum_us);
         (
@@ -120,9 +122,9 @@ impl Sample {
     }
 }
 
-pub(crate) fn progress(title: &str, previous: Sample, current: Sample) -> String {
+pub(crate) fn progress(title: &str, previous: ProgressSample, current: ProgressSample) -> String {
     let ((rate, ms), (overall_rate, overall_ms)) =
-        (current.since(previous), current.since(Sample::default()));
+        (current.since(previous), current.since(ProgressSample::default()));
     format!("{title}: rps={rate:.1} (overall: {overall_rate:.1}) avg_msec={ms:.3} (overall: {overall_ms:.3})")
 }
 
@@ -134,21 +136,21 @@ fn per_second(requests: u64, time: Duration) -> f64 {
 mod tests {
     use super::*;
 
-    fn report(format: Format) -> String {
-        let mut latencies = Latencies::new(3);
+    fn report(format: OutputFormat) -> String {
+        let mut latencies = LatencyHistogram::new(3);
         for (us, count) in [(203, 1), (510, 5), (620, 2), (2050, 1), (3500, 1)] {
             latencies.record(us, count);
         }
-        let measurement = Measurement { requests: 10, elapsed: Duration::from_millis(40), latencies };
-        let options = &Options { format, ..Options::default() };
-        Report { title: "echo \"a\"", payload_bytes: 3, options, masters: &[], measurement }.to_string()
+        let measurement = TestMeasurement { requests: 10, elapsed: Duration::from_millis(40), latencies };
+        let options = &BenchmarkOptions { format, ..BenchmarkOptions::default() };
+        TestReport { title: "echo \"a\"", payload_bytes: 3, options, masters: &[], measurement }.to_string()
     }
 
     #[test]
     fn the_short_formats_have_one_line() {
-        assert_eq!(report(Format::Quiet), "echo \"a\": 250.00 requests per second, p50=0.511 msec\n");
+        assert_eq!(report(OutputFormat::Quiet), "echo \"a\": 250.00 requests per second, p50=0.511 msec\n");
         let row = r#""echo ""a""","250.00","0.954","0.200","0.511","3.503","3.503","3.503""#;
-        assert_eq!(report(Format::Csv), format!("{row}\n"));
+        assert_eq!(report(OutputFormat::Csv), format!("{row}\n"));
     }
 
     #[test]
@@ -176,12 +178,12 @@ Summary:
           avg       min       p50       p95       p99       max
         0.954     0.200     0.511     3.503     3.503     3.503
 ";
-        assert_eq!(report(Format::Full).split_once("\n\n").unwrap().1, expected);
+        assert_eq!(report(OutputFormat::Full).split_once("\n\n").unwrap().1, expected);
     }
 
     #[test]
     fn progress_shows_the_last_interval_and_the_whole_test() {
-        let sample = |ms, requests, latency_sum_us| Sample {
+        let sample = |ms, requests, latency_sum_us| ProgressSample {
             elapsed: Duration::from_millis(ms),
             tally: RequestTotals { requests, latency_sum_us },
         };

@@ -1,7 +1,7 @@
 //! A non-blocking socket. Connecting is also non-blocking, because `-k 0` opens many connections concurrently.
 
-use crate::node::Node;
-use client::{Endpoint, Tls};
+use crate::node::TargetNode;
+use client::{Endpoint, TlsClientConfig};
 use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token};
@@ -31,19 +31,19 @@ impl Socket for UnixStream {
     }
 }
 
-pub(crate) struct Stream {
+pub(crate) struct MaybeTlsStream {
     socket: Box<dyn Socket>,
     tls: Option<Box<TlsSession>>,
 }
 
-impl Stream {
-    /// Begins to connect. The stream is usable when [`Stream::establish`] returns true.
+impl MaybeTlsStream {
+    /// Begins to connect. The stream is usable when [`MaybeTlsStream::establish`] returns true.
     pub(crate) fn open(
-        node: &Node,
-        tls: Option<&Tls>,
+        node: &TargetNode,
+        tls: Option<&TlsClientConfig>,
         registry: &Registry,
         token: Token,
-    ) -> io::Result<Stream> {
+    ) -> io::Result<MaybeTlsStream> {
         let (mut socket, host): (Box<dyn Socket>, &str) = match &node.endpoint {
             Endpoint::Tcp(address) => {
                 let ip = node.ip.ok_or(ErrorKind::NotConnected)?;
@@ -61,7 +61,7 @@ impl Stream {
             }
         };
         registry.register(&mut *socket, token, Interest::READABLE | Interest::WRITABLE)?;
-        Ok(Stream { socket, tls: tls.map(|tls| tls.session(host).map(Box::new)).transpose()? })
+        Ok(MaybeTlsStream { socket, tls: tls.map(|tls| tls.session(host).map(Box::new)).transpose()? })
     }
 
     /// Advances the connection attempt. Returns true once the socket is connected and any TLS handshake is complete.
@@ -99,7 +99,7 @@ impl Stream {
     }
 }
 
-impl Drop for Stream {
+impl Drop for MaybeTlsStream {
     /// Shuts down the TLS session cleanly, so that the server does not log an error.
     fn drop(&mut self) {
         if let Some(session) = &mut self.tls {

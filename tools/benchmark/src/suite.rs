@@ -1,24 +1,24 @@
 //! The built-in tests, and custom tests for commands specified on the command line.
 
-use crate::options::Options;
+use crate::options::BenchmarkOptions;
 use protocol::reply::write_command;
 
 /// An encoded request to benchmark, with its title in the report.
-pub(crate) struct Test {
+pub(crate) struct BenchmarkTest {
     pub title: String,
     pub request: Vec<u8>,
     /// The size shown as "bytes payload" in the report.
     pub payload_bytes: usize,
 }
 
-impl Test {
+impl BenchmarkTest {
     /// Builds a test for the user's command. `last_argument`, which `-x` reads from stdin, is left out of the title.
-    pub(crate) fn custom(command: &[Vec<u8>], last_argument: Option<&[u8]>) -> Test {
+    pub(crate) fn custom(command: &[Vec<u8>], last_argument: Option<&[u8]>) -> BenchmarkTest {
         let arguments: Vec<&[u8]> = command.iter().map(Vec::as_slice).chain(last_argument).collect();
         let mut request = Vec::new();
         write_command(&mut request, arguments.into_iter());
         let title = String::from_utf8_lossy(&command.join(&b' ')).into_owned();
-        Test { title, payload_bytes: request.len(), request }
+        BenchmarkTest { title, payload_bytes: request.len(), request }
     }
 }
 
@@ -27,10 +27,10 @@ pub(crate) struct BuiltInTest {
     title: &'static str,
     /// The names that select this test with `-t`.
     names: &'static [&'static str],
-    request: Request,
+    request: BuiltInRequest,
 }
 
-enum Request {
+enum BuiltInRequest {
     /// A literal inline request.
     Inline(&'static str),
     /// A command, its arguments, and how many times to repeat the arguments. `:{tag}` is omitted outside a cluster.
@@ -48,7 +48,7 @@ const fn test(
     command: &'static str,
     arguments: &'static str,
 ) -> BuiltInTest {
-    BuiltInTest { title, names, request: Request::Command(command, arguments, 1) }
+    BuiltInTest { title, names, request: BuiltInRequest::Command(command, arguments, 1) }
 }
 
 const LRANGE_NAMES: &[&str] = &["lrange", "lrange_100", "lrange_300", "lrange_500", "lrange_600"];
@@ -57,7 +57,7 @@ const BUILT_IN: &[BuiltInTest] = &[
     BuiltInTest {
         title: "PING_INLINE",
         names: &["ping", "ping_inline"],
-        request: Request::Inline("PING\r\n"),
+        request: BuiltInRequest::Inline("PING\r\n"),
     },
     test("PING_MBULK", &["ping", "ping_mbulk"], "PING", ""),
     test("SET", &["set"], "SET", "key:{tag}:__rand_int__ <value>"),
@@ -80,7 +80,7 @@ const BUILT_IN: &[BuiltInTest] = &[
     BuiltInTest {
         title: "MSET (10 keys)",
         names: &["mset"],
-        request: Request::Command("MSET", "key:{tag}:__rand_int__ <value>", 10),
+        request: BuiltInRequest::Command("MSET", "key:{tag}:__rand_int__ <value>", 10),
     },
     test("XADD", &["xadd"], "XADD", "mystream:{tag} * myfield <value>"),
 ];
@@ -101,11 +101,11 @@ impl BuiltInTest {
         self.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 
-    pub(crate) fn build(&self, options: &Options, value: &[u8]) -> Test {
+    pub(crate) fn build(&self, options: &BenchmarkOptions, value: &[u8]) -> BenchmarkTest {
         let mut request = Vec::new();
         match self.request {
-            Request::Inline(text) => request.extend_from_slice(text.as_bytes()),
-            Request::Command(command, arguments, times) => {
+            BuiltInRequest::Inline(text) => request.extend_from_slice(text.as_bytes()),
+            BuiltInRequest::Command(command, arguments, times) => {
                 let line = format!("{command}{}", format!(" {arguments}").repeat(times))
                     .replace(SCORE, if options.keyspace.is_some() { "__rand_int__" } else { "0" })
                     .replace(":{tag}", if options.is_cluster { ":{tag}" } else { "" });
@@ -114,7 +114,7 @@ impl BuiltInTest {
                 write_command(&mut request, words.into_iter());
             }
         }
-        Test { title: self.title.to_owned(), request, payload_bytes: value.len() }
+        BenchmarkTest { title: self.title.to_owned(), request, payload_bytes: value.len() }
     }
 }
 

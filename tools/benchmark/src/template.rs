@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 use memchr::memmem;
-use protocol::tags::Tag;
+use protocol::tags::PaddedHashTag;
 
 /// A placeholder for a random number, which is zero-padded to the placeholder's width.
 const RANDOM: &[u8] = b"__rand_int__";
@@ -12,39 +12,39 @@ const TAG: &[u8] = b"{tag}";
 pub(crate) const MAX_KEYSPACE: u64 = 1_000_000_000_000;
 
 /// The values of `__rand_int__` in a batch.
-pub(crate) enum NumberSource {
+pub(crate) enum RandIntSource {
     Random(Rng),
     /// The next number, before it is reduced modulo the keyspace size.
     Sequential(u64),
 }
 
-impl NumberSource {
+impl RandIntSource {
     fn next_below(&mut self, end: u64) -> u64 {
         match self {
-            NumberSource::Random(rng) => rng.u64(..end),
-            NumberSource::Sequential(next) => std::mem::replace(next, next.wrapping_add(1)) % end,
+            RandIntSource::Random(rng) => rng.u64(..end),
+            RandIntSource::Sequential(next) => std::mem::replace(next, next.wrapping_add(1)) % end,
         }
     }
 }
 
 /// One request in RESP, with the offsets of its placeholders.
-pub(crate) struct Template {
+pub(crate) struct RequestTemplate {
     request: Vec<u8>,
     keyspace: u64,
     numbers: Vec<usize>,
     tags: Vec<usize>,
 }
 
-impl Template {
+impl RequestTemplate {
     /// Finds the placeholders in `request`. `__rand_int__` is recognized only if `keyspace` is set, and `{tag}` only in
     /// cluster mode.
-    pub(crate) fn new(request: Vec<u8>, keyspace: Option<u64>, is_cluster: bool) -> Template {
+    pub(crate) fn new(request: Vec<u8>, keyspace: Option<u64>, is_cluster: bool) -> RequestTemplate {
         let find = |placeholder, is_wanted: bool| {
             if is_wanted { memmem::find_iter(&request, placeholder).collect() } else { Vec::new() }
         };
         let numbers = find(RANDOM, keyspace.is_some());
         let tags = find(TAG, is_cluster);
-        Template { request, keyspace: keyspace.unwrap_or(0).clamp(1, MAX_KEYSPACE), numbers, tags }
+        RequestTemplate { request, keyspace: keyspace.unwrap_or(0).clamp(1, MAX_KEYSPACE), numbers, tags }
     }
 
     pub(crate) fn request(&self) -> &[u8] {
@@ -64,7 +64,7 @@ impl Template {
     }
 
     /// Writes new numbers and `tag` into `batch`, which consists of copies of the request.
-    pub(crate) fn fill(&self, batch: &mut [u8], mut numbers: NumberSource, tag: Tag) {
+    pub(crate) fn fill(&self, batch: &mut [u8], mut numbers: RandIntSource, tag: PaddedHashTag) {
         for request in batch.chunks_exact_mut(self.request.len()) {
             for &at in &self.numbers {
                 write_digits(&mut request[at..at + RANDOM.len()], numbers.next_below(self.keyspace));
@@ -89,9 +89,9 @@ mod tests {
 
     fn filled(request: &str, keyspace: Option<u64>, is_cluster: bool) -> String {
         let mut batch = request.repeat(2).into_bytes();
-        Template::new(request.into(), keyspace, is_cluster).fill(
+        RequestTemplate::new(request.into(), keyspace, is_cluster).fill(
             &mut batch,
-            NumberSource::Random(Rng::with_seed(1)),
+            RandIntSource::Random(Rng::with_seed(1)),
             *b"Qi}",
         );
         String::from_utf8(batch).unwrap()

@@ -1,10 +1,10 @@
 //! The servers under test: a single server, or a cluster's masters and their slots.
 
 use crate::error::{Error, name};
-use crate::node::{self, Node};
+use crate::node::{self, TargetNode};
 use arc_swap::ArcSwap;
-use client::topology::View;
-use client::{Address, Auth, Endpoint};
+use client::topology::TopologyView;
+use client::{Address, ConnectConfig, Endpoint};
 use parking_lot::Mutex;
 use protocol::{SLOT_COUNT, Slot};
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use std::sync::Arc;
 pub(crate) struct Master {
     /// The cluster node ID. Empty for a standalone server.
     pub id: String,
-    pub node: Arc<Node>,
+    pub node: Arc<TargetNode>,
     /// The master's slots. Empty if and only if it is not in a cluster.
     pub slots: Vec<Slot>,
 }
 
 /// A shared list of masters. Never empty.
-pub(crate) type Masters = Arc<Vec<Master>>;
+pub(crate) type SharedMasterList = Arc<Vec<Master>>;
 
 /// The list of masters, shared by all threads.
 pub(crate) struct Topology {
@@ -28,13 +28,16 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    pub(crate) fn standalone(node: Node) -> Topology {
+    pub(crate) fn standalone(node: TargetNode) -> Topology {
         Topology::new(vec![Master { id: String::new(), node: Arc::new(node), slots: Vec::new() }])
     }
 
     /// Discovers a cluster's masters through the node `entry`. Also returns the addresses of masters that are skipped
     /// because they have no slots.
-    pub(crate) fn of_cluster(entry: &Endpoint, auth: &Auth) -> Result<(Topology, Vec<String>), Error> {
+    pub(crate) fn of_cluster(
+        entry: &Endpoint,
+        auth: &ConnectConfig,
+    ) -> Result<(Topology, Vec<String>), Error> {
         let (empty, listed): (Vec<_>, Vec<_>) =
             list_masters(entry, auth)?.into_iter().partition(ListedMaster::is_empty);
         let masters = visit(listed, &[], auth)?;
@@ -45,13 +48,18 @@ impl Topology {
         Topology { masters: ArcSwap::from_pointee(masters), refreshing: Mutex::new(()) }
     }
 
-    pub(crate) fn masters(&self) -> Masters {
+    pub(crate) fn masters(&self) -> SharedMasterList {
         self.masters.load_full()
     }
 
     /// Reloads the list of masters from `node`, unless another thread has already replaced `known`. Returns whether
     /// this call changed the list.
-    pub(crate) fn refresh(&self, known: &Masters, node: &Node, auth: &Auth) -> Result<bool, Error> {
+    pub(crate) fn refresh(
+        &self,
+        known: &SharedMasterList,
+        node: &TargetNode,
+        auth: &ConnectConfig,
+    ) -> Result<bool, Error> {
         let _only_thread = self.refreshing.lock();
         if !Arc::ptr_eq(known, &self.masters()) {
             return Ok(false);
@@ -73,14 +81,14 @@ impl Topology {
 }
 
 /// Builds the list of masters, connecting to those that are not already `known`.
-fn visit(listed: Vec<ListedMaster>, known: &[Master], auth: &Auth) -> Result<Vec<Master>, Error> {
+fn visit(listed: Vec<ListedMaster>, known: &[Master], auth: &ConnectConfig) -> Result<Vec<Master>, Error> {
     if listed.is_empty() {
         return Err(Error::NoMasters);
     }
     let master = |ListedMaster { id, endpoint, slots }| {
         let node = match known.iter().find(|old| old.id == id) {
             Some(old) => old.node.clone(),
-            None => Arc::new(Node::visit(&endpoint, auth)?),
+            None => Arc::new(TargetNode::visit(&endpoint, auth)?),
         };
         Ok(Master { id, node, slots })
     };
@@ -101,7 +109,7 @@ impl ListedMaster {
     }
 }
 
-fn list_masters(node: &Endpoint, auth: &Auth) -> Result<Vec<ListedMaster>, Error> {
+fn list_masters(node: &Endpoint, auth: &ConnectConfig) -> Result<Vec<ListedMaster>, Error> {
     let failed = |reason| Error::Cluster(node.clone(), reason);
     let reply =
         node::log_in(node, auth)?.call(&["CLUSTER", "NODES"]).map_err(|error| failed(error.to_string()))?;
@@ -114,7 +122,7 @@ fn list_masters(node: &Endpoint, auth: &Auth) -> Result<Vec<ListedMaster>, Error
 /// Parses the masters from the CLUSTER NODES reply sent by `from`, preserving their order.
 fn parse_masters(text: &str, from: &Endpoint) -> Option<Vec<ListedMaster>> {
     // Leave missing hosts empty instead of defaulting to `from`, which can be a Unix socket.
-    let mut nodes = View::parse(text, &Address::default())?.nodes;
+    let mut nodes = TopologyView::parse(text, &Address::default())?.nodes;
     nodes.retain(|node| node.is_master());
     nodes.sort_by_key(|node| node.position);
     if nodes.iter().map(|node| node.slot_count()).sum::<usize>() > SLOT_COUNT {

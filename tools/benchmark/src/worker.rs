@@ -6,14 +6,14 @@
 use crate::clock;
 use crate::connection::{BatchResult, Connection, ReadyReason};
 use crate::error::Error;
-use crate::latency::Latencies;
-use crate::load::{Batch, Workload};
-use crate::node::Node;
+use crate::latency::LatencyHistogram;
+use crate::load::{RequestRange, Workload};
+use crate::node::TargetNode;
 use crate::output;
-use crate::topology::{Master, Masters, Topology};
+use crate::topology::{Master, SharedMasterList, Topology};
 use fastrand::Rng;
 use mio::{Events, Poll, Token};
-use protocol::tags::{self, Tag};
+use protocol::tags::{self, PaddedHashTag};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ const DELAY_MAX: Duration = Duration::from_millis(20);
 
 /// The clients assigned to a thread, by index: `first`, `first + step` and so on.
 #[derive(Clone, Copy)]
-pub(crate) struct ClientShare {
+pub(crate) struct ClientAssignment {
     pub first: usize,
     pub step: usize,
 }
@@ -41,8 +41,8 @@ pub(crate) struct Worker<'a> {
     load: &'a Workload,
     topology: &'a Topology,
     /// The masters as of the start of this loop iteration.
-    masters: Masters,
-    share: ClientShare,
+    masters: SharedMasterList,
+    share: ClientAssignment,
     poll: Poll,
     events: Events,
     read_buffer: Vec<u8>,
@@ -55,20 +55,20 @@ pub(crate) struct Worker<'a> {
     /// The number of batches awaiting replies.
     in_flight: usize,
     /// Requests to resend after a redirect or another retryable cluster error.
-    retries: Vec<Batch>,
+    retries: Vec<RequestRange>,
     /// A retryable error from this loop iteration, and the node that sent it.
-    refusal: Option<(Arc<Node>, Vec<u8>)>,
+    refusal: Option<(Arc<TargetNode>, Vec<u8>)>,
     /// The time of the first refusal after the last success.
     refused_since: Option<Instant>,
     slot_rng: Rng,
-    latencies: Latencies,
+    latencies: LatencyHistogram,
 }
 
 impl<'a> Worker<'a> {
     pub(crate) fn new(
         load: &'a Workload,
         topology: &'a Topology,
-        share: ClientShare,
+        share: ClientAssignment,
     ) -> Result<Worker<'a>, Error> {
         Ok(Worker {
             load,
@@ -86,7 +86,7 @@ impl<'a> Worker<'a> {
             refusal: None,
             refused_since: None,
             slot_rng: load.rng(share.first as u64).fork(),
-            latencies: Latencies::new(load.options.precision),
+            latencies: LatencyHistogram::new(load.options.precision),
         })
     }
 
@@ -123,7 +123,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    pub(crate) fn into_latencies(self) -> Latencies {
+    pub(crate) fn into_latencies(self) -> LatencyHistogram {
         self.latencies
     }
 
@@ -170,9 +170,9 @@ impl<'a> Worker<'a> {
         pace.take_turn().err().map(|delay| delay.min(DELAY_MAX))
     }
 
-    fn random_tag(&mut self, index: usize) -> Tag {
+    fn random_tag(&mut self, index: usize) -> PaddedHashTag {
         if !self.load.template.has_tags() {
-            return Tag::default();
+            return PaddedHashTag::default();
         }
         let nth = self.slot_rng.usize(..self.master_of(index).slots.len());
         tags::of(self.master_of(index).slots[nth])

@@ -4,11 +4,11 @@
 
 use crate::clock;
 use crate::error::Error;
-use crate::latency::Latencies;
+use crate::latency::LatencyHistogram;
 use crate::load::Workload;
-use crate::report::{Measurement, Sample};
+use crate::report::{ProgressSample, TestMeasurement};
 use crate::topology::Topology;
-use crate::worker::{ClientShare, Worker};
+use crate::worker::{ClientAssignment, Worker};
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
@@ -20,24 +20,24 @@ use std::time::{Duration, Instant};
 const TICK: Duration = Duration::from_millis(250);
 
 /// A message from a worker to the main thread.
-enum Message {
+enum WorkerMessage {
     Connected { clients: usize },
-    Finished { latencies: Latencies, at: Instant },
+    Finished { latencies: LatencyHistogram, at: Instant },
 }
 
-pub(crate) struct Workers {
+pub(crate) struct WorkerPool {
     load: Arc<Workload>,
     topology: Arc<Topology>,
-    messages: Receiver<Result<Message, Error>>,
+    messages: Receiver<Result<WorkerMessage, Error>>,
     /// One channel per worker, used to tell it to start sending requests.
     starts: Vec<Sender<()>>,
     /// The number of completed requests, and when that number last changed or the servers were last found alive.
     last_progress: (u64, Instant),
 }
 
-impl Workers {
+impl WorkerPool {
     /// Spawns the worker threads, which open their connections and then wait for the start signal.
-    pub(crate) fn spawn(load: Workload, topology: Arc<Topology>) -> Result<Workers, Error> {
+    pub(crate) fn spawn(load: Workload, topology: Arc<Topology>) -> Result<WorkerPool, Error> {
         let (load, (sender, messages), mut starts) = (Arc::new(load), mpsc::channel(), Vec::new());
         let count = load.options.threads.clamp(1, load.options.clients);
         for first in 0..count {
@@ -46,7 +46,7 @@ impl Workers {
             let sender = sender.clone();
             let (start, started) = mpsc::channel();
             let body = move || {
-                let worker = Worker::new(&load, &topology, ClientShare { first, step: count });
+                let worker = Worker::new(&load, &topology, ClientAssignment { first, step: count });
                 let result = worker.and_then(|worker| work(worker, load.options.is_idle, &sender, &started));
                 // Ignore send errors: the main thread may already have ended the test.
                 let _ = sender.send(result);
@@ -54,14 +54,14 @@ impl Workers {
             thread::Builder::new().name(format!("load-{first}")).spawn(body).map_err(Error::System)?;
             starts.push(start);
         }
-        Ok(Workers { load, topology, messages, starts, last_progress: (0, clock::now()) })
+        Ok(WorkerPool { load, topology, messages, starts, last_progress: (0, clock::now()) })
     }
 
     /// Waits until a connection fails. Calls `show` regularly with the number of connections.
     pub(crate) fn idle(self, mut show: impl FnMut(usize) -> Result<(), Error>) -> Result<Infallible, Error> {
         let mut connected = 0;
         loop {
-            if let Some(Message::Connected { clients }) = self.next_message(TICK)? {
+            if let Some(WorkerMessage::Connected { clients }) = self.next_message(TICK)? {
                 connected += clients;
             }
             show(connected)?;
@@ -72,13 +72,13 @@ impl Workers {
     /// current samples.
     pub(crate) fn measure(
         mut self,
-        mut show: impl FnMut(Sample, Sample) -> Result<(), Error>,
-    ) -> Result<Measurement, Error> {
+        mut show: impl FnMut(ProgressSample, ProgressSample) -> Result<(), Error>,
+    ) -> Result<TestMeasurement, Error> {
         self.wait_until_connected()?;
-        let mut previous = Sample::default();
+        let mut previous = ProgressSample::default();
         show(previous, previous)?;
         let began = clock::now();
-        let mut latencies = Latencies::new(self.load.options.precision);
+        let mut latencies = LatencyHistogram::new(self.load.options.precision);
         let mut ended = began;
         let mut running = self.starts.len();
         for start in &self.starts {
@@ -89,13 +89,13 @@ impl Workers {
             let end = self.load.options.duration.filter(|&end| end > previous.elapsed);
             let next_tick = began + (previous.elapsed + TICK).min(end.unwrap_or(Duration::MAX));
             match self.next_message(next_tick.saturating_duration_since(clock::now()))? {
-                Some(Message::Finished { latencies: part, at }) => {
+                Some(WorkerMessage::Finished { latencies: part, at }) => {
                     latencies.add(&part);
                     ended = ended.max(at);
                     running -= 1;
                 }
                 _ => {
-                    let current = Sample { elapsed: clock::now() - began, tally: self.load.tally() };
+                    let current = ProgressSample { elapsed: clock::now() - began, tally: self.load.tally() };
                     if self.load.options.duration.is_some_and(|duration| current.elapsed >= duration) {
                         self.load.stop();
                     }
@@ -104,7 +104,7 @@ impl Workers {
                 }
             }
         }
-        Ok(Measurement { requests: self.load.tally().requests, elapsed: ended - began, latencies })
+        Ok(TestMeasurement { requests: self.load.tally().requests, elapsed: ended - began, latencies })
     }
 
     fn wait_until_connected(&mut self) -> Result<(), Error> {
@@ -116,7 +116,7 @@ impl Workers {
         Ok(())
     }
 
-    fn next_message(&self, timeout: Duration) -> Result<Option<Message>, Error> {
+    fn next_message(&self, timeout: Duration) -> Result<Option<WorkerMessage>, Error> {
         match self.messages.recv_timeout(timeout) {
             Ok(message) => message.map(Some),
             Err(RecvTimeoutError::Timeout) => Ok(None),
@@ -151,36 +151,40 @@ impl Workers {
 fn work(
     mut worker: Worker<'_>,
     is_idle: bool,
-    messages: &Sender<Result<Message, Error>>,
+    messages: &Sender<Result<WorkerMessage, Error>>,
     started: &Receiver<()>,
-) -> Result<Message, Error> {
-    let _ = messages.send(Ok(Message::Connected { clients: worker.connect()? }));
+) -> Result<WorkerMessage, Error> {
+    let _ = messages.send(Ok(WorkerMessage::Connected { clients: worker.connect()? }));
     if is_idle {
         return Err(worker.idle());
     }
     started.recv().map_err(|ended| Error::System(io::Error::other(ended)))?;
     worker.run()?;
-    Ok(Message::Finished { at: clock::now(), latencies: worker.into_latencies() })
+    Ok(WorkerMessage::Finished { at: clock::now(), latencies: worker.into_latencies() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::Node;
-    use crate::options::Options;
+    use crate::node::TargetNode;
+    use crate::options::BenchmarkOptions;
     use client::{Address, Endpoint};
     use std::io::{BufRead, BufReader, Write};
     use std::net::{Ipv4Addr, TcpListener};
 
     /// Sends one request to `listener`, with a stall limit that is over at once.
-    fn measure(listener: &TcpListener, ping_timeout: Duration) -> Result<Measurement, Error> {
+    fn measure(listener: &TcpListener, ping_timeout: Duration) -> Result<TestMeasurement, Error> {
         let endpoint = Endpoint::Tcp(Address::local(listener.local_addr().unwrap().port()));
-        let mut options =
-            Options { clients: 1, requests: 1, stall_limit: Duration::ZERO, ..Options::default() };
+        let mut options = BenchmarkOptions {
+            clients: 1,
+            requests: 1,
+            stall_limit: Duration::ZERO,
+            ..BenchmarkOptions::default()
+        };
         options.auth.socket.timeouts.io = Some(ping_timeout);
-        let node = Node { endpoint, ip: Some(Ipv4Addr::LOCALHOST.into()), persistence: None };
+        let node = TargetNode { endpoint, ip: Some(Ipv4Addr::LOCALHOST.into()), persistence: None };
         let load = Workload::new(Arc::new(options), b"BLPOP list 0\r\n".to_vec(), 0)?;
-        Workers::spawn(load, Arc::new(Topology::standalone(node)))?.measure(|_, _| Ok(()))
+        WorkerPool::spawn(load, Arc::new(Topology::standalone(node)))?.measure(|_, _| Ok(()))
     }
 
     #[test]

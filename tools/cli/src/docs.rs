@@ -3,12 +3,12 @@
 mod syntax;
 mod help;
 
-use crate::link::Link;
+use crate::link::ServerConnection;
 use crate::output::escape::harmless_line;
 use crate::words::{self, starts_with};
-use protocol::{Decoder, Limits, Value};
+use protocol::{DecodeLimits, Decoder, Value};
 use std::collections::BTreeSet;
-use syntax::{Argument, Kind};
+use syntax::{ArgumentKind, ArgumentSpec};
 
 pub(crate) use help::{check_hints, print_overview};
 
@@ -34,34 +34,35 @@ impl EmbedderConfig {
 /// The documentation for all commands and subcommands, sorted by name. The text contains no control characters, so it
 /// is safe to print.
 #[derive(Default)]
-pub(crate) struct Docs {
-    commands: Vec<Command>,
+pub(crate) struct CommandDocTable {
+    commands: Vec<CommandDoc>,
 }
 
-struct Command {
+struct CommandDoc {
     /// The full name in uppercase, such as "CLIENT LIST".
     name: String,
     summary: String,
     since: Option<String>,
     group: String,
-    arguments: Vec<Argument>,
+    arguments: Vec<ArgumentSpec>,
 }
 
-impl Docs {
+impl CommandDocTable {
     /// Loads the documentation from the server if possible, or else the built-in copy. Closes the connection on an IO
     /// error.
-    pub(crate) fn load(link: &mut Link, builtin: EmbedderConfig) -> Docs {
+    pub(crate) fn load(link: &mut ServerConnection, builtin: EmbedderConfig) -> CommandDocTable {
         let can_ask = link.state.transaction.is_none() && !link.state.is_subscribed();
         let reply =
             link.connection().ok().filter(|_| can_ask).map(|server| server.call(&["COMMAND", "DOCS"]));
-        let mut docs = Docs::default();
+        let mut docs = CommandDocTable::default();
         match reply {
             Some(Ok(reply)) => docs.add(&reply),
             Some(Err(_)) => link.close(),
             None => {}
         }
         if docs.commands.is_empty()
-            && let Ok(Some(reply)) = Decoder::new(Limits::CLIENT).decode(&mut &(builtin.command_docs)()[..])
+            && let Ok(Some(reply)) =
+                Decoder::new(DecodeLimits::CLIENT).decode(&mut &(builtin.command_docs)()[..])
         {
             docs.add(&reply);
         }
@@ -73,7 +74,7 @@ impl Docs {
     fn add(&mut self, map: &Value) {
         for pair in map.items().chunks_exact(2) {
             let (Some(name), description) = (pair[0].bytes(), &pair[1]) else { continue };
-            self.commands.push(Command {
+            self.commands.push(CommandDoc {
                 name: harmless_line(&name.to_ascii_uppercase()).replace('|', " "),
                 summary: text(description, "summary").unwrap_or_default(),
                 since: text(description, "since"),
@@ -123,22 +124,22 @@ fn text(map: &Value, name: &str) -> Option<String> {
     field(map, name).bytes().map(harmless_line)
 }
 
-fn arguments(description: &Value) -> Vec<Argument> {
+fn arguments(description: &Value) -> Vec<ArgumentSpec> {
     field(description, "arguments").items().iter().map(argument).collect()
 }
 
-fn argument(description: &Value) -> Argument {
+fn argument(description: &Value) -> ArgumentSpec {
     let has = |flag: &str| field(description, "flags").items().iter().any(|given| given.text() == flag);
-    Argument {
+    ArgumentSpec {
         name: text(description, "display_text").or_else(|| text(description, "name")).unwrap_or_default(),
         token: text(description, "token"),
         kind: match field(description, "type").text().as_str() {
-            "integer" | "unix-time" => Kind::Integer,
-            "double" => Kind::Double,
-            "pure-token" => Kind::Token,
-            "oneof" => Kind::OneOf(arguments(description)),
-            "block" => Kind::Block(arguments(description)),
-            _ => Kind::Text,
+            "integer" | "unix-time" => ArgumentKind::Integer,
+            "double" => ArgumentKind::Double,
+            "pure-token" => ArgumentKind::Token,
+            "oneof" => ArgumentKind::OneOf(arguments(description)),
+            "block" => ArgumentKind::Block(arguments(description)),
+            _ => ArgumentKind::Text,
         },
         is_optional: has("optional"),
         is_multiple: has("multiple"),

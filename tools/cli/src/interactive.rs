@@ -7,12 +7,12 @@ mod input;
 use crate::clock;
 use crate::error::{Error, Result};
 use crate::options::dotfile;
-use crate::output::Format;
+use crate::output::OutputFormat;
 use crate::output::escape::harmless_line;
-use crate::session::Session;
+use crate::session::CliSession;
 use crate::words::{self, is_any, leading_number};
 use client::{Address, Endpoint};
-use input::Input;
+use input::LineSource;
 use std::num::{IntErrorKind, ParseIntError};
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub(crate) enum ExitReason {
 }
 
 pub(crate) struct Repl<'a, 'b> {
-    pub session: &'a mut Session<'b>,
-    input: Input,
+    pub session: &'a mut CliSession<'b>,
+    input: LineSource,
     can_restart: bool,
     /// The message of the last server or connection failure. Cleared on success.
     last_failure: Option<String>,
@@ -40,8 +40,8 @@ pub(crate) struct Repl<'a, 'b> {
 }
 
 impl<'a, 'b> Repl<'a, 'b> {
-    pub(crate) fn new(session: &'a mut Session<'b>, can_restart: bool) -> Result<Repl<'a, 'b>> {
-        let input = Input::open()?;
+    pub(crate) fn new(session: &'a mut CliSession<'b>, can_restart: bool) -> Result<Repl<'a, 'b>> {
+        let input = LineSource::open()?;
         session.become_interactive()?;
         let mut repl = Repl { session, input, can_restart, last_failure: None, has_lost_command: false };
         if repl.input.is_terminal() {
@@ -141,7 +141,9 @@ impl<'a, 'b> Repl<'a, 'b> {
         self.has_lost_command |= result.is_err();
         self.report_if_recoverable(result)?;
         let elapsed = clock::now() - start;
-        if elapsed >= SLOW && self.session.style().format == Format::Standard && !self.session.is_debugging()
+        if elapsed >= SLOW
+            && self.session.style().format == OutputFormat::Standard
+            && !self.session.is_debugging()
         {
             self.session.console.println(format!("({:.2}s)", elapsed.as_secs_f64()))?;
         }
@@ -193,7 +195,7 @@ impl<'a, 'b> Repl<'a, 'b> {
     }
 }
 
-fn prompt(session: &Session<'_>) -> String {
+fn prompt(session: &CliSession<'_>) -> String {
     let link = &session.link;
     if !link.is_connected() {
         return "not connected> ".to_owned();

@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const CONTEXT: &str = "Can't handle Ctrl-C";
 
 /// A stop flag for loops that end with a summary. The first Ctrl-C sets it, and the second exits the program.
-pub(crate) struct StopRequest(Arc<AtomicBool>);
+pub(crate) struct StopFlag(Arc<AtomicBool>);
 
-impl StopRequest {
-    pub(crate) fn install() -> Result<StopRequest> {
+impl StopFlag {
+    pub(crate) fn install() -> Result<StopFlag> {
         let is_made = Arc::new(AtomicBool::new(false));
         flag::register_conditional_default(SIGINT, is_made.clone()).map_err(Error::local(CONTEXT))?;
         flag::register(SIGINT, is_made.clone()).map_err(Error::local(CONTEXT))?;
-        Ok(StopRequest(is_made))
+        Ok(StopFlag(is_made))
     }
 
     pub(crate) fn is_made(&self) -> bool {
@@ -28,21 +28,21 @@ impl StopRequest {
 }
 
 /// The Ctrl-C handler for interactive mode. Ctrl-C exits the process with code 1 unless an [`InterruptGuard`] exists.
-pub(crate) struct Interrupt {
+pub(crate) struct InterruptHandler {
     ends_program: Arc<AtomicBool>,
     /// Receives a byte for each Ctrl-C.
     signals: UnixStream,
 }
 
-impl Interrupt {
-    pub(crate) fn install() -> Result<Interrupt> {
-        let install = || -> io::Result<Interrupt> {
+impl InterruptHandler {
+    pub(crate) fn install() -> Result<InterruptHandler> {
+        let install = || -> io::Result<InterruptHandler> {
             let ends_program = Arc::new(AtomicBool::new(true));
             let (signals, sender) = UnixStream::pair()?;
             signals.set_nonblocking(true)?;
             flag::register_conditional_shutdown(SIGINT, 1, ends_program.clone())?;
             low_level::pipe::register(SIGINT, sender)?;
-            Ok(Interrupt { ends_program, signals })
+            Ok(InterruptHandler { ends_program, signals })
         };
         install().map_err(Error::local(CONTEXT))
     }
@@ -54,7 +54,7 @@ impl Interrupt {
 }
 
 /// While this guard exists, Ctrl-C makes the guard's file descriptor readable instead of exiting the process.
-pub(crate) struct InterruptGuard<'a>(&'a Interrupt);
+pub(crate) struct InterruptGuard<'a>(&'a InterruptHandler);
 
 impl AsFd for InterruptGuard<'_> {
     fn as_fd(&self) -> BorrowedFd<'_> {

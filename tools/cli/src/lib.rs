@@ -1,6 +1,6 @@
 //! `balas cli`: a command-line client with the same options and output as `redis-cli`.
 //!
-//! Start at [`run()`], which parses the `Options` and picks a mode. A `Session` runs the user's commands over a `Link`.
+//! Start at [`run()`], which parses the `CliOptions` and picks a mode. A `CliSession` runs the user's commands over a `ServerConnection`.
 //!
 //! ```text
 //!  options ──▶ run ──┬──▶ interactive ──▶ session ──▶ link ──▶ client::Connection

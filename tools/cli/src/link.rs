@@ -2,9 +2,9 @@
 //! and client name.
 
 use crate::error::{Error, Result};
-use crate::options::{Protocol, ServerOptions};
+use crate::options::{ConnectionOptions, RespPreference};
 use crate::output::Console;
-use client::{Auth, ClientError, Connection, Endpoint, SocketOptions, Timeouts};
+use client::{ClientError, ConnectConfig, Connection, Endpoint, SocketOptions, Timeouts};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout};
 use protocol::Value;
@@ -19,21 +19,21 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(5))
     .with_retries(3);
 
-pub(crate) struct Link {
+pub(crate) struct ServerConnection {
     pub endpoint: Endpoint,
-    auth: Auth,
+    auth: ConnectConfig,
     /// The last successful AUTH command that the user typed. It overrides the command-line credentials.
     pub typed_login: Option<Vec<Vec<u8>>>,
     client_name: Option<Vec<u8>>,
     pub wanted_database: i64,
-    pub wanted_protocol: Protocol,
+    pub wanted_protocol: RespPreference,
     connection: Option<Connection>,
-    pub state: State,
+    pub state: ConnectionState,
 }
 
 /// The server-side state of the current connection.
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct ConnectionState {
     pub database: i64,
     pub is_resp3: bool,
     /// The database that was selected when MULTI ran, or `None` outside a transaction.
@@ -43,14 +43,14 @@ pub(crate) struct State {
     pub shard_channels: i64,
 }
 
-impl State {
+impl ConnectionState {
     pub(crate) fn is_subscribed(&self) -> bool {
         self.channels > 0 || self.shard_channels > 0
     }
 }
 
 /// Builds the credentials and socket options, loading any TLS certificates and keys.
-pub(crate) fn auth(server: &ServerOptions) -> Result<Auth> {
+pub(crate) fn auth(server: &ConnectionOptions) -> Result<ConnectConfig> {
     let socket = SocketOptions {
         reply_limit: None,
         tls: server.has_tls.then(|| server.tls.clone().load()).transpose()?,
@@ -58,12 +58,12 @@ pub(crate) fn auth(server: &ServerOptions) -> Result<Auth> {
         preferred_family: Some(server.family),
     };
     let user = server.user.clone().filter(|_| server.password.is_some());
-    Ok(Auth { user, password: server.password.clone(), socket, ..Auth::default() })
+    Ok(ConnectConfig { user, password: server.password.clone(), socket, ..ConnectConfig::default() })
 }
 
-impl Link {
-    pub(crate) fn new(server: &ServerOptions) -> Result<Link> {
-        Ok(Link {
+impl ServerConnection {
+    pub(crate) fn new(server: &ConnectionOptions) -> Result<ServerConnection> {
+        Ok(ServerConnection {
             endpoint: server.endpoint(),
             auth: auth(server)?,
             typed_login: None,
@@ -71,7 +71,7 @@ impl Link {
             wanted_database: server.database,
             wanted_protocol: server.protocol,
             connection: None,
-            state: State::default(),
+            state: ConnectionState::default(),
         })
     }
 
@@ -89,7 +89,7 @@ impl Link {
 
     pub(crate) fn close(&mut self) {
         self.connection = None;
-        self.state = State::default();
+        self.state = ConnectionState::default();
     }
 
     /// Opens a new connection, replacing any existing one. The new connection stays open even if the server rejects a
@@ -116,7 +116,7 @@ impl Link {
         started
     }
 
-    /// Like [`Link::connect`], but fails if the database cannot be selected.
+    /// Like [`ServerConnection::connect`], but fails if the database cannot be selected.
     pub(crate) fn connect_strictly(&mut self, console: &mut Console) -> Result {
         self.connect(console)?;
         if self.state.database == self.wanted_database { Ok(()) } else { Err(Error::Exit(1)) }
@@ -164,7 +164,7 @@ impl Link {
     }
 
     fn hello(&mut self, console: &mut Console) -> Result {
-        if self.wanted_protocol != Protocol::Resp2 {
+        if self.wanted_protocol != RespPreference::Resp2 {
             match self.connection()?.call(&["HELLO", "3"])?.error() {
                 Some(refusal) => console.warn(format!("HELLO 3 failed: {refusal}")),
                 None => self.state.is_resp3 = true,

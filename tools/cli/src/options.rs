@@ -2,7 +2,7 @@
 
 mod parse;
 
-use crate::output::{self, Format, Style};
+use crate::output::{self, OutputFormat, ReplyFormatOptions};
 use client::{Address, Endpoint, IpFamily, TlsFlags};
 use std::env;
 use std::ffi::OsString;
@@ -14,9 +14,9 @@ pub(crate) use parse::{CliAction, parse};
 /// The `redis-cli` help text. The help, man page and completions of `balas cli` are generated from it.
 pub const USAGE: &str = include_str!("options/usage.txt");
 
-pub(crate) struct Options {
-    pub server: ServerOptions,
-    pub mode: Mode,
+pub(crate) struct CliOptions {
+    pub server: ConnectionOptions,
+    pub mode: CliMode,
     /// The words after the options: a command, or the keys and arguments of a script.
     pub words: Vec<Vec<u8>>,
     pub words_are_quoted: bool,
@@ -27,13 +27,13 @@ pub(crate) struct Options {
     pub follows_redirects: bool,
     /// `-e`: exit with a failure code on an error reply.
     pub fails_on_error: bool,
-    pub style: Style,
+    pub style: ReplyFormatOptions,
     /// `--raw`: print control characters unescaped, even on a terminal.
     pub is_raw: bool,
     pub shows_pushes: bool,
     pub is_verbose: bool,
     pub script: Option<PathBuf>,
-    pub debugging: Option<DebugMode>,
+    pub debugging: Option<LuaDebugMode>,
     pub scan: ScanOptions,
     pub pipe_timeout: Option<Duration>,
     pub is_monochrome: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Options {
 }
 
 /// The server address and connection setup options.
-pub(crate) struct ServerOptions {
+pub(crate) struct ConnectionOptions {
     pub address: Address,
     pub socket: Option<PathBuf>,
     pub connect_timeout: Option<Duration>,
@@ -57,11 +57,11 @@ pub(crate) struct ServerOptions {
     pub asks_password: bool,
     pub client_name: Option<Vec<u8>>,
     pub database: i64,
-    pub protocol: Protocol,
+    pub protocol: RespPreference,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub(crate) enum RespPreference {
     Resp2,
     /// Try RESP3, and fall back to RESP2. Used for `--json` and `--quoted-json`.
     Resp3IfPossible,
@@ -70,7 +70,7 @@ pub(crate) enum Protocol {
 
 /// The operating mode. If the options select several modes, the variant declared first wins.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mode {
+pub(crate) enum CliMode {
     LatencyHistory,
     Latency,
     LatencyDistribution,
@@ -98,10 +98,13 @@ pub(crate) enum Mode {
     Commands,
 }
 
-impl Mode {
+impl CliMode {
     /// Whether the mode fails immediately if the server is unreachable.
     pub(crate) fn needs_server(&self) -> bool {
-        !matches!(self, Mode::IntrinsicLatency(_) | Mode::Hint(_) | Mode::HintFile(_) | Mode::Commands)
+        !matches!(
+            self,
+            CliMode::IntrinsicLatency(_) | CliMode::Hint(_) | CliMode::HintFile(_) | CliMode::Commands
+        )
     }
 }
 
@@ -114,7 +117,7 @@ pub(crate) enum StdinArgument {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DebugMode {
+pub(crate) enum LuaDebugMode {
     /// `--ldb`: the server rolls back the script's changes.
     Isolated,
     /// `--ldb-sync-mode`: the server blocks during the session, and keeps the script's changes.
@@ -138,11 +141,11 @@ pub(crate) struct ClusterCommand {
     pub args: Vec<Vec<u8>>,
 }
 
-impl Default for Options {
-    fn default() -> Options {
+impl Default for CliOptions {
+    fn default() -> CliOptions {
         let is_terminal = output::is_terminal();
-        Options {
-            server: ServerOptions {
+        CliOptions {
+            server: ConnectionOptions {
                 address: Address::local(6379),
                 socket: None,
                 connect_timeout: None,
@@ -154,9 +157,9 @@ impl Default for Options {
                 asks_password: false,
                 client_name: None,
                 database: 0,
-                protocol: Protocol::Resp2,
+                protocol: RespPreference::Resp2,
             },
-            mode: Mode::Commands,
+            mode: CliMode::Commands,
             words: Vec::new(),
             words_are_quoted: false,
             stdin_argument: None,
@@ -164,8 +167,8 @@ impl Default for Options {
             interval: None,
             follows_redirects: false,
             fails_on_error: false,
-            style: Style {
-                format: if is_terminal { Format::Standard } else { Format::Raw },
+            style: ReplyFormatOptions {
+                format: if is_terminal { OutputFormat::Standard } else { OutputFormat::Raw },
                 element_delimiter: b"\n".to_vec(),
                 reply_delimiter: b"\n".to_vec(),
             },
@@ -191,7 +194,7 @@ impl Default for Options {
     }
 }
 
-impl ServerOptions {
+impl ConnectionOptions {
     pub(crate) fn endpoint(&self) -> Endpoint {
         self.socket.clone().map_or_else(|| Endpoint::Tcp(self.address.clone()), Endpoint::Unix)
     }

@@ -5,4 +5,4 @@ mod console;
 mod format;
 
 pub(crate) use console::{Console, has_colors, is_terminal};
-pub(crate) use format::{Format, Style};
+pub(crate) use format::{OutputFormat, ReplyFormatOptions};

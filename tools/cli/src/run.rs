@@ -3,14 +3,14 @@
 use crate::docs::{self, EmbedderConfig};
 use crate::error::{Error, Result};
 use crate::interactive::{ExitReason, Repl, ask_password};
-use crate::link::{self, Link};
+use crate::link::{self, ServerConnection};
 use crate::modes::big_keys::{self, SizeMetric};
 use crate::modes::{hot_keys, key_stats, latency, lru, pipe, replication, scan, stat};
-use crate::options::{self, CliAction, ClusterCommand, Mode, Options, StdinArgument};
+use crate::options::{self, CliAction, CliMode, CliOptions, ClusterCommand, StdinArgument};
 use crate::output::Console;
-use crate::session::Session;
+use crate::session::CliSession;
 use crate::words;
-use operations::manager::{self, Request};
+use operations::manager::{self, ManagerCommandLine};
 use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::Path;
@@ -53,7 +53,7 @@ pub fn run(args: Vec<OsString>, builtin: EmbedderConfig) -> ExitCode {
     }
 }
 
-fn start(console: &mut Console, mut options: Options, builtin: EmbedderConfig) -> Result<ExitCode> {
+fn start(console: &mut Console, mut options: CliOptions, builtin: EmbedderConfig) -> Result<ExitCode> {
     for warning in &options.warnings {
         console.warn(warning);
     }
@@ -66,7 +66,7 @@ fn start(console: &mut Console, mut options: Options, builtin: EmbedderConfig) -
     run_mode(console, &options, builtin).map(|()| ExitCode::SUCCESS)
 }
 
-fn cluster_request(command: ClusterCommand, mut options: Options) -> Result<Request> {
+fn cluster_request(command: ClusterCommand, mut options: CliOptions) -> Result<ManagerCommandLine> {
     if let Some(at) = options.cluster_options.iter().position(|(name, _)| name == "--cluster-from-askpass") {
         options.cluster_options.remove(at);
         if let Some(password) = ask_password("Please input import source node password: ")? {
@@ -79,7 +79,7 @@ fn cluster_request(command: ClusterCommand, mut options: Options) -> Result<Requ
         Some(StdinArgument::Last) => Some((read_stdin()?, None)),
         Some(StdinArgument::Tagged(tag)) => Some((read_stdin()?, Some(tag))),
     };
-    Ok(Request {
+    Ok(ManagerCommandLine {
         subcommand: command.name,
         args: command.args,
         options: options.cluster_options,
@@ -89,8 +89,8 @@ fn cluster_request(command: ClusterCommand, mut options: Options) -> Result<Requ
     })
 }
 
-fn run_mode(console: &mut Console, options: &Options, builtin: EmbedderConfig) -> Result {
-    let mut link = Link::new(&options.server)?;
+fn run_mode(console: &mut Console, options: &CliOptions, builtin: EmbedderConfig) -> Result {
+    let mut link = ServerConnection::new(&options.server)?;
     if builtin.wants_internal_addresses {
         link.use_internal_addresses();
     }
@@ -98,35 +98,35 @@ fn run_mode(console: &mut Console, options: &Options, builtin: EmbedderConfig) -
         link.connect_strictly(console)?;
     }
     match &options.mode {
-        Mode::LatencyHistory => latency::history(&mut link, console, options),
-        Mode::Latency => latency::summary(&mut link, console, options),
-        Mode::LatencyDistribution => latency::distribution(&mut link, console, options),
-        Mode::Replica => replication::replicate(&mut link, console, &options.style),
-        Mode::Rdb { path, only_functions } => {
+        CliMode::LatencyHistory => latency::history(&mut link, console, options),
+        CliMode::Latency => latency::summary(&mut link, console, options),
+        CliMode::LatencyDistribution => latency::distribution(&mut link, console, options),
+        CliMode::Replica => replication::replicate(&mut link, console, &options.style),
+        CliMode::Rdb { path, only_functions } => {
             replication::save(link.connection()?, console, path, *only_functions)
         }
-        Mode::Pipe => pipe::run(link.connection()?, console, options.pipe_timeout),
-        Mode::BigKeys => big_keys::run(link.connection()?, console, options, SizeMetric::Length),
-        Mode::MemKeys => big_keys::run(link.connection()?, console, options, SizeMetric::Memory),
-        Mode::KeyStats => key_stats::run(link.connection()?, console, options),
-        Mode::HotKeys => hot_keys::run(link.connection()?, console, options),
-        Mode::Stat => stat::run(&mut link, console, options.interval),
-        Mode::Scan => scan::run(link.connection()?, console, options),
-        Mode::LruTest { keys } => lru::run(link.connection()?, console, *keys),
-        Mode::IntrinsicLatency(duration) => latency::intrinsic(console, *duration),
-        Mode::Hint(line) => {
-            let docs = Session::new(console, link, options, builtin).docs();
+        CliMode::Pipe => pipe::run(link.connection()?, console, options.pipe_timeout),
+        CliMode::BigKeys => big_keys::run(link.connection()?, console, options, SizeMetric::Length),
+        CliMode::MemKeys => big_keys::run(link.connection()?, console, options, SizeMetric::Memory),
+        CliMode::KeyStats => key_stats::run(link.connection()?, console, options),
+        CliMode::HotKeys => hot_keys::run(link.connection()?, console, options),
+        CliMode::Stat => stat::run(&mut link, console, options.interval),
+        CliMode::Scan => scan::run(link.connection()?, console, options),
+        CliMode::LruTest { keys } => lru::run(link.connection()?, console, *keys),
+        CliMode::IntrinsicLatency(duration) => latency::intrinsic(console, *duration),
+        CliMode::Hint(line) => {
+            let docs = CliSession::new(console, link, options, builtin).docs();
             console.println(docs.hint(line).unwrap_or_default())
         }
-        Mode::HintFile(path) => {
-            let docs = Session::new(console, link, options, builtin).docs();
+        CliMode::HintFile(path) => {
+            let docs = CliSession::new(console, link, options, builtin).docs();
             docs::check_hints(console, &docs, path, options.is_verbose)
         }
-        Mode::Commands => run_commands(&mut Session::new(console, link, options, builtin), options),
+        CliMode::Commands => run_commands(&mut CliSession::new(console, link, options, builtin), options),
     }
 }
 
-fn run_commands(session: &mut Session<'_>, options: &Options) -> Result {
+fn run_commands(session: &mut CliSession<'_>, options: &CliOptions) -> Result {
     if let Some(path) = &options.script {
         session.link.connect_strictly(session.console)?;
         run_script(session, options, path)
@@ -142,7 +142,7 @@ fn run_commands(session: &mut Session<'_>, options: &Options) -> Result {
 }
 
 /// Returns the command on the command line, with the argument that `-x` or `-X` takes from standard input.
-fn command_of(console: &mut Console, options: &Options) -> Result<Vec<Vec<u8>>> {
+fn command_of(console: &mut Console, options: &CliOptions) -> Result<Vec<Vec<u8>>> {
     let read =
         |word: &Vec<u8>| if options.words_are_quoted { words::unquote(word) } else { Some(word.clone()) };
     let Some(mut command) = options.words.iter().map(read).collect::<Option<Vec<_>>>() else {
@@ -166,8 +166,8 @@ fn read_stdin() -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn run_script(session: &mut Session<'_>, options: &Options, path: &Path) -> Result {
-    let start = |session: &mut Session<'_>| {
+fn run_script(session: &mut CliSession<'_>, options: &CliOptions, path: &Path) -> Result {
+    let start = |session: &mut CliSession<'_>| {
         let command = eval_command(path, &options.words, session.builtin)?;
         if let Some(mode) = options.debugging {
             session.arm_debugger(mode)?;

@@ -4,13 +4,13 @@ mod tracking;
 mod streams;
 mod debugger;
 
-use crate::docs::{self, Docs, EmbedderConfig};
+use crate::docs::{self, CommandDocTable, EmbedderConfig};
 use crate::error::{Error, Result};
-use crate::interrupt::Interrupt;
-use crate::link::Link;
+use crate::interrupt::InterruptHandler;
+use crate::link::ServerConnection;
 use crate::modes::replication;
-use crate::options::Options;
-use crate::output::{Console, Style};
+use crate::options::CliOptions;
+use crate::output::{Console, ReplyFormatOptions};
 use crate::words::{is_any, starts_with};
 use client::{ClientError, Endpoint, Redirect};
 use debugger::DebuggerState;
@@ -32,27 +32,27 @@ const QUICK_REDIRECTS: u32 = 5;
 const REDIRECT_PAUSE: Duration = Duration::from_millis(100);
 const REDIRECTS_MAX: u32 = 50;
 
-pub(crate) struct Session<'a> {
+pub(crate) struct CliSession<'a> {
     pub console: &'a mut Console,
-    pub link: Link,
-    options: &'a Options,
+    pub link: ServerConnection,
+    options: &'a CliOptions,
     pub builtin: EmbedderConfig,
-    style: Style,
-    docs: Option<Rc<Docs>>,
+    style: ReplyFormatOptions,
+    docs: Option<Rc<CommandDocTable>>,
     debugger: DebuggerState,
     /// The Ctrl-C handler. Set only in interactive mode, which includes reading commands from a pipe.
-    interrupt: Option<Rc<Interrupt>>,
+    interrupt: Option<Rc<InterruptHandler>>,
 }
 
-impl<'a> Session<'a> {
+impl<'a> CliSession<'a> {
     pub(crate) fn new(
         console: &'a mut Console,
-        link: Link,
-        options: &'a Options,
+        link: ServerConnection,
+        options: &'a CliOptions,
         builtin: EmbedderConfig,
-    ) -> Session<'a> {
+    ) -> CliSession<'a> {
         let style = options.style.clone();
-        Session {
+        CliSession {
             console,
             link,
             options,
@@ -67,11 +67,11 @@ impl<'a> Session<'a> {
     /// Installs the Ctrl-C handler. Requires: the line editor has already been created, because creating it replaces
     /// signal handlers.
     pub(crate) fn become_interactive(&mut self) -> Result {
-        self.interrupt = Some(Rc::new(Interrupt::install()?));
+        self.interrupt = Some(Rc::new(InterruptHandler::install()?));
         Ok(())
     }
 
-    pub(crate) fn style(&self) -> &Style {
+    pub(crate) fn style(&self) -> &ReplyFormatOptions {
         &self.style
     }
 
@@ -81,12 +81,12 @@ impl<'a> Session<'a> {
     }
 
     /// Returns the command documentation, which is fetched from the server on first use and then cached.
-    pub(crate) fn docs(&mut self) -> Rc<Docs> {
+    pub(crate) fn docs(&mut self) -> Rc<CommandDocTable> {
         if self.docs.is_none() && !self.link.is_connected() {
-            // Ignore connection errors: `Docs::load` falls back to the built-in documentation.
+            // Ignore connection errors: `CommandDocTable::load` falls back to the built-in documentation.
             let _ = self.connect();
         }
-        self.docs.get_or_insert_with(|| Rc::new(Docs::load(&mut self.link, self.builtin))).clone()
+        self.docs.get_or_insert_with(|| Rc::new(CommandDocTable::load(&mut self.link, self.builtin))).clone()
     }
 
     /// Runs a command `repeat` times, or forever if that is negative. Connects if necessary.

@@ -23,7 +23,7 @@ pub struct ConnectionSettings {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("Invalid value for {name}: '{value}'")]
-pub struct InvalidVariable {
+pub struct EnvVarError {
     name: &'static str,
     value: String,
 }
@@ -41,7 +41,7 @@ impl ConnectionSettings {
     }
 
     /// Fills in missing settings from the environment. Empty variables count as unset.
-    pub fn add_environment(&mut self) -> Result<(), InvalidVariable> {
+    pub fn add_environment(&mut self) -> Result<(), EnvVarError> {
         self.add_variables(|name| std::env::var_os(name))
     }
 
@@ -49,12 +49,12 @@ impl ConnectionSettings {
         password(|name| std::env::var_os(name))
     }
 
-    fn add_variables(&mut self, read: impl Fn(&str) -> Option<OsString>) -> Result<(), InvalidVariable> {
+    fn add_variables(&mut self, read: impl Fn(&str) -> Option<OsString>) -> Result<(), EnvVarError> {
         let bytes = |name: &str| read(name).filter(|value| !value.is_empty()).map(OsString::into_vec);
         let text = |name: &str| bytes(name).map(|value| String::from_utf8_lossy(&value).into_owned());
         self.host = self.host.take().or_else(|| text("BALASCLI_HOST"));
         if let (None, Some(value)) = (self.port, text("BALASCLI_PORT")) {
-            self.port = Some(value.parse().map_err(|_| InvalidVariable { name: "BALASCLI_PORT", value })?);
+            self.port = Some(value.parse().map_err(|_| EnvVarError { name: "BALASCLI_PORT", value })?);
         }
         if !self.has_uri_login || password(&read).is_none() {
             self.user = self.user.take().or_else(|| bytes("BALASCLI_USER"));
@@ -64,7 +64,7 @@ impl ConnectionSettings {
             None => Ok(None),
             Some("yes" | "1") => Ok(Some(true)),
             Some("no" | "0") => Ok(Some(false)),
-            Some(value) => Err(InvalidVariable { name, value: value.to_owned() }),
+            Some(value) => Err(EnvVarError { name, value: value.to_owned() }),
         };
         if self.has_tls.is_none() {
             self.has_tls = switch("BALASCLI_TLS")?;
@@ -104,7 +104,7 @@ mod tests {
     fn completed(
         mut access: ConnectionSettings,
         variables: &[(&str, &str)],
-    ) -> Result<ConnectionSettings, InvalidVariable> {
+    ) -> Result<ConnectionSettings, EnvVarError> {
         let read = |name: &str| variables.iter().find(|(set, _)| *set == name).map(|(_, value)| value.into());
         access.add_variables(read).map(|()| access)
     }

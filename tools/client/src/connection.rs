@@ -6,7 +6,7 @@ use crate::error::{ClientError, is_timeout};
 use crate::socket::{ReplyLimit, Socket, SocketOptions};
 use bytes::{Buf, BytesMut};
 use protocol::reply::write_command;
-use protocol::{Decoder, Limits, Value};
+use protocol::{DecodeLimits, Decoder, Value};
 use std::io::{self, Read, Write};
 
 /// The maximum size of one read from the socket.
@@ -31,7 +31,7 @@ impl Connection {
             queued: Vec::new(),
             read_buffer: vec![0; READ_BYTES].into(),
             received: BytesMut::new(),
-            decoder: Decoder::new(Limits::CLIENT),
+            decoder: Decoder::new(DecodeLimits::CLIENT),
             has_received: false,
             reply_limit: options.reply_limit,
         })

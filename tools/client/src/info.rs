@@ -4,19 +4,19 @@ use protocol::Value;
 use std::collections::{BTreeMap, HashMap};
 
 #[derive(Clone, Default, Debug)]
-pub struct Info(HashMap<String, String>);
+pub struct InfoReply(HashMap<String, String>);
 
-impl Info {
-    pub fn parse(text: &str) -> Info {
+impl InfoReply {
+    pub fn parse(text: &str) -> InfoReply {
         let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Info(fields.map(|(name, value)| (name.to_owned(), value.trim_end().to_owned())).collect())
+        InfoReply(fields.map(|(name, value)| (name.to_owned(), value.trim_end().to_owned())).collect())
     }
 
     /// Parses an array of alternating names and values, as found in CONFIG GET and SENTINEL MASTERS replies.
-    pub fn from_pairs(reply: &Value) -> Info {
+    pub fn from_pairs(reply: &Value) -> InfoReply {
         let pairs = reply.items().chunks_exact(2);
         let text = |value: &Value| value.integer().map_or_else(|| value.text(), |number| number.to_string());
-        Info(pairs.map(|pair| (pair[0].text(), text(&pair[1]))).collect())
+        InfoReply(pairs.map(|pair| (pair[0].text(), text(&pair[1]))).collect())
     }
 
     /// Returns the value of a field, or an empty string if the field does not exist.
@@ -81,16 +81,16 @@ mod tests {
     #[test]
     fn pairs_are_parsed() {
         let texts = ["ip", "::1", "port", "6379", "odd"].map(|text| Value::Bulk(text.into()));
-        let info = Info::from_pairs(&Value::Array(texts.to_vec()));
+        let info = InfoReply::from_pairs(&Value::Array(texts.to_vec()));
         assert_eq!((info.text("ip"), info.number("port"), info.text("odd")), ("::1", Some(6379), ""));
         let pair = Value::Array(vec![Value::Bulk("time".into()), Value::Integer(7)]);
-        assert_eq!(Info::from_pairs(&pair).number("time"), Some(7));
-        assert_eq!(Info::from_pairs(&Value::Null).text("ip"), "");
+        assert_eq!(InfoReply::from_pairs(&pair).number("time"), Some(7));
+        assert_eq!(InfoReply::from_pairs(&Value::Null).text("ip"), "");
     }
 
     #[test]
     fn info_is_parsed() {
-        let info = Info::parse(
+        let info = InfoReply::parse(
             "# Server\r\nrole:master\r\nused_memory:12\r\n\r\n# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\ndb11:keys=4,expires=1\r\n",
         );
         assert_eq!(info.text("role"), "master");

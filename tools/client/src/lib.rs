@@ -1,6 +1,6 @@
 //! The blocking RESP client that all tools use. It works with any Redis-compatible server.
 //!
-//! Start at [`Client`], which connects to an [`Address`] using an [`Auth`]. [`Info`] parses INFO replies.
+//! Start at [`Client`], which connects to an [`Address`] using a [`ConnectConfig`]. [`InfoReply`] parses INFO replies.
 //!
 //! ```text
 //!  Router ──▶ Client ──▶ Connection ──▶ Socket
@@ -30,17 +30,17 @@ mod identity;
 mod node;
 mod router;
 
-pub use access::{ConnectionSettings, InvalidVariable};
+pub use access::{ConnectionSettings, EnvVarError};
 pub use address::{Address, Endpoint, IpFamily};
 pub use connection::Connection;
 pub use error::{ClientError, NodeError};
 pub use identity::KnownNodes;
-pub use info::{Info, attribute, field, libraries};
-pub use node::{Auth, Client};
+pub use info::{InfoReply, attribute, field, libraries};
+pub use node::{Client, ConnectConfig};
 pub use protocol::Value;
-pub use router::{Redirect, Router};
-pub use server_info::{ConnectedReplica, MasterLink, RestoreState, ServerRole};
+pub use router::{ClusterRouter, Redirect};
+pub use server_info::{ConnectedReplica, MasterLinkStatus, RestoreState, ServerRole};
 pub use socket::{ReplyLimit, Socket, SocketOptions, Timeouts};
 pub use text::{printable, printable_lines};
-pub use tls::{Tls, TlsFlags, TlsFlagsError, describe};
+pub use tls::{TlsClientConfig, TlsFlags, TlsFlagsError, describe};
 pub use uri::{Uri, UriError};

@@ -3,11 +3,11 @@
 use crate::address::{Address, Endpoint};
 use crate::connection::Connection;
 use crate::error::{ClientError, NodeError};
-use crate::identity::{Identity, KnownNodes};
-use crate::info::Info;
+use crate::identity::{KnownNodes, NodeIdentity};
+use crate::info::InfoReply;
 use crate::server_info::ServerRole;
 use crate::socket::SocketOptions;
-use crate::tls::Tls;
+use crate::tls::TlsClientConfig;
 use protocol::Value;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const DETOUR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to connect and log in to the nodes of a deployment.
 #[derive(Clone, Default, Debug)]
-pub struct Auth {
+pub struct ConnectConfig {
     /// The ACL user, or `None` for the default user.
     pub user: Option<Vec<u8>>,
     pub password: Option<Vec<u8>>,
@@ -34,23 +34,26 @@ pub struct Auth {
     pub wants_internal_addresses: bool,
 }
 
-impl Auth {
-    pub fn new(password: Option<String>, tls: Option<Tls>) -> Auth {
-        Auth { socket: SocketOptions { tls, ..SocketOptions::default() }, ..Auth::default() }
-            .with_password(password)
+impl ConnectConfig {
+    pub fn new(password: Option<String>, tls: Option<TlsClientConfig>) -> ConnectConfig {
+        ConnectConfig {
+            socket: SocketOptions { tls, ..SocketOptions::default() },
+            ..ConnectConfig::default()
+        }
+        .with_password(password)
     }
 
-    pub fn with_user(self, user: Option<String>) -> Auth {
-        Auth { user: user.map(String::into_bytes), ..self }
+    pub fn with_user(self, user: Option<String>) -> ConnectConfig {
+        ConnectConfig { user: user.map(String::into_bytes), ..self }
     }
 
-    pub fn with_password(self, password: Option<String>) -> Auth {
-        Auth { password: password.map(String::into_bytes), ..self }
+    pub fn with_password(self, password: Option<String>) -> ConnectConfig {
+        ConnectConfig { password: password.map(String::into_bytes), ..self }
     }
 
-    /// Enables node verification for all connections made with this `Auth` or its clones.
-    pub fn verifying(self) -> Auth {
-        Auth { known_nodes: Some(KnownNodes::default()), ..self }
+    /// Enables node verification for all connections made with this `ConnectConfig` or its clones.
+    pub fn verifying(self) -> ConnectConfig {
+        ConnectConfig { known_nodes: Some(KnownNodes::default()), ..self }
     }
 
     /// Returns the AUTH command to send, if any.
@@ -69,15 +72,15 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects and authenticates. If [`Auth::known_nodes`] is set, guarantees that the connection reaches the same
+    /// Connects and authenticates. If [`ConnectConfig::known_nodes`] is set, guarantees that the connection reaches the same
     /// node as earlier connections to this address, or fails with [`ClientError::OtherNode`].
-    pub fn connect(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
+    pub fn connect(address: &Address, auth: &ConnectConfig) -> Result<Client, ClientError> {
         Client::find(address, auth)?.map_err(|_| ClientError::OtherNode)
     }
 
     /// Like [`Client::connect`], but if the node previously seen at this address is gone, accepts and remembers the one
     /// that answers now.
-    pub fn discover(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
+    pub fn discover(address: &Address, auth: &ConnectConfig) -> Result<Client, ClientError> {
         Ok(Client::find(address, auth)?.unwrap_or_else(|other| {
             let (client, identity) = *other;
             if let Some(known) = &auth.known_nodes {
@@ -89,7 +92,10 @@ impl Client {
 
     /// Connects to the node previously seen at `address`. The inner error holds a connection to a different node that
     /// answered instead.
-    fn find(address: &Address, auth: &Auth) -> Result<Result<Client, Box<(Client, Identity)>>, ClientError> {
+    fn find(
+        address: &Address,
+        auth: &ConnectConfig,
+    ) -> Result<Result<Client, Box<(Client, NodeIdentity)>>, ClientError> {
         let Some(known) = &auth.known_nodes else { return Client::log_in(address, auth).map(Ok) };
         let (client, found) = Client::identified(address, auth, known.get(address).as_ref())?;
         let Err(bound) = known.confirm(address, &found) else { return Ok(Ok(client)) };
@@ -112,7 +118,7 @@ impl Client {
     }
 
     /// Connects to an alternative address, and returns the connection if it leads to `node`.
-    fn detour(address: &Address, auth: &Auth, node: &Identity) -> Option<Client> {
+    fn detour(address: &Address, auth: &ConnectConfig, node: &NodeIdentity) -> Option<Client> {
         let mut auth = auth.clone();
         auth.socket.timeouts.connect = Some(DETOUR_TIMEOUT);
         let (client, found) = Client::identified(address, &auth, Some(node)).ok()?;
@@ -121,16 +127,16 @@ impl Client {
 
     fn identified(
         address: &Address,
-        auth: &Auth,
-        bound: Option<&Identity>,
-    ) -> Result<(Client, Identity), ClientError> {
+        auth: &ConnectConfig,
+        bound: Option<&NodeIdentity>,
+    ) -> Result<(Client, NodeIdentity), ClientError> {
         let mut client = Client::log_in(address, auth)?;
-        let identity = Identity::read(&mut client.connection, bound)?;
+        let identity = NodeIdentity::read(&mut client.connection, bound)?;
         Ok((client, identity))
     }
 
     /// Whether connections to an address reach different nodes. Does not detect a load balancer with sticky sessions.
-    pub fn is_load_balancer(address: &Address, auth: &Auth) -> Result<bool, ClientError> {
+    pub fn is_load_balancer(address: &Address, auth: &ConnectConfig) -> Result<bool, ClientError> {
         let (_, first) = Client::identified(address, auth, None)?;
         if first.own_address.as_ref() == Some(address) || !first.is_known() {
             return Ok(false);
@@ -145,12 +151,12 @@ impl Client {
 
     /// Returns the seed address to use for a cluster. A load balancer is replaced by the address of one of its nodes,
     /// so that plans and reports name that node. Any other address is kept, because it may be a port forward.
-    pub fn resolve_seed(address: &Address, auth: &Auth) -> Result<Address, NodeError> {
+    pub fn resolve_seed(address: &Address, auth: &ConnectConfig) -> Result<Address, NodeError> {
         let node = match Client::identified(address, auth, None) {
             Ok((_, node)) => node,
             // On an error reply, keep the address unchanged instead of failing: the caller may try other credentials,
             // or wait for the node.
-            Err(ClientError::Reply(_)) => Identity::default(),
+            Err(ClientError::Reply(_)) => NodeIdentity::default(),
             Err(error) => return Err(error.at(address)),
         };
         let is_better = |own: &Address| {
@@ -163,7 +169,7 @@ impl Client {
 
     /// Connects to a master. If `address` is a load balancer that also routes to replicas, reconnects until a master
     /// answers and binds the address to that master. Falls back to a replica if no master is found.
-    pub fn discover_master(address: &Address, auth: &Auth) -> Result<Client, NodeError> {
+    pub fn discover_master(address: &Address, auth: &ConnectConfig) -> Result<Client, NodeError> {
         let mut first = Client::discover(address, auth).map_err(|error| error.at(address))?;
         let Some(known) = &auth.known_nodes else { return Ok(first) };
         let is_replica = match first.info() {
@@ -185,7 +191,7 @@ impl Client {
 
     /// Connects and authenticates. The password is ignored if the node requires none, so that `REDISCLI_AUTH` can stay
     /// set. A failed login as a named user is always an error, so that no command runs as a different user.
-    fn log_in(address: &Address, auth: &Auth) -> Result<Client, ClientError> {
+    fn log_in(address: &Address, auth: &ConnectConfig) -> Result<Client, ClientError> {
         let connection = Connection::open(&Endpoint::Tcp(address.clone()), &auth.socket)?;
         let mut client = Client { address: address.clone(), connection };
         if let Some(command) = auth.command() {
@@ -203,7 +209,7 @@ impl Client {
     }
 
     /// Like [`Client::connect`], but errors contain the address of the node.
-    pub fn open(address: &Address, auth: &Auth) -> Result<Client, NodeError> {
+    pub fn open(address: &Address, auth: &ConnectConfig) -> Result<Client, NodeError> {
         Client::connect(address, auth).map_err(|error| error.at(address))
     }
 
@@ -242,8 +248,8 @@ impl Client {
     }
 
     /// Returns the default sections of INFO.
-    pub fn info(&mut self) -> Result<Info, NodeError> {
-        Ok(Info::parse(&self.request(&["INFO"])?.text()))
+    pub fn info(&mut self) -> Result<InfoReply, NodeError> {
+        Ok(InfoReply::parse(&self.request(&["INFO"])?.text()))
     }
 
     /// Returns the server's TIME in microseconds, or `None` if the reply is malformed. Unlike the time in INFO, this
@@ -255,7 +261,7 @@ impl Client {
     }
 
     /// Returns CLUSTER INFO, which has the same format as INFO.
-    pub fn cluster_info(&mut self) -> Result<Info, NodeError> {
-        Ok(Info::parse(&self.request(&["CLUSTER", "INFO"])?.text()))
+    pub fn cluster_info(&mut self) -> Result<InfoReply, NodeError> {
+        Ok(InfoReply::parse(&self.request(&["CLUSTER", "INFO"])?.text()))
     }
 }

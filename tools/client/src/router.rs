@@ -2,25 +2,25 @@
 
 use crate::address::Address;
 use crate::error::{ClientError, NodeError};
-use crate::node::{Auth, Client};
-use crate::topology::View;
+use crate::node::{Client, ConnectConfig};
+use crate::topology::TopologyView;
 use protocol::{SLOT_COUNT, Slot, Value};
 use std::collections::HashMap;
 
 /// The maximum number of attempts for one command. More redirects mean that the nodes disagree about the slot.
 const ATTEMPTS_MAX: usize = 5;
 
-pub struct Router {
-    auth: Auth,
+pub struct ClusterRouter {
+    auth: ConnectConfig,
     /// The node to try when a slot's owner is unknown.
     seed: Address,
     owners: Vec<Option<Address>>,
     connections: HashMap<Address, Client>,
 }
 
-impl Router {
-    pub fn new(seed: &Address, auth: &Auth) -> Router {
-        Router {
+impl ClusterRouter {
+    pub fn new(seed: &Address, auth: &ConnectConfig) -> ClusterRouter {
+        ClusterRouter {
             auth: auth.clone(),
             seed: seed.clone(),
             owners: vec![None; SLOT_COUNT],
@@ -28,7 +28,7 @@ impl Router {
         }
     }
 
-    pub fn set_owners(&mut self, view: &View) {
+    pub fn set_owners(&mut self, view: &TopologyView) {
         for node in &view.nodes {
             node.each_slot().for_each(|slot| self.owners[usize::from(slot)] = Some(node.address.clone()));
         }

@@ -2,7 +2,7 @@
 //! requested.
 
 use crate::address::Address;
-use crate::info::{Info, attribute};
+use crate::info::{InfoReply, attribute};
 use crate::text::printable;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -13,7 +13,7 @@ pub enum ServerRole {
 
 /// The state of a replica's connection to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MasterLink {
+pub enum MasterLinkStatus {
     Up,
     Down,
 }
@@ -37,7 +37,7 @@ pub struct ConnectedReplica {
     pub offset: Option<u64>,
 }
 
-impl Info {
+impl InfoReply {
     /// Returns the server's role. Some managed services omit `role`, in which case a server counts as a master unless
     /// it reports a link to one.
     pub fn role(&self) -> Option<ServerRole> {
@@ -55,16 +55,16 @@ impl Info {
         self.role() == Some(ServerRole::Master)
     }
 
-    pub fn link(&self) -> Option<MasterLink> {
+    pub fn link(&self) -> Option<MasterLinkStatus> {
         match self.text("master_link_status") {
-            "up" => Some(MasterLink::Up),
-            "down" => Some(MasterLink::Down),
+            "up" => Some(MasterLinkStatus::Up),
+            "down" => Some(MasterLinkStatus::Down),
             _ => None,
         }
     }
 
     pub fn is_linked(&self) -> bool {
-        self.link() == Some(MasterLink::Up)
+        self.link() == Some(MasterLinkStatus::Up)
     }
 
     /// Returns the address of a replica's configured master, whether or not the link is up.
@@ -146,14 +146,14 @@ mod tests {
 
     #[test]
     fn a_missing_field_is_unknown() {
-        let info = Info::default();
+        let info = InfoReply::default();
         assert_eq!((info.role(), info.link(), info.master(), info.offset()), (None, None, None, None));
     }
 
     #[test]
     fn a_tool_is_no_replica() {
         let info =
-            Info::parse("slave0:ip=::1,port=0,state=online\nslave1:ip=::1,port=7,state=online,offset=9");
+            InfoReply::parse("slave0:ip=::1,port=0,state=online\nslave1:ip=::1,port=7,state=online,offset=9");
         let replica = ConnectedReplica { address: Address::new("::1", 7), is_online: true, offset: Some(9) };
         assert_eq!(info.replicas().collect::<Vec<_>>(), [replica]);
     }

@@ -26,18 +26,18 @@ pub fn read_line<E>(
 
 /// The unread remainder of a snapshot, delimited by a byte count or an EOF marker.
 #[derive(Clone, Copy)]
-pub enum Payload {
+pub enum SnapshotRemainder {
     Sized(u64),
     /// The snapshot ends with this EOF marker. The server sends nothing after it until it gets an ACK.
     Marked([u8; MARK_LEN]),
 }
 
-impl Payload {
+impl SnapshotRemainder {
     /// Parses the header line that precedes a snapshot: `$<length>` or `$EOF:<marker>`.
-    pub fn parse(line: &str) -> Option<Payload> {
+    pub fn parse(line: &str) -> Option<SnapshotRemainder> {
         match line.trim_end().strip_prefix("$EOF:") {
-            Some(mark) => mark.as_bytes().try_into().ok().map(Payload::Marked),
-            None => line.trim_end().strip_prefix('$')?.parse().ok().map(Payload::Sized),
+            Some(mark) => mark.as_bytes().try_into().ok().map(SnapshotRemainder::Marked),
+            None => line.trim_end().strip_prefix('$')?.parse().ok().map(SnapshotRemainder::Sized),
         }
     }
 
@@ -51,18 +51,18 @@ impl Payload {
         loop {
             let received = connection.received();
             match self {
-                Payload::Sized(0) => return Ok(None),
-                Payload::Sized(left) if !received.is_empty() => {
+                SnapshotRemainder::Sized(0) => return Ok(None),
+                SnapshotRemainder::Sized(left) if !received.is_empty() => {
                     let len = (*left).min(received.len().min(bytes_max) as u64);
                     *left -= len;
                     return Ok(Some(received.split_to(len as usize)));
                 }
-                Payload::Marked(_) if received.len() > MARK_LEN => {
+                SnapshotRemainder::Marked(_) if received.len() > MARK_LEN => {
                     return Ok(Some(received.split_to(bytes_max.min(received.len() - MARK_LEN))));
                 }
-                Payload::Marked(mark) if received[..] == mark[..] => {
+                SnapshotRemainder::Marked(mark) if received[..] == mark[..] => {
                     received.clear();
-                    *self = Payload::Sized(0);
+                    *self = SnapshotRemainder::Sized(0);
                 }
                 _ => receive(connection)?,
             }

@@ -2,7 +2,7 @@
 
 use crate::address::{Address, Endpoint, IpFamily};
 use crate::error::{ClientError, is_timeout};
-use crate::tls::Tls;
+use crate::tls::TlsClientConfig;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -40,7 +40,7 @@ pub struct ReplyLimit {
 
 #[derive(Clone, Default, Debug)]
 pub struct SocketOptions {
-    pub tls: Option<Tls>,
+    pub tls: Option<TlsClientConfig>,
     pub timeouts: Timeouts,
     /// The address family to try first when resolving a hostname.
     pub preferred_family: Option<IpFamily>,
@@ -80,7 +80,7 @@ impl Socket {
         Ok(socket)
     }
 
-    fn handshake(&mut self, tls: &Tls, host: &str, timeout: Option<Duration>) -> io::Result<()> {
+    fn handshake(&mut self, tls: &TlsClientConfig, host: &str, timeout: Option<Duration>) -> io::Result<()> {
         self.set_timeout(timeout)?;
         let session = self.tls.insert(Box::new(tls.session(host)?));
         if session.handshake(&mut self.plain)? { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }

@@ -4,20 +4,23 @@ use std::fmt;
 use std::io::{self, Write};
 use std::sync::{Arc, Once};
 use transport::rustls::{AlertDescription, CertificateError, ClientConfig, Error as Fault};
-use transport::{Failure, ServerCheck, TlsContext, TlsError, TlsOptions, TlsSession};
+use transport::{ReadableTlsError, ServerVerifyMode, TlsContext, TlsError, TlsOptions, TlsSession};
 
 /// How to encrypt the connections to the nodes of a cluster, and which nodes to trust.
 #[derive(Clone, Debug)]
-pub struct Tls {
+pub struct TlsClientConfig {
     config: Arc<ClientConfig>,
     /// If set, the SNI name to send to every node in place of that node's host name.
     server_name: Option<String>,
 }
 
-impl Tls {
+impl TlsClientConfig {
     /// Loads the certificate and key files. Errors refer to each option by its redis.conf directive.
-    pub fn load(options: &TlsOptions) -> Result<Tls, TlsError> {
-        Ok(Tls { config: TlsContext::for_client(options, ServerCheck::Issuer)?, server_name: None })
+    pub fn load(options: &TlsOptions) -> Result<TlsClientConfig, TlsError> {
+        Ok(TlsClientConfig {
+            config: TlsContext::for_client(options, ServerVerifyMode::Issuer)?,
+            server_name: None,
+        })
     }
 
     /// Creates a TLS session for a connection to `host`.
@@ -26,9 +29,9 @@ impl Tls {
     }
 }
 
-impl From<Arc<ClientConfig>> for Tls {
-    fn from(config: Arc<ClientConfig>) -> Tls {
-        Tls { config, server_name: None }
+impl From<Arc<ClientConfig>> for TlsClientConfig {
+    fn from(config: Arc<ClientConfig>) -> TlsClientConfig {
+        TlsClientConfig { config, server_name: None }
     }
 }
 
@@ -51,7 +54,7 @@ pub struct TlsFlags {
 impl TlsFlags {
     /// Loads the certificate and key files. Warns on stderr if the settings would accept every publicly issued
     /// certificate.
-    pub fn load(self) -> Result<Tls, TlsFlagsError> {
+    pub fn load(self) -> Result<TlsClientConfig, TlsFlagsError> {
         let uses_system_store = self.cacert.is_empty() && self.cacertdir.is_empty();
         let options = TlsOptions {
             cert_file: self.cert,
@@ -63,17 +66,17 @@ impl TlsFlags {
             ..TlsOptions::default()
         };
         let check = match (self.insecure, self.verify_hostname) {
-            (_, true) => ServerCheck::IssuerAndHost,
-            (true, false) => ServerCheck::Nothing,
-            (false, false) => ServerCheck::Issuer,
+            (_, true) => ServerVerifyMode::IssuerAndHost,
+            (true, false) => ServerVerifyMode::Nothing,
+            (false, false) => ServerVerifyMode::Issuer,
         };
         let mut config = TlsContext::for_client(&options, check).map_err(TlsFlagsError)?;
-        if uses_system_store && check == ServerCheck::Issuer {
+        if uses_system_store && check == ServerVerifyMode::Issuer {
             warn_of_unverified_hostname();
         }
         // SNI can always be enabled, because rustls omits it when the host is an IP address.
         Arc::make_mut(&mut config).enable_sni = true;
-        Ok(Tls { config, server_name: self.sni })
+        Ok(TlsClientConfig { config, server_name: self.sni })
     }
 }
 
@@ -116,7 +119,7 @@ impl std::error::Error for TlsFlagsError {}
 
 /// Returns a user-facing message for a connection error, naming the option that would fix it, if any.
 pub fn describe(error: &io::Error) -> String {
-    let Some(Failure(fault)) = error.get_ref().and_then(|inner| inner.downcast_ref()) else {
+    let Some(ReadableTlsError(fault)) = error.get_ref().and_then(|inner| inner.downcast_ref()) else {
         return error.to_string();
     };
     let text = match fault {

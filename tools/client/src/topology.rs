@@ -63,16 +63,16 @@ impl fmt::Display for SlotRange {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Direction {
+pub enum MigrationDirection {
     Migrating,
     Importing,
 }
 
-impl Direction {
+impl MigrationDirection {
     fn arrow(self) -> &'static str {
         match self {
-            Direction::Migrating => "->-",
-            Direction::Importing => "-<-",
+            MigrationDirection::Migrating => "->-",
+            MigrationDirection::Importing => "-<-",
         }
     }
 }
@@ -81,7 +81,7 @@ impl Direction {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpenSlot {
     pub slot: u16,
-    pub direction: Direction,
+    pub direction: MigrationDirection,
     /// The ID of the node at the other end of the migration.
     pub peer: String,
 }
@@ -90,7 +90,7 @@ impl OpenSlot {
     /// Parses `[93->-ID]` or `[93-<-ID]`.
     fn parse(text: &str) -> Option<OpenSlot> {
         let text = text.strip_prefix('[')?.strip_suffix(']')?;
-        [Direction::Migrating, Direction::Importing].into_iter().find_map(|direction| {
+        [MigrationDirection::Migrating, MigrationDirection::Importing].into_iter().find_map(|direction| {
             let (slot, peer) = text.split_once(direction.arrow())?;
             Some(OpenSlot { slot: SlotRange::parse(slot)?.first, direction, peer: peer.to_owned() })
         })
@@ -105,7 +105,7 @@ impl fmt::Display for OpenSlot {
 
 /// One line of CLUSTER NODES. Control characters are escaped in all string fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Node {
+pub struct ClusterNode {
     pub id: String,
     pub address: Address,
     pub bus_port: Option<u16>,
@@ -124,7 +124,7 @@ pub struct Node {
     pub position: usize,
 }
 
-impl Node {
+impl ClusterNode {
     pub fn is(&self, flag: &str) -> bool {
         self.flags.iter().any(|have| have == flag)
     }
@@ -157,7 +157,7 @@ impl Node {
 
     /// Parses a line of the form `id ip:port@bus[,host] flags master ping pong epoch link slot…`. `from` is the address
     /// of the queried node.
-    fn parse(line: &str, position: usize, from: &Address) -> Option<Node> {
+    fn parse(line: &str, position: usize, from: &Address) -> Option<ClusterNode> {
         let line = printable(line);
         let mut words = line.split_ascii_whitespace();
         let id = words.next()?.to_owned();
@@ -166,7 +166,7 @@ impl Node {
         let (host, port) = ports.next()?.rsplit_once(':')?;
         // Fall back to the queried host: a node does not know its own IP address until it has met another node.
         let host = if host.is_empty() { &from.host } else { host };
-        let mut node = Node {
+        let mut node = ClusterNode {
             id,
             address: Address::new(host, port.parse().ok()?),
             bus_port: ports.next().and_then(|port| port.parse().ok()),
@@ -193,26 +193,26 @@ impl Node {
 
 /// One node's view of the cluster, as reported by CLUSTER NODES.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct View {
-    pub nodes: Vec<Node>,
+pub struct TopologyView {
+    pub nodes: Vec<ClusterNode>,
 }
 
-impl View {
+impl TopologyView {
     /// Parses the CLUSTER NODES reply of the node at `from`. Returns `None` if a line is invalid.
-    pub fn parse(text: &str, from: &Address) -> Option<View> {
+    pub fn parse(text: &str, from: &Address) -> Option<TopologyView> {
         let lines = text.lines().filter(|line| !line.trim().is_empty());
-        let nodes = lines.enumerate().map(|(position, line)| Node::parse(line, position, from));
-        let mut nodes: Vec<Node> = nodes.collect::<Option<_>>()?;
+        let nodes = lines.enumerate().map(|(position, line)| ClusterNode::parse(line, position, from));
+        let mut nodes: Vec<ClusterNode> = nodes.collect::<Option<_>>()?;
         nodes.sort_by(|a, b| a.address.cmp(&b.address));
-        Some(View { nodes })
+        Some(TopologyView { nodes })
     }
 
-    pub fn myself(&self) -> Option<&Node> {
+    pub fn myself(&self) -> Option<&ClusterNode> {
         self.nodes.iter().find(|node| node.is("myself"))
     }
 
     /// Returns the nodes that belong to the cluster: those with an address and a finished handshake.
-    pub fn members(&self) -> impl Iterator<Item = &Node> {
+    pub fn members(&self) -> impl Iterator<Item = &ClusterNode> {
         self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("handshake"))
     }
 
@@ -221,20 +221,20 @@ impl View {
     /// A view can list all members and still contain a handshake: if gossip about a node arrives before its CLUSTER
     /// MEET completes, the node is listed twice, as a member and as a handshake. Only a MEET from an unknown node
     /// starts a handshake, so once the view has all members and this returns `None`, no new handshake will appear.
-    pub fn connecting(&self) -> Option<&Node> {
-        let is_connecting = |node: &&Node| node.is("handshake") || !node.is_connected;
+    pub fn connecting(&self) -> Option<&ClusterNode> {
+        let is_connecting = |node: &&ClusterNode| node.is("handshake") || !node.is_connected;
         self.nodes.iter().filter(|node| !node.is("noaddr") && !node.is("myself")).find(is_connecting)
     }
 
-    pub fn by_id(&self, id: &str) -> Option<&Node> {
+    pub fn by_id(&self, id: &str) -> Option<&ClusterNode> {
         self.nodes.iter().find(|node| node.id == id)
     }
 
-    pub fn master_of(&self, replica: &Node) -> Option<&Node> {
+    pub fn master_of(&self, replica: &ClusterNode) -> Option<&ClusterNode> {
         self.by_id(replica.master.as_ref()?)
     }
 
-    pub fn replicas_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Node> {
+    pub fn replicas_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a ClusterNode> {
         self.nodes.iter().filter(move |node| node.master.as_deref() == Some(id))
     }
 
@@ -281,7 +281,7 @@ d4 :0@0 master,noaddr - 0 0 3 disconnected
 
     #[test]
     fn cluster_nodes_is_parsed() {
-        let view = View::parse(TEXT, &Address::local(7000)).unwrap();
+        let view = TopologyView::parse(TEXT, &Address::local(7000)).unwrap();
         let myself = view.myself().unwrap();
         assert_eq!(myself.address, Address::local(7000));
         assert_eq!(myself.slot_count(), 5461);
@@ -289,7 +289,7 @@ d4 :0@0 master,noaddr - 0 0 3 disconnected
         let b2 = view.by_id("b2").unwrap();
         assert_eq!(
             b2.open_slots,
-            [OpenSlot { slot: 93, direction: Direction::Migrating, peer: "a1".into() }]
+            [OpenSlot { slot: 93, direction: MigrationDirection::Migrating, peer: "a1".into() }]
         );
         assert_eq!(b2.open_slots[0].to_string(), "[93->-a1]");
         assert_eq!((b2.bus_port, b2.hostname.as_deref(), b2.config_epoch), (Some(17001), Some("host-b"), 2));
@@ -303,11 +303,11 @@ d4 :0@0 master,noaddr - 0 0 3 disconnected
     #[test]
     fn nodes_that_agree_have_the_same_signature() {
         let here = Address::local(7000);
-        let a = View::parse(
+        let a = TopologyView::parse(
             "a 1.1.1.1:1@1 myself,master - 0 0 1 connected 0-3 5\nb 1.1.1.2:1@1 slave a 0 0 1 connected\n",
             &here,
         );
-        let b = View::parse(
+        let b = TopologyView::parse(
             "b 1.1.1.2:1@1 myself,slave a 0 0 1 connected\na 1.1.1.1:1@1 master - 0 9 1 connected 5 0-3\n",
             &here,
         );
@@ -325,7 +325,7 @@ d4 :0@0 master,noaddr - 0 0 3 disconnected
             "a 1.1.1.1:1@1 master - 0 0 1 connected 0-5 5",
             "a 1.1.1.1:1@1 master - 0 0 1 connected [16384->-b]",
         ] {
-            assert!(View::parse(text, &here).is_none(), "{text}");
+            assert!(TopologyView::parse(text, &here).is_none(), "{text}");
         }
     }
 }

@@ -6,8 +6,8 @@
 //!  ConfirmOptions   --dry-run and --yes                                       ─┘
 //! ```
 //!
-//! Every function that destroys data takes an [`Approval`]. An approval that allows data loss can come only from a
-//! [`Plan`].
+//! Every function that destroys data takes a [`PlanApproval`]. An approval that allows data loss can come only from a
+//! [`ChangePlan`].
 
 use clap::Args;
 use client::topology::SlotRange;
@@ -95,7 +95,7 @@ pub enum LossKind {
 
 /// Data that one node loses.
 #[derive(Clone, Debug)]
-pub struct Loss {
+pub struct DataLoss {
     pub node: Address,
     pub effect: LossKind,
     pub data: AffectedData,
@@ -103,14 +103,14 @@ pub struct Loss {
     pub keys: Option<u64>,
 }
 
-impl Loss {
-    pub fn deletion(node: &Address, data: AffectedData, keys: Option<u64>) -> Loss {
-        Loss { node: node.clone(), effect: LossKind::Delete, data, keys }
+impl DataLoss {
+    pub fn deletion(node: &Address, data: AffectedData, keys: Option<u64>) -> DataLoss {
+        DataLoss { node: node.clone(), effect: LossKind::Delete, data, keys }
     }
 }
 
 /// Writes a line such as `Deletes on 10.0.0.1:6379: keys in database 0, in slots 0-99 200 (up to 7)`.
-impl fmt::Display for Loss {
+impl fmt::Display for DataLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = match (&self.data, self.effect) {
             (AffectedData::LastWrites(_), _) => "May lose unreplicated writes",
@@ -149,34 +149,38 @@ impl fmt::Display for KeySelection {
 
 /// The data losses that a command may cause, given its source data and options. The default allows none.
 #[derive(Default)]
-pub struct LossPermit {
+pub struct AllowedDataLoss {
     pub allowed: Vec<(LossKind, AffectedData)>,
     /// The hint to show when a plan exceeds this permit, such as a suggestion to pass `--replace`.
     pub advice: &'static str,
 }
 
-impl LossPermit {
-    pub fn to_delete(data: impl IntoIterator<Item = AffectedData>) -> LossPermit {
-        LossPermit { allowed: data.into_iter().map(|data| (LossKind::Delete, data)).collect(), advice: "" }
+impl AllowedDataLoss {
+    pub fn to_delete(data: impl IntoIterator<Item = AffectedData>) -> AllowedDataLoss {
+        AllowedDataLoss {
+            allowed: data.into_iter().map(|data| (LossKind::Delete, data)).collect(),
+            advice: "",
+        }
     }
 
     /// Allows exactly these losses.
-    pub fn of(losses: &[Loss]) -> LossPermit {
-        LossPermit {
+    pub fn of(losses: &[DataLoss]) -> AllowedDataLoss {
+        AllowedDataLoss {
             allowed: losses.iter().map(|loss| (loss.effect, loss.data.clone())).collect(),
             advice: "",
         }
     }
 
-    fn check(&self, losses: &[Loss]) -> Result<(), Error> {
-        let allows = |loss: &Loss| {
+    fn check(&self, losses: &[DataLoss]) -> Result<(), Error> {
+        let allows = |loss: &DataLoss| {
             loss.data.is_redundant()
                 || self
                     .allowed
                     .iter()
                     .any(|(effect, data)| *effect >= loss.effect && data.includes(&loss.data))
         };
-        let excess: Vec<String> = losses.iter().filter(|loss| !allows(loss)).map(Loss::to_string).collect();
+        let excess: Vec<String> =
+            losses.iter().filter(|loss| !allows(loss)).map(DataLoss::to_string).collect();
         if excess.is_empty() {
             return Ok(());
         }
@@ -189,7 +193,7 @@ impl LossPermit {
 // The options shared by commands that change a deployment. This is not a doc comment, because clap would use it in
 // place of each command's help text.
 #[derive(Args, Clone, Copy, Default)]
-pub struct ConfirmOptions {
+pub struct ConfirmArgs {
     /// Show the plan, including everything it would delete or overwrite, without making changes
     #[arg(long)]
     pub dry_run: bool,
@@ -199,21 +203,25 @@ pub struct ConfirmOptions {
 }
 
 #[derive(Default)]
-pub struct Plan {
+pub struct ChangePlan {
     /// One sentence for each step.
     pub steps: Vec<String>,
-    pub losses: Vec<Loss>,
+    pub losses: Vec<DataLoss>,
 }
 
-impl Plan {
-    pub fn of_steps(steps: impl IntoIterator<Item = String>) -> Plan {
-        Plan { steps: steps.into_iter().collect(), losses: Vec::new() }
+impl ChangePlan {
+    pub fn of_steps(steps: impl IntoIterator<Item = String>) -> ChangePlan {
+        ChangePlan { steps: steps.into_iter().collect(), losses: Vec::new() }
     }
 
     /// Rejects the plan if it exceeds `permit`, and otherwise prints it. If data would be lost, asks an interactive
     /// user to confirm.
     /// Returns `None` for a dry run.
-    pub fn approve(self, permit: &LossPermit, consent: ConfirmOptions) -> Result<Option<Approval>, Error> {
+    pub fn approve(
+        self,
+        permit: &AllowedDataLoss,
+        consent: ConfirmArgs,
+    ) -> Result<Option<PlanApproval>, Error> {
         let question = self.question();
         self.approve_asking(question, permit, consent)
     }
@@ -223,14 +231,14 @@ impl Plan {
         asks.then_some("Continue?")
     }
 
-    /// Like [`Plan::approve`], but prints only `summary` instead of the steps and losses. A dry run still prints the
+    /// Like [`ChangePlan::approve`], but prints only `summary` instead of the steps and losses. A dry run still prints the
     /// full plan.
     pub fn approve_with_summary(
         self,
         summary: &str,
-        permit: &LossPermit,
-        consent: ConfirmOptions,
-    ) -> Result<Option<Approval>, Error> {
+        permit: &AllowedDataLoss,
+        consent: ConfirmArgs,
+    ) -> Result<Option<PlanApproval>, Error> {
         if consent.dry_run {
             return self.approve(permit, consent);
         }
@@ -240,12 +248,12 @@ impl Plan {
         self.confirm(question, consent).map(Some)
     }
 
-    /// Like [`Plan::approve`], for a command that reports its own progress. Only a dry run prints the steps.
+    /// Like [`ChangePlan::approve`], for a command that reports its own progress. Only a dry run prints the steps.
     pub fn approve_briefly(
         mut self,
-        permit: &LossPermit,
-        consent: ConfirmOptions,
-    ) -> Result<Option<Approval>, Error> {
+        permit: &AllowedDataLoss,
+        consent: ConfirmArgs,
+    ) -> Result<Option<PlanApproval>, Error> {
         if !consent.dry_run {
             self.steps.clear();
         }
@@ -254,19 +262,19 @@ impl Plan {
 
     /// Checks the plan against `permit` without printing or prompting, for commands that must match `redis-cli`'s
     /// output.
-    pub fn approve_silently(self, permit: &LossPermit) -> Result<Approval, Error> {
+    pub fn approve_silently(self, permit: &AllowedDataLoss) -> Result<PlanApproval, Error> {
         permit.check(&self.losses)?;
-        Ok(Approval { losses: self.losses })
+        Ok(PlanApproval { losses: self.losses })
     }
 
-    /// Like [`Plan::approve`], but asks `question`, if any. Unless `--yes` was passed, an answer is required even when
+    /// Like [`ChangePlan::approve`], but asks `question`, if any. Unless `--yes` was passed, an answer is required even when
     /// there is no terminal.
     pub fn approve_asking(
         self,
         question: Option<&str>,
-        permit: &LossPermit,
-        consent: ConfirmOptions,
-    ) -> Result<Option<Approval>, Error> {
+        permit: &AllowedDataLoss,
+        consent: ConfirmArgs,
+    ) -> Result<Option<PlanApproval>, Error> {
         permit.check(&self.losses)?;
         self.steps.iter().for_each(|step| print_line!("{step}"));
         self.losses.iter().for_each(|loss| print_line!("{loss}"));
@@ -280,33 +288,33 @@ impl Plan {
         self.confirm(question, consent).map(Some)
     }
 
-    fn confirm(self, question: Option<&str>, consent: ConfirmOptions) -> Result<Approval, Error> {
+    fn confirm(self, question: Option<&str>, consent: ConfirmArgs) -> Result<PlanApproval, Error> {
         if !consent.yes && question.is_some_and(|question| !prompt::confirm(question)) {
             return Err(Error::Declined);
         }
         interrupt_message::begin();
-        Ok(Approval { losses: self.losses })
+        Ok(PlanApproval { losses: self.losses })
     }
 }
 
 /// The proof that a plan may be carried out.
-pub struct Approval {
-    losses: Vec<Loss>,
+pub struct PlanApproval {
+    losses: Vec<DataLoss>,
 }
 
-impl Approval {
+impl PlanApproval {
     /// Approves non-destructive steps, for a command that has no dry run or implements the dry run itself.
-    pub fn without_losses() -> Approval {
-        Approval { losses: Vec::new() }
+    pub fn without_losses() -> PlanApproval {
+        PlanApproval { losses: Vec::new() }
     }
 
     /// Fails unless the approved plan declared these losses. Each step calls this before destroying data, because the
     /// deployment may have changed since planning. Node addresses are ignored, because a failover may have moved the
     /// data to another node.
-    pub fn require(&self, losses: &[Loss]) -> Result<(), Error> {
-        LossPermit {
+    pub fn require(&self, losses: &[DataLoss]) -> Result<(), Error> {
+        AllowedDataLoss {
             advice: "This was not in the plan. Run the command again",
-            ..LossPermit::of(&self.losses)
+            ..AllowedDataLoss::of(&self.losses)
         }
         .check(losses)
     }
@@ -316,8 +324,8 @@ impl Approval {
 mod tests {
     use super::*;
 
-    fn loss(effect: LossKind, keys: KeySelection) -> Loss {
-        Loss { node: Address::new("a", 1), effect, data: AffectedData::Keys(keys), keys: Some(7) }
+    fn loss(effect: LossKind, keys: KeySelection) -> DataLoss {
+        DataLoss { node: Address::new("a", 1), effect, data: AffectedData::Keys(keys), keys: Some(7) }
     }
 
     fn some_keys() -> KeySelection {
@@ -326,8 +334,10 @@ mod tests {
 
     #[test]
     fn a_loss_must_stay_within_the_permit() {
-        let permit =
-            LossPermit { allowed: vec![(LossKind::Overwrite, AffectedData::Keys(some_keys()))], advice: "" };
+        let permit = AllowedDataLoss {
+            allowed: vec![(LossKind::Overwrite, AffectedData::Keys(some_keys()))],
+            advice: "",
+        };
         let allows = |effect, keys| permit.check(&[loss(effect, keys)]).is_ok();
         assert!(allows(LossKind::Overwrite, KeySelection { slots: [2].into(), ..some_keys() }));
         assert!(!allows(LossKind::Delete, some_keys()));

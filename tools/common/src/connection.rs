@@ -1,10 +1,10 @@
 //! Command-line arguments for locating a node and connecting to it.
 
 use clap::Args;
-use client::{Address, Auth, ConnectionSettings, Tls, TlsFlags, Uri};
+use client::{Address, ConnectConfig, ConnectionSettings, TlsClientConfig, TlsFlags, Uri};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use survey::{Error, Logins};
+use survey::{DeploymentCredentials, Error};
 
 const HEADING: &str = "Connection";
 
@@ -15,23 +15,23 @@ pub struct SeedArgs {
     #[arg(skip)]
     pub node: Address,
     #[command(flatten)]
-    pub place: SeedLocation,
+    pub place: SeedAddressArgs,
     #[command(flatten)]
     pub login: LoginArgs,
 }
 
 #[derive(Args)]
-pub struct SeedLocation {
+pub struct SeedAddressArgs {
     /// Any node: HOST:PORT, a local port, an IP address, redis://USER:PASSWORD@HOST:PORT, or rediss:// for TLS
     #[arg(value_name = "HOST:PORT", value_parser = address_or_uri, conflicts_with_all = ["host", "port", "uri", "nodes_dir"])]
     seed_address: Option<ConnectionSettings>,
     #[command(flatten)]
-    pub options: SeedOptions,
+    pub options: SeedFlagArgs,
 }
 
 /// The ways to name a node with options.
 #[derive(Args, Clone)]
-pub struct SeedOptions {
+pub struct SeedFlagArgs {
     /// The node's host. Short form: -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
     #[arg(long, help_heading = HEADING)]
     host: Option<String>,
@@ -46,35 +46,35 @@ pub struct SeedOptions {
     pub nodes_dir: Option<PathBuf>,
 }
 
-impl SeedLocation {
-    pub fn new(address: Option<ConnectionSettings>, options: SeedOptions) -> Result<SeedLocation, Error> {
-        let place = SeedLocation { seed_address: None, options };
+impl SeedAddressArgs {
+    pub fn new(address: Option<ConnectionSettings>, options: SeedFlagArgs) -> Result<SeedAddressArgs, Error> {
+        let place = SeedAddressArgs { seed_address: None, options };
         if address.is_some() && place.is_given() {
             return Err(Error::Usage("the address was specified twice".into()));
         }
-        Ok(SeedLocation { seed_address: address, ..place })
+        Ok(SeedAddressArgs { seed_address: address, ..place })
     }
 
     /// Builds the seed location for a list of paths that may end with an address, and removes that address from the
     /// list.
-    pub fn after(paths: &mut Vec<PathBuf>, options: SeedOptions) -> Result<SeedLocation, Error> {
+    pub fn after(paths: &mut Vec<PathBuf>, options: SeedFlagArgs) -> Result<SeedAddressArgs, Error> {
         let address =
-            paths.last().filter(|_| paths.len() > 1).and_then(|last| SeedLocation::address_in(last));
+            paths.last().filter(|_| paths.len() > 1).and_then(|last| SeedAddressArgs::address_in(last));
         if address.is_some() {
             paths.pop();
         }
-        SeedLocation::new(address, options)
+        SeedAddressArgs::new(address, options)
     }
 
     /// Builds the seed location for a command that takes either paths or an address. Returns `None` if the arguments
     /// are paths.
-    pub fn instead_of(paths: &[PathBuf], options: SeedOptions) -> Result<Option<SeedLocation>, Error> {
-        let place = SeedLocation { seed_address: None, options };
+    pub fn instead_of(paths: &[PathBuf], options: SeedFlagArgs) -> Result<Option<SeedAddressArgs>, Error> {
+        let place = SeedAddressArgs { seed_address: None, options };
         match paths {
             [] => Ok(Some(place)),
             _ if place.is_given() => Err(Error::Usage("specify either one address or files".into())),
-            [only] => Ok(SeedLocation::address_in(only)
-                .map(|address| SeedLocation { seed_address: Some(address), ..place })),
+            [only] => Ok(SeedAddressArgs::address_in(only)
+                .map(|address| SeedAddressArgs { seed_address: Some(address), ..place })),
             _ => Ok(None),
         }
     }
@@ -88,7 +88,7 @@ impl SeedLocation {
     /// Returns the connection settings given in the address, URI and options.
     pub fn access(&self) -> ConnectionSettings {
         let mut access = self.seed_address.clone().unwrap_or_default();
-        let SeedOptions { host, port, uri, .. } = &self.options;
+        let SeedFlagArgs { host, port, uri, .. } = &self.options;
         if let Some(uri) = uri {
             access.add_uri(uri.clone());
         }
@@ -96,7 +96,7 @@ impl SeedLocation {
     }
 
     pub fn is_given(&self) -> bool {
-        let SeedOptions { host, port, uri, nodes_dir } = &self.options;
+        let SeedFlagArgs { host, port, uri, nodes_dir } = &self.options;
         self.seed_address.is_some()
             || host.is_some()
             || port.is_some()
@@ -177,7 +177,7 @@ pub struct LoginArgs {
     pub defaults: ConnectionSettings,
     /// The certificates of the folder, for use without `--tls`.
     #[arg(skip)]
-    pub dir_tls: Option<Tls>,
+    pub dir_tls: Option<TlsClientConfig>,
     /// Set for a folder whose nodes announce mapped ports.
     #[arg(skip)]
     pub wants_internal_addresses: bool,
@@ -186,7 +186,7 @@ pub struct LoginArgs {
 }
 
 impl LoginArgs {
-    pub fn auth(&self) -> Result<Auth, Error> {
+    pub fn auth(&self) -> Result<ConnectConfig, Error> {
         let defaults = self.defaults.clone();
         self.auth_of(ConnectionSettings {
             user: self.user.clone().map(String::into_bytes).or(defaults.user),
@@ -199,7 +199,7 @@ impl LoginArgs {
 
     /// Returns the credentials for one deployment in a command that connects to two. The deployment's `own` settings
     /// override the shared options.
-    pub fn auth_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Auth, Error> {
+    pub fn auth_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<ConnectConfig, Error> {
         let has_tls = self.tls.tls.then_some(true).or(own.has_tls);
         // Ignore the shared TLS options if only the other deployment uses TLS.
         let mut tls =
@@ -226,7 +226,7 @@ impl LoginArgs {
         Ok(auth)
     }
 
-    fn auth_of(&self, mut access: ConnectionSettings) -> Result<Auth, Error> {
+    fn auth_of(&self, mut access: ConnectionSettings) -> Result<ConnectConfig, Error> {
         let has_tls_options = access.tls != TlsFlags::default();
         access.add_environment().map_err(|error| Error::Usage(error.to_string()))?;
         let tls = if self.dir_tls.is_some() && !has_tls_options {
@@ -238,11 +238,11 @@ impl LoginArgs {
         } else {
             None
         };
-        Ok(Auth {
+        Ok(ConnectConfig {
             user: access.user,
             password: access.password,
             wants_internal_addresses: self.wants_internal_addresses,
-            ..Auth::new(None, tls).verifying()
+            ..ConnectConfig::new(None, tls).verifying()
         })
     }
 }
@@ -262,22 +262,26 @@ pub struct SentinelLoginArgs {
 }
 
 impl SentinelLoginArgs {
-    pub fn load(&self) -> Result<Logins, Error> {
+    pub fn load(&self) -> Result<DeploymentCredentials, Error> {
         Ok(self.with_servers(self.servers.auth()?))
     }
 
     /// Like [`SentinelLoginArgs::load`], but for one deployment in a command that connects to two. The deployment's `own`
     /// settings override the shared options.
-    pub fn load_for(&self, own: ConnectionSettings, other_has_tls: bool) -> Result<Logins, Error> {
+    pub fn load_for(
+        &self,
+        own: ConnectionSettings,
+        other_has_tls: bool,
+    ) -> Result<DeploymentCredentials, Error> {
         Ok(self.with_servers(self.servers.auth_for(own, other_has_tls)?))
     }
 
-    fn with_servers(&self, servers: Auth) -> Logins {
+    fn with_servers(&self, servers: ConnectConfig) -> DeploymentCredentials {
         let variable = std::env::var("BALASCLI_SENTINEL_AUTH").ok().filter(|text| !text.is_empty());
         let password =
             self.sentinel_pass.clone().or(variable).map(String::into_bytes).or(servers.password.clone());
-        let sentinels = Auth { password, ..servers.clone() }.with_user(self.sentinel_user.clone());
-        Logins { servers, sentinels }
+        let sentinels = ConnectConfig { password, ..servers.clone() }.with_user(self.sentinel_user.clone());
+        DeploymentCredentials { servers, sentinels }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Code shared by the tools: connection options, plan approval and output.
 //!
-//! Start at [`approval::Plan`], which a command uses to declare and confirm its changes. [`connection`] defines the
+//! Start at [`approval::ChangePlan`], which a command uses to declare and confirm its changes. [`connection`] defines the
 //! command-line options for reaching nodes.
 
 #![forbid(unsafe_code)]

@@ -51,14 +51,14 @@ pub(crate) const DIRECTIVES: [(&str, &str); 3] = [
     ("tls-key-file", "../tls/node.key"),
 ];
 
-pub(crate) struct Certificates {
+pub(crate) struct CertificateDir {
     dir: PathBuf,
 }
 
-impl Certificates {
+impl CertificateDir {
     /// Returns a handle to the certificates under the deployment directory `cluster`. The files need not exist yet.
-    pub(crate) fn of(cluster: &Path) -> Certificates {
-        Certificates { dir: cluster.join(DIR) }
+    pub(crate) fn of(cluster: &Path) -> CertificateDir {
+        CertificateDir { dir: cluster.join(DIR) }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn certificates_are_renewed_before_they_expire() {
         let cluster = balas_tests::dir::TempDir::new();
-        let certificates = Certificates::of(&cluster);
+        let certificates = CertificateDir::of(&cluster);
         certificates.create().unwrap();
         let read = |name| fs::read_to_string(cluster.join(DIR).join(name)).unwrap();
         let (ca, node, key) = (read(CA_CERT), read(NODE_CERT), read(NODE_KEY));
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_missing_file_is_named() {
         let cluster = balas_tests::dir::TempDir::new();
-        let certificates = Certificates::of(&cluster);
+        let certificates = CertificateDir::of(&cluster);
         certificates.create().unwrap();
         fs::remove_file(cluster.join(DIR).join(NODE_KEY)).unwrap();
         let error = certificates.renew().unwrap_err().to_string();

@@ -1,7 +1,7 @@
 //! The built-in settings of local deployments.
 
-use crate::directives::Directives;
-use crate::options::{NodeCounts, Options, StartCommand, Topology};
+use crate::directives::DirectiveList;
+use crate::options::{DeploymentOptions, NodeCounts, StartCommand, TopologyKind};
 
 /// The name under which Sentinels monitor the master.
 pub const MASTER_NAME: &str = "mymaster";
@@ -66,10 +66,10 @@ cluster-ping-interval 250
 const CONTROLLED_FAILOVER_TIMEOUT_MS: &str = "5000";
 
 /// Returns the default server settings, used when there is no `--config`.
-pub(crate) fn of_servers(options: &Options, counts: NodeCounts) -> Directives {
-    let mut directives = Directives::built_in(match (options.starter, options.shape) {
+pub(crate) fn of_servers(options: &DeploymentOptions, counts: NodeCounts) -> DirectiveList {
+    let mut directives = DirectiveList::built_in(match (options.starter, options.shape) {
         (StartCommand::Control, _) => CONTROLLED,
-        (_, Topology::Cluster) => DEVELOPERS,
+        (_, TopologyKind::Cluster) => DEVELOPERS,
         _ => MONITORED,
     });
     if counts.servers <= 2 {
@@ -81,8 +81,8 @@ pub(crate) fn of_servers(options: &Options, counts: NodeCounts) -> Directives {
 }
 
 /// Returns the settings of a Sentinel that monitors the server on port `master`.
-pub(crate) fn of_sentinels(starter: StartCommand, master: u16, quorum: u16) -> Directives {
-    let mut directives = Directives::default();
+pub(crate) fn of_sentinels(starter: StartCommand, master: u16, quorum: u16) -> DirectiveList {
+    let mut directives = DirectiveList::default();
     directives
         .add("sentinel", &["monitor", MASTER_NAME, "127.0.0.1", &master.to_string(), &quorum.to_string()]);
     for (name, value) in SENTINEL_OPTIONS {
@@ -114,7 +114,7 @@ mod tests {
                 directives(&file.replace("shutdown-on-sigterm failover\n", "")),
                 directives(DEVELOPERS)
             );
-            assert_eq!(Directives::built_in(&file).port("port"), Some(port));
+            assert_eq!(DirectiveList::built_in(&file).port("port"), Some(port));
         }
     }
 

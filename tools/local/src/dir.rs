@@ -12,10 +12,10 @@
 //!     /tls/             certificates, if the deployment was created with `--tls`
 //! ```
 
-use crate::certificates::Certificates;
-use crate::directives::Directives;
+use crate::certificates::CertificateDir;
+use crate::directives::DirectiveList;
 use client::topology::BUS_PORT_OFFSET;
-use client::{Address, Auth, Tls};
+use client::{Address, ConnectConfig, TlsClientConfig};
 use common::invocation::{program, shell_word};
 use common::progress::counted;
 use config::{bytes_of, path_of};
@@ -42,7 +42,7 @@ pub enum DeploymentKind {
 }
 
 /// The phrases that messages use to refer to a deployment.
-pub struct MessagePhrases {
+pub struct DeploymentWording {
     /// The subcommand of `balas`.
     pub tool: &'static str,
     pub noun: &'static str,
@@ -59,7 +59,7 @@ pub struct MessagePhrases {
     pub has_its: &'static str,
 }
 
-impl MessagePhrases {
+impl DeploymentWording {
     /// Formats a node count, such as `1 node` or `5 servers and Sentinels`.
     pub(crate) fn count(&self, nodes: usize) -> String {
         counted(nodes as u64, self.node, self.nodes)
@@ -68,14 +68,14 @@ impl MessagePhrases {
 
 impl DeploymentKind {
     #[rustfmt::skip]
-    pub fn words(self) -> MessagePhrases {
+    pub fn words(self) -> DeploymentWording {
         match self {
-            DeploymentKind::Cluster => MessagePhrases {
+            DeploymentKind::Cluster => DeploymentWording {
                 tool: "cluster", noun: "cluster", node: "node", nodes: "nodes", no_node: "No node in",
                 subject: "the cluster", object: "this cluster", pronoun: "it", it_keeps: "It keeps",
                 content: "a cluster", has_its: "has its",
             },
-            DeploymentKind::Sentinel => MessagePhrases {
+            DeploymentKind::Sentinel => DeploymentWording {
                 tool: "sentinel", noun: "deployment", node: "node", nodes: "servers and Sentinels", no_node: "Nothing in",
                 subject: "they", object: "them", pronoun: "them", it_keeps: "They keep",
                 content: "servers", has_its: "have their",
@@ -86,7 +86,7 @@ impl DeploymentKind {
 
 /// The role of a local node. Servers sort before Sentinels.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Role {
+pub enum LocalNodeRole {
     ClusterNode,
     /// The only node of its deployment.
     Standalone,
@@ -95,23 +95,23 @@ pub enum Role {
     Sentinel,
 }
 
-impl Role {
+impl LocalNodeRole {
     fn conf_name(self) -> &'static str {
         match self {
-            Role::ClusterNode | Role::Standalone | Role::Server => "redis.conf",
-            Role::Sentinel => "sentinel.conf",
+            LocalNodeRole::ClusterNode | LocalNodeRole::Standalone | LocalNodeRole::Server => "redis.conf",
+            LocalNodeRole::Sentinel => "sentinel.conf",
         }
     }
 
     /// Returns all ports that a node listens on, given its client `port`.
     pub fn ports(self, port: u16) -> Vec<u16> {
-        if self == Role::ClusterNode { vec![port, port + BUS_PORT_OFFSET] } else { vec![port] }
+        if self == LocalNodeRole::ClusterNode { vec![port, port + BUS_PORT_OFFSET] } else { vec![port] }
     }
 }
 
 #[derive(Clone, Debug)]
 pub struct NodeDir {
-    pub role: Role,
+    pub role: LocalNodeRole,
     pub port: u16,
     /// The absolute path.
     pub path: PathBuf,
@@ -143,13 +143,13 @@ impl NodeDir {
         self.directives().value(name)
     }
 
-    pub(crate) fn directives(&self) -> Directives {
-        Directives::of_node(&self.conf_path(), &self.path)
+    pub(crate) fn directives(&self) -> DirectiveList {
+        DirectiveList::of_node(&self.conf_path(), &self.path)
     }
 
     /// Returns the client port and, for a cluster node, the bus port.
     pub fn ports(&self) -> Vec<u16> {
-        let bus = self.directives().port("cluster-port").filter(|_| self.role == Role::ClusterNode);
+        let bus = self.directives().port("cluster-port").filter(|_| self.role == LocalNodeRole::ClusterNode);
         bus.map_or_else(|| self.role.ports(self.port), |bus| vec![self.port, bus])
     }
 
@@ -189,8 +189,8 @@ impl NodeDir {
 }
 
 /// A node to create.
-pub struct NewNode {
-    pub role: Role,
+pub struct NodeSpec {
+    pub role: LocalNodeRole,
     pub port: u16,
     /// The text of its configuration file.
     pub conf: String,
@@ -233,10 +233,10 @@ impl DeploymentDir {
             return Ok(None);
         }
         if let [only] = &mut nodes[..]
-            && only.role == Role::ClusterNode
+            && only.role == LocalNodeRole::ClusterNode
             && !only.directives().is("cluster-enabled", "yes")
         {
-            only.role = Role::Standalone;
+            only.role = LocalNodeRole::Standalone;
         }
         let dir = DeploymentDir { path, nodes, created: Vec::new() };
         if dir.deployment() != wanted {
@@ -247,19 +247,19 @@ impl DeploymentDir {
     }
 
     pub fn deployment(&self) -> DeploymentKind {
-        if self.with_role(Role::Sentinel).next().is_some() {
+        if self.with_role(LocalNodeRole::Sentinel).next().is_some() {
             DeploymentKind::Sentinel
         } else {
             DeploymentKind::Cluster
         }
     }
 
-    pub fn words(&self) -> MessagePhrases {
+    pub fn words(&self) -> DeploymentWording {
         let words = self.deployment().words();
-        if self.nodes[0].role != Role::Standalone {
+        if self.nodes[0].role != LocalNodeRole::Standalone {
             return words;
         }
-        MessagePhrases {
+        DeploymentWording {
             node: "server",
             subject: "the server",
             object: "this server",
@@ -280,7 +280,7 @@ impl DeploymentDir {
     /// Like [`DeploymentDir::find`], but a directory without nodes is an error.
     pub fn open(path: &Path, wanted: DeploymentKind) -> Result<DeploymentDir, Error> {
         DeploymentDir::find(path, wanted)?.ok_or_else(|| {
-            let MessagePhrases { noun, tool, .. } = wanted.words();
+            let DeploymentWording { noun, tool, .. } = wanted.words();
             Error::Usage(format!("{} holds no {noun} created by 'balas {tool} up'", path.display()))
         })
     }
@@ -288,7 +288,7 @@ impl DeploymentDir {
     /// Creates the directories and configuration files for new nodes. On error, removes everything it created.
     pub fn create(
         path: &Path,
-        nodes: &[NewNode],
+        nodes: &[NodeSpec],
         record: &CreationRecord,
         has_tls: bool,
     ) -> Result<DeploymentDir, Error> {
@@ -299,7 +299,7 @@ impl DeploymentDir {
 
     fn create_nodes(
         &mut self,
-        nodes: &[NewNode],
+        nodes: &[NodeSpec],
         record: &CreationRecord,
         has_tls: bool,
     ) -> Result<(), Error> {
@@ -309,13 +309,13 @@ impl DeploymentDir {
             self.created.push(self.path.clone());
         }
         self.path = self.path.canonicalize().map_err(|error| Error::file("open", &self.path, error))?;
-        let certificates = Certificates::of(&self.path);
+        let certificates = CertificateDir::of(&self.path);
         // If the user removed only the node directories, keep the existing certificates, which clients still trust.
         if has_tls && !certificates.path().exists() {
             self.created.push(certificates.path().to_owned());
             certificates.create()?;
         }
-        for &NewNode { role, port, ref conf, ref users } in nodes {
+        for &NodeSpec { role, port, ref conf, ref users } in nodes {
             let node = NodeDir { role, port, path: self.path.join(port.to_string()) };
             // Deliberately fails if the directory exists, because it may contain data.
             fs::create_dir(&node.path).map_err(|error| Error::file("create", &node.path, error))?;
@@ -336,7 +336,7 @@ impl DeploymentDir {
         let has_certificates = crate::certificates::DIRECTIVES
             .iter()
             .all(|(name, path)| self.nodes[0].directives().is(name, path));
-        let certificates = has_certificates.then(|| Certificates::of(&self.path).path().to_owned());
+        let certificates = has_certificates.then(|| CertificateDir::of(&self.path).path().to_owned());
         let nodes = self.nodes.iter().map(|node| node.path.clone());
         nodes.chain(certificates).chain([self.path.join(RECORD_FILE)]).try_for_each(|path| remove(&path))?;
         // Ignore errors: the directory stays if it still contains the user's own files.
@@ -374,7 +374,7 @@ impl DeploymentDir {
         !self.created.is_empty()
     }
 
-    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &NodeDir> {
+    pub fn with_role(&self, role: LocalNodeRole) -> impl Iterator<Item = &NodeDir> {
         self.nodes.iter().filter(move |node| node.role == role)
     }
 
@@ -388,20 +388,20 @@ impl DeploymentDir {
     }
 
     /// Returns the TLS configuration for connections to the nodes, or `None` if they do not need it.
-    pub fn tls(&self) -> Result<Option<Tls>, Error> {
+    pub fn tls(&self) -> Result<Option<TlsClientConfig>, Error> {
         if !self.has_tls() {
             return Ok(None);
         }
-        let tls = Tls::load(&self.nodes[0].client_files());
+        let tls = TlsClientConfig::load(&self.nodes[0].client_files());
         tls.map(Some).map_err(|error| Error::Usage(error.to_string()))
     }
 
     /// Returns a shell command that the user can run to connect to `node`.
-    pub fn cli_command(&self, node: &NodeDir, auth: &Auth) -> String {
-        if node.role != Role::Sentinel && (self.password().is_some() || self.has_mapped_ports()) {
+    pub fn cli_command(&self, node: &NodeDir, auth: &ConnectConfig) -> String {
+        if node.role != LocalNodeRole::Sentinel && (self.password().is_some() || self.has_mapped_ports()) {
             return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
         }
-        let cluster = if node.role == Role::ClusterNode { "-c " } else { "" };
+        let cluster = if node.role == LocalNodeRole::ClusterNode { "-c " } else { "" };
         let mut options = format!("{} cli {cluster}-p {}", program(), node.port);
         if self.has_tls() {
             options.push_str(" --tls");
@@ -422,12 +422,12 @@ impl DeploymentDir {
     }
 
     /// Returns the credentials and TLS settings for connecting as the `default` user.
-    pub fn auth(&self) -> Result<Auth, Error> {
+    pub fn auth(&self) -> Result<ConnectConfig, Error> {
         let password = self.password().map(|password| bytes_of(&password).into_owned());
-        Ok(Auth {
+        Ok(ConnectConfig {
             password,
             wants_internal_addresses: self.has_mapped_ports(),
-            ..Auth::new(None, self.tls()?)
+            ..ConnectConfig::new(None, self.tls()?)
         })
     }
 
@@ -441,7 +441,7 @@ impl DeploymentDir {
 
     pub fn password(&self) -> Option<String> {
         // Skip Sentinels: their files keep the original `requirepass` after a password rotation.
-        let mut servers = self.nodes.iter().filter(|node| node.role != Role::Sentinel);
+        let mut servers = self.nodes.iter().filter(|node| node.role != LocalNodeRole::Sentinel);
         servers.find_map(|node| node.setting("requirepass"))
     }
 }
@@ -450,10 +450,11 @@ impl DeploymentDir {
 fn node_in(path: PathBuf, deployment: DeploymentKind) -> Option<NodeDir> {
     let port = path.file_name()?.to_str()?.parse().ok()?;
     let server = match deployment {
-        DeploymentKind::Cluster => Role::ClusterNode,
-        DeploymentKind::Sentinel => Role::Server,
+        DeploymentKind::Cluster => LocalNodeRole::ClusterNode,
+        DeploymentKind::Sentinel => LocalNodeRole::Server,
     };
-    let role = [server, Role::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
+    let role =
+        [server, LocalNodeRole::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
     Some(NodeDir { role, port, path })
 }
 

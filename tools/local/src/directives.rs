@@ -1,6 +1,6 @@
 //! A configuration as a list of directives. It is parsed by the server's own reader, so included files are expanded.
 
-use config::reader::{DirectiveError, DirectiveVisitor, Location, Origin};
+use config::reader::{DirectiveError, DirectiveOrigin, DirectiveVisitor, ErrorLocation};
 use config::text_file::SyntaxMistake;
 use config::{PARAMS, ParamValues, bytes_of, quoted, row_of, text_of};
 use std::path::Path;
@@ -12,27 +12,32 @@ pub(crate) struct Directive {
     pub name: String,
     pub args: Vec<String>,
     /// Where the user specified the directive, or `None` if the tool added it.
-    pub source: Option<(Location, Origin)>,
+    pub source: Option<(ErrorLocation, DirectiveOrigin)>,
 }
 
 #[derive(Clone)]
-pub(crate) struct Directives {
+pub(crate) struct DirectiveList {
     pub list: Vec<Directive>,
     dir: String,
 }
 
-impl Default for Directives {
-    fn default() -> Directives {
-        Directives { list: Vec::new(), dir: ".".into() }
+impl Default for DirectiveList {
+    fn default() -> DirectiveList {
+        DirectiveList { list: Vec::new(), dir: ".".into() }
     }
 }
 
-impl DirectiveVisitor for Directives {
+impl DirectiveVisitor for DirectiveList {
     fn dir(&self) -> &str {
         &self.dir
     }
 
-    fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String> {
+    fn accept(
+        &mut self,
+        words: &[String],
+        place: &ErrorLocation,
+        origin: DirectiveOrigin,
+    ) -> Result<(), String> {
         let name =
             row_of(&words[0]).map_or_else(|| words[0].to_ascii_lowercase(), |row| PARAMS[row].name.into());
         match (name.as_str(), &words[1..]) {
@@ -54,30 +59,33 @@ impl DirectiveVisitor for Directives {
     }
 }
 
-impl Directives {
+impl DirectiveList {
     /// Reads the config file of a node that runs in `dir`. Stops at the first error, which the node itself will report.
-    pub(crate) fn of_node(file: &Path, dir: &Path) -> Directives {
+    pub(crate) fn of_node(file: &Path, dir: &Path) -> DirectiveList {
         let mut directives =
-            Directives { list: Vec::new(), dir: text_of(dir.as_os_str().as_encoded_bytes()) };
-        let _ = directives.read_path(file, Origin::File);
+            DirectiveList { list: Vec::new(), dir: text_of(dir.as_os_str().as_encoded_bytes()) };
+        let _ = directives.read_path(file, DirectiveOrigin::File);
         directives
     }
 
-    pub(crate) fn built_in(text: &str) -> Directives {
-        let mut directives = Directives::default();
-        assert!(directives.read_lines(text.as_bytes(), "", Origin::File).is_ok(), "the defaults are valid");
+    pub(crate) fn built_in(text: &str) -> DirectiveList {
+        let mut directives = DirectiveList::default();
+        assert!(
+            directives.read_lines(text.as_bytes(), "", DirectiveOrigin::File).is_ok(),
+            "the defaults are valid"
+        );
         directives.list.iter_mut().for_each(|directive| directive.source = None);
         directives
     }
 
     /// Reads the user's config file, followed by the directives from command-line options, and validates the values.
-    pub(crate) fn of_user(file: Option<&Path>, options: &[(&str, String)]) -> Result<Directives, Error> {
-        let mut directives = Directives::default();
+    pub(crate) fn of_user(file: Option<&Path>, options: &[(&str, String)]) -> Result<DirectiveList, Error> {
+        let mut directives = DirectiveList::default();
         if let Some(file) = file {
-            directives.read_path(file, Origin::File).map_err(explain)?;
+            directives.read_path(file, DirectiveOrigin::File).map_err(explain)?;
         }
         for (option, line) in options {
-            directives.read_lines(&bytes_of(line), option, Origin::Arguments).map_err(explain)?;
+            directives.read_lines(&bytes_of(line), option, DirectiveOrigin::Arguments).map_err(explain)?;
         }
         let mut values = ParamValues::default();
         // Skip validating the `dir` directive: each node gets its own directory, so the configured one need not exist.
@@ -137,7 +145,7 @@ impl Directives {
     pub(crate) fn text(&self) -> String {
         let mut lines = Vec::new();
         for directive in &self.list {
-            if let Some((Location::Line { number, .. }, Origin::File)) = directive.source {
+            if let Some((ErrorLocation::Line { number, .. }, DirectiveOrigin::File)) = directive.source {
                 lines.resize(lines.len().max(number - 1), String::new());
             }
             lines.push(directive.text());
@@ -154,19 +162,19 @@ impl Directive {
 }
 
 /// Describes where a directive came from: a file and line number, or a command-line option.
-pub(crate) fn describe(place: &Location) -> String {
+pub(crate) fn describe(place: &ErrorLocation) -> String {
     match place {
-        Location::Line { source, number, .. } if !source.starts_with("--") => {
+        ErrorLocation::Line { source, number, .. } if !source.starts_with("--") => {
             format!("{source}, line {number}")
         }
-        Location::Line { source, .. } | Location::Source(source) => source.clone(),
-        Location::Whole => "the settings".into(),
+        ErrorLocation::Line { source, .. } | ErrorLocation::Source(source) => source.clone(),
+        ErrorLocation::Whole => "the settings".into(),
     }
 }
 
 /// Converts a config error. The offending line is omitted, because it may contain a password.
 fn explain(DirectiveError { place, reason }: DirectiveError) -> Error {
-    let pitfall = if let Location::Line { line, .. } = &place { SyntaxMistake::of(line) } else { None };
+    let pitfall = if let ErrorLocation::Line { line, .. } = &place { SyntaxMistake::of(line) } else { None };
     let hint = pitfall.map(|pitfall| format!(". {pitfall}")).unwrap_or_default();
     Error::Usage(format!("{}: {reason}{hint}", describe(&place)))
 }

@@ -1,16 +1,16 @@
 //! `down`: stops the nodes of a local deployment, even if its directory has been deleted.
 
-use crate::dir::{DeploymentDir, DeploymentKind, OUTPUT_FILE, Role};
+use crate::dir::{DeploymentDir, DeploymentKind, LocalNodeRole, OUTPUT_FILE};
 use crate::process;
-use client::{Address, Client, Info};
-use common::approval::{AffectedData, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
+use client::{Address, Client, InfoReply};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, KeySelection};
 use common::print_line;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use platform::tools::{in_deleted_directories, is_zombie};
 use std::path::{Path, PathBuf};
 use survey::clock::wait_for;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
@@ -20,8 +20,8 @@ pub fn run(
     dir: &Path,
     deployment: DeploymentKind,
     removes: bool,
-    consent: ConfirmOptions,
-    interrupt: &Interrupt,
+    consent: ConfirmArgs,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     let path = resolved(dir);
     let orphans = orphans(dir);
@@ -33,17 +33,21 @@ pub fn run(
     let words = found.as_ref().map_or(deployment.words(), DeploymentDir::words);
     let nodes = found.as_ref().map_or(&[][..], |found| &found.nodes);
     let mut plan = found.as_ref().map(plan_stop).unwrap_or_default();
-    let loss = |port| Loss::deletion(&Address::local(port), AffectedData::Keys(KeySelection::all()), None);
+    let loss =
+        |port| DataLoss::deletion(&Address::local(port), AffectedData::Keys(KeySelection::all()), None);
     if removes {
         plan.steps.extend(nodes.iter().map(|node| format!("Remove {}.", node.path.display())));
-        plan.losses =
-            nodes.iter().filter(|node| node.role != Role::Sentinel).map(|node| loss(node.port)).collect();
+        plan.losses = nodes
+            .iter()
+            .filter(|node| node.role != LocalNodeRole::Sentinel)
+            .map(|node| loss(node.port))
+            .collect();
     }
     for &(port, _) in &orphans {
         plan.steps.push(format!("Kill {}, whose directory was deleted.", Address::local(port)));
         plan.losses.push(loss(port));
     }
-    let permit = LossPermit::to_delete([AffectedData::Keys(KeySelection::all())]);
+    let permit = AllowedDataLoss::to_delete([AffectedData::Keys(KeySelection::all())]);
     let approval = if removes && plan.losses.len() > 1 {
         let summary = format!("Deletes on {} nodes: {}", plan.losses.len(), KeySelection::all());
         plan.approve_with_summary(&summary, &permit, consent)?
@@ -64,25 +68,26 @@ pub fn run(
     Ok(())
 }
 
-/// Returns a `Loss` covering `keys` if the node is a master that would shut down without persisting its data.
-pub fn loss_at_stop(client: &mut Client, keys: KeySelection) -> Option<Loss> {
+/// Returns a `DataLoss` covering `keys` if the node is a master that would shut down without persisting its data.
+pub fn loss_at_stop(client: &mut Client, keys: KeySelection) -> Option<DataLoss> {
     let info = client.info().ok().filter(|info| info.is_master() && info.keys() > 0)?;
-    let mut setting =
-        |name| Some(Info::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned());
+    let mut setting = |name| {
+        Some(InfoReply::from_pairs(&client.call(&["CONFIG", "GET", name]).ok()?).text(name).to_owned())
+    };
     let on_sigterm = setting("shutdown-on-sigterm")?;
     let saves =
         !on_sigterm.contains("nosave") && (on_sigterm.contains("save") || !setting("save")?.is_empty());
     (!saves && info.text("aof_enabled") != "1")
-        .then(|| Loss::deletion(client.address(), AffectedData::Keys(keys), Some(info.keys())))
+        .then(|| DataLoss::deletion(client.address(), AffectedData::Keys(keys), Some(info.keys())))
 }
 
 /// Plans the shutdown of all running nodes, including those that cannot be queried.
-fn plan_stop(found: &DeploymentDir) -> Plan {
+fn plan_stop(found: &DeploymentDir) -> ChangePlan {
     let auth = found.auth().unwrap_or_default();
-    let mut plan = Plan::default();
+    let mut plan = ChangePlan::default();
     for node in found.nodes.iter().filter(|node| process::pid_of(node).is_some()) {
         plan.steps.push(format!("Stop {}.", node.address()));
-        if node.role != Role::Sentinel
+        if node.role != LocalNodeRole::Sentinel
             && !node.directives().is("appendonly", "yes")
             && let Ok(mut client) = Client::connect(&node.address(), &auth)
         {
@@ -115,7 +120,7 @@ pub(crate) fn kill_orphans(dir: &Path) -> Result<usize, Error> {
         let _ = kill(pid, Signal::SIGKILL);
     }
     let runs = |pid| is_zombie(pid) == Some(false);
-    wait_for("the nodes to exit", KILL_TIMEOUT_MS, &Interrupt::default(), || {
+    wait_for("the nodes to exit", KILL_TIMEOUT_MS, &InterruptCounter::default(), || {
         Ok((!orphans.iter().any(|&(_, pid)| runs(pid))).then_some(orphans.len()))
     })
 }

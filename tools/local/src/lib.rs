@@ -1,6 +1,6 @@
 //! Creates, starts and stops deployments on the local machine.
 //!
-//! Start at [`up::LocalDeployment`]. A [`template::DeploymentTemplate`] turns the user's [`options::Options`] into config
+//! Start at [`up::LocalDeployment`]. A [`template::DeploymentTemplate`] turns the user's [`options::DeploymentOptions`] into config
 //! files, a `DeploymentDir` holds them on disk, and [`process`] runs the nodes.
 
 #![forbid(unsafe_code)]

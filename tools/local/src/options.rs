@@ -1,7 +1,7 @@
 //! The options for a local deployment, and the check that an existing deployment matches them.
 
-use crate::dir::{DeploymentDir, DeploymentKind, MessagePhrases, Role};
-use crate::directives::{Directive, Directives};
+use crate::dir::{DeploymentDir, DeploymentKind, DeploymentWording, LocalNodeRole};
+use crate::directives::{Directive, DirectiveList};
 use config::quoted;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -15,33 +15,33 @@ const DEFAULT_SHARDS: u16 = MASTERS_MIN as u16;
 const DEFAULT_MONITORED_REPLICAS: u16 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum Topology {
+pub enum TopologyKind {
     Server,
     #[default]
     Cluster,
     SentinelGroup,
 }
 
-impl Topology {
-    pub fn of(dir: &DeploymentDir) -> Topology {
+impl TopologyKind {
+    pub fn of(dir: &DeploymentDir) -> TopologyKind {
         match dir.nodes[0].role {
-            Role::Standalone => Topology::Server,
-            Role::ClusterNode => Topology::Cluster,
-            Role::Server | Role::Sentinel => Topology::SentinelGroup,
+            LocalNodeRole::Standalone => TopologyKind::Server,
+            LocalNodeRole::ClusterNode => TopologyKind::Cluster,
+            LocalNodeRole::Server | LocalNodeRole::Sentinel => TopologyKind::SentinelGroup,
         }
     }
 
     /// Returns the role of this topology's data nodes (all nodes except Sentinels).
-    pub fn role(self) -> Role {
+    pub fn role(self) -> LocalNodeRole {
         match self {
-            Topology::Server => Role::Standalone,
-            Topology::Cluster => Role::ClusterNode,
-            Topology::SentinelGroup => Role::Server,
+            TopologyKind::Server => LocalNodeRole::Standalone,
+            TopologyKind::Cluster => LocalNodeRole::ClusterNode,
+            TopologyKind::SentinelGroup => LocalNodeRole::Server,
         }
     }
 
     pub fn deployment(self) -> DeploymentKind {
-        if self == Topology::SentinelGroup { DeploymentKind::Sentinel } else { DeploymentKind::Cluster }
+        if self == TopologyKind::SentinelGroup { DeploymentKind::Sentinel } else { DeploymentKind::Cluster }
     }
 }
 
@@ -56,9 +56,9 @@ pub enum StartCommand {
 
 /// The options for a local deployment. Fields are named after the command-line options.
 #[derive(Default)]
-pub struct Options {
+pub struct DeploymentOptions {
     pub starter: StartCommand,
-    pub shape: Topology,
+    pub shape: TopologyKind,
     pub nodes: Option<u16>,
     pub shards: Option<u16>,
     pub replicas: Option<u16>,
@@ -86,13 +86,13 @@ pub struct NodeCounts {
     pub sentinels: u16,
 }
 
-impl Options {
+impl DeploymentOptions {
     /// Returns the node counts, deriving any unspecified ones from the rest.
     pub fn counts(&self) -> Result<NodeCounts, Error> {
         match self.shape {
-            Topology::Server => Ok(NodeCounts { servers: 1, masters: 1, sentinels: 0 }),
-            Topology::Cluster => self.cluster_counts(self.nodes),
-            Topology::SentinelGroup => self.group_counts(),
+            TopologyKind::Server => Ok(NodeCounts { servers: 1, masters: 1, sentinels: 0 }),
+            TopologyKind::Cluster => self.cluster_counts(self.nodes),
+            TopologyKind::SentinelGroup => self.group_counts(),
         }
     }
 
@@ -139,19 +139,19 @@ impl Options {
     }
 
     /// Returns the directives of `--config`, `--set`, `--bind` and `--announce`.
-    pub(crate) fn directives(&self) -> Result<Directives, Error> {
+    pub(crate) fn directives(&self) -> Result<DirectiveList, Error> {
         let mut lines: Vec<_> = self.set.iter().map(|line| ("--set", line.clone())).collect();
         lines.extend(self.bind.map(|address| ("--bind", format!("bind {address}"))));
         if let Some(host) = &self.announce {
             lines.push(("--announce", format!("cluster-announce-hostname {}", quoted(host, false))));
             lines.push(("--announce", "cluster-preferred-endpoint-type hostname".into()));
         }
-        Directives::of_user(self.config.as_deref(), &lines)
+        DirectiveList::of_user(self.config.as_deref(), &lines)
     }
 
     /// Fails if the options conflict with an existing deployment. The options that created it always match.
     pub(crate) fn require_match(&self, dir: &DeploymentDir) -> Result<(), Error> {
-        let MessagePhrases { content, has_its, pronoun, .. } = dir.words();
+        let DeploymentWording { content, has_its, pronoun, .. } = dir.words();
         let first = dir.nodes[0].directives();
         let given = self.directives()?;
         let minimum = first.value("min-sync-replicas").and_then(|count| count.parse().ok()).unwrap_or(0);
@@ -184,22 +184,23 @@ impl Options {
         let ports = |role| {
             (dir.with_role(role).count() as u16, dir.with_role(role).next().map_or(0, |node| node.port))
         };
-        let shape = Topology::of(dir);
-        let ((servers, port), (sentinels, sentinel_port)) = (ports(shape.role()), ports(Role::Sentinel));
+        let shape = TopologyKind::of(dir);
+        let ((servers, port), (sentinels, sentinel_port)) =
+            (ports(shape.role()), ports(LocalNodeRole::Sentinel));
         let has_layout = self.shards.is_some() || self.replicas.is_some();
         let (is_other, text) = match shape {
-            Topology::Server => (has_layout, format!("one server on port {port}")),
-            Topology::Cluster => {
+            TopologyKind::Server => (has_layout, format!("one server on port {port}")),
+            TopologyKind::Cluster => {
                 let wanted = self.cluster_counts(Some(servers)).map_or(0, |counts| counts.masters);
                 let masters = dir.record().map(|record| record.masters);
                 let shards =
                     masters.map(|masters| format!(", in {}", plural(masters, "shard"))).unwrap_or_default();
                 (
-                    self.shape == Topology::Server || has_layout && differs(masters, wanted),
+                    self.shape == TopologyKind::Server || has_layout && differs(masters, wanted),
                     format!("a cluster of {} starting at port {port}{shards}", plural(servers, "node")),
                 )
             }
-            Topology::SentinelGroup => (
+            TopologyKind::SentinelGroup => (
                 differs(self.replicas, servers.saturating_sub(1))
                     || differs(self.sentinels, sentinels)
                     || differs(self.sentinel_port.filter(|&port| port != 0), sentinel_port),
@@ -232,7 +233,8 @@ mod tests {
             ([Some(2), Some(0), None], None),
             ([Some(0), None, None], None),
         ] {
-            let counts = Options { nodes, shards, replicas, ..Options::default() }.counts().ok();
+            let counts =
+                DeploymentOptions { nodes, shards, replicas, ..DeploymentOptions::default() }.counts().ok();
             assert_eq!(counts.map(|counts| (counts.servers, counts.masters)), expected);
         }
     }

@@ -1,6 +1,6 @@
 //! Chooses free ports for a temporary cluster.
 
-use crate::dir::Role;
+use crate::dir::LocalNodeRole;
 use platform::tools::is_port_free;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
@@ -24,7 +24,8 @@ impl ReservedPorts {
     pub fn choose(&mut self, count: u16, taken: &[u16]) -> Result<Vec<u16>, Error> {
         let mut candidates: Vec<u16> = CANDIDATES.collect();
         candidates.rotate_left(fastrand::Rng::with_seed(std::process::id().into()).usize(..CANDIDATES.len()));
-        let is_unused = |&port: &u16| !Role::ClusterNode.ports(port).iter().any(|port| taken.contains(port));
+        let is_unused =
+            |&port: &u16| !LocalNodeRole::ClusterNode.ports(port).iter().any(|port| taken.contains(port));
         let free = candidates.into_iter().filter(is_unused).filter_map(|port| Some((port, reserve(port)?)));
         let (mut ports, locks): (Vec<u16>, Vec<OwnedFd>) = free.take(count.into()).unzip();
         if ports.len() < count.into() {
@@ -41,5 +42,5 @@ impl ReservedPorts {
 
 fn reserve(port: u16) -> Option<OwnedFd> {
     let lock = platform::tools::lock_port(port)?;
-    Role::ClusterNode.ports(port).into_iter().all(is_port_free).then_some(lock)
+    LocalNodeRole::ClusterNode.ports(port).into_iter().all(is_port_free).then_some(lock)
 }

@@ -1,7 +1,7 @@
 //! Starts and stops node processes.
 
-use crate::dir::{NodeDir, Role};
-use client::{Auth, Client, ClientError};
+use crate::dir::{LocalNodeRole, NodeDir};
+use client::{Client, ClientError, ConnectConfig};
 use common::print_error;
 use nix::sys::signal::{Signal, kill as send_signal};
 use nix::unistd::Pid;
@@ -13,7 +13,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use survey::clock::{Stopwatch, pause_since, wait_for};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 pub use platform::tools::is_paused;
 
@@ -31,7 +31,7 @@ const OUTPUT_LINES_MAX: usize = 15;
 
 /// The command that starts a node: `balas server <conf> …` or `balas sentinel <conf> …` with this binary, or
 /// `<path> <conf> …` with another one.
-pub struct Launcher {
+pub struct NodeLauncher {
     program: PathBuf,
     role: Option<&'static str>,
     /// The path of the current executable, set only if nodes must die with this thread. Each node is then started
@@ -50,12 +50,12 @@ pub struct SpawnedNode {
     log_start: u64,
 }
 
-impl Launcher {
+impl NodeLauncher {
     /// Creates a launcher for nodes with this role. If `program` is set, it runs instead of this binary.
-    pub fn new(role: Role, program: Option<&Path>) -> Result<Launcher, Error> {
+    pub fn new(role: LocalNodeRole, program: Option<&Path>) -> Result<NodeLauncher, Error> {
         let Some(path) = program else {
-            let word = if role == Role::Sentinel { "sentinel" } else { "server" };
-            return Ok(Launcher {
+            let word = if role == LocalNodeRole::Sentinel { "sentinel" } else { "server" };
+            return Ok(NodeLauncher {
                 program: this_program()?,
                 role: Some(word),
                 tie: None,
@@ -65,7 +65,7 @@ impl Launcher {
         // The path must be absolute, because each node is started in its own directory. Symbolic links are not
         // resolved, because a server can depend on the name with which it is called.
         let program = std::path::absolute(path).and_then(|program| program.metadata().map(|_| program));
-        Ok(Launcher {
+        Ok(NodeLauncher {
             program: program.map_err(|error| Error::file("start", path, error))?,
             role: None,
             tie: None,
@@ -74,8 +74,8 @@ impl Launcher {
     }
 
     /// Makes the kernel kill each node when the thread that spawned it exits for any reason. Linux only.
-    pub fn tied_to_this_thread(self) -> Result<Launcher, Error> {
-        Ok(Launcher { tie: Some(this_program()?), ..self })
+    pub fn tied_to_this_thread(self) -> Result<NodeLauncher, Error> {
+        Ok(NodeLauncher { tie: Some(this_program()?), ..self })
     }
 
     fn command(&self) -> Command {
@@ -94,7 +94,7 @@ impl Launcher {
         // Start with the HTTP port disabled, so that a port conflict cannot prevent startup. `cluster up` enables it
         // later.
         let closes_http_port =
-            self.tie.is_none() && node.role == Role::ClusterNode && node.http_port().is_some();
+            self.tie.is_none() && node.role == LocalNodeRole::ClusterNode && node.http_port().is_some();
         let child = self
             .command()
             .args(self.role)
@@ -139,7 +139,7 @@ pub fn exec_tied_to(parent: i32, command: &[OsString]) -> Error {
 
 impl SpawnedNode {
     /// Waits until the node replies to PING. There is no timeout while the node is loading its data.
-    pub fn wait_ready(&mut self, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
+    pub fn wait_ready(&mut self, auth: &ConnectConfig, interrupt: &InterruptCounter) -> Result<(), Error> {
         let address = self.node.address();
         let start = Stopwatch::start();
         let mut watch = start;
@@ -219,19 +219,20 @@ pub fn signal(node: &NodeDir, signal: Signal) -> Result<(), Error> {
 /// or after a timeout. Returns the number of nodes that were running.
 ///
 /// Sentinels are stopped first, so that stopping the master does not trigger a failover.
-pub fn stop_all(nodes: &[NodeDir], interrupt: &Interrupt) -> Result<usize, Error> {
-    let (sentinels, servers): (Vec<_>, Vec<_>) = nodes.iter().partition(|node| node.role == Role::Sentinel);
+pub fn stop_all(nodes: &[NodeDir], interrupt: &InterruptCounter) -> Result<usize, Error> {
+    let (sentinels, servers): (Vec<_>, Vec<_>) =
+        nodes.iter().partition(|node| node.role == LocalNodeRole::Sentinel);
     Ok(stop_together(&sentinels, interrupt)? + stop_together(&servers, interrupt)?)
 }
 
-fn stop_together(nodes: &[&NodeDir], interrupt: &Interrupt) -> Result<usize, Error> {
+fn stop_together(nodes: &[&NodeDir], interrupt: &InterruptCounter) -> Result<usize, Error> {
     let running = |&dir| Some(StoppingNode { dir, pid: pid_of(dir)?, log_start: 0 });
     let mut stopping: Vec<StoppingNode<'_>> = nodes.iter().filter_map(running).collect();
     for node in &mut stopping {
         node.send_sigterm()?;
     }
     let earlier_interrupts = interrupt.count();
-    let waited = wait_for("the nodes to stop", STOP_TIMEOUT_MS, &Interrupt::default(), || {
+    let waited = wait_for("the nodes to stop", STOP_TIMEOUT_MS, &InterruptCounter::default(), || {
         let mut running = 0;
         for node in stopping.iter_mut().filter(|node| !node.has_stopped()) {
             running += 1;
@@ -297,9 +298,9 @@ pub fn log_len(node: &NodeDir) -> u64 {
 }
 
 /// Fails if any of a node's ports is in use. `ports` holds the client port, followed by the bus port if there is one.
-pub(crate) fn check_ports_free(role: Role, ports: &[u16]) -> Result<(), Error> {
+pub(crate) fn check_ports_free(role: LocalNodeRole, ports: &[u16]) -> Result<(), Error> {
     let Some(&port) = ports.iter().find(|&&port| !is_port_free(port)) else { return Ok(()) };
-    let option = if role == Role::Sentinel { "--sentinel-port" } else { "--port" };
+    let option = if role == LocalNodeRole::Sentinel { "--sentinel-port" } else { "--port" };
     let mut advice = format!("Stop that process, or create the nodes with a different {option}");
     if port != ports[0] {
         advice = format!("Node {} needs it as its cluster bus port. {advice}", ports[0]);

@@ -12,11 +12,11 @@
 mod nodes;
 
 use crate::dir::{ACL_FILE, CreationRecord, LOG_FILE};
-use crate::directives::{Directive, Directives, describe};
-use crate::options::{NodeCounts, Options, StartCommand, Topology};
+use crate::directives::{Directive, DirectiveList, describe};
+use crate::options::{DeploymentOptions, NodeCounts, StartCommand, TopologyKind};
 use crate::{certificates, conf};
-use config::reader::{DirectiveVisitor, Origin};
-use config::text_file::{self, Syntax};
+use config::reader::{DirectiveOrigin, DirectiveVisitor};
+use config::text_file::{self, ConfigFileKind};
 use config::{PARAMS, path_of, text_of};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::path::Path;
@@ -24,9 +24,9 @@ use survey::{Error, is_loopback};
 
 /// The settings that all nodes of a new deployment share.
 pub struct DeploymentTemplate<'a> {
-    pub options: &'a Options,
+    pub options: &'a DeploymentOptions,
     counts: NodeCounts,
-    servers: Directives,
+    servers: DirectiveList,
     /// The `sentinel` directives that the user supplied.
     for_sentinels: Vec<Directive>,
     /// The contents of the ACL file. Each server gets a copy, so that ACL SAVE does not modify the user's file.
@@ -44,7 +44,7 @@ pub struct DeploymentTemplate<'a> {
 }
 
 impl<'a> DeploymentTemplate<'a> {
-    pub fn new(options: &'a Options) -> Result<DeploymentTemplate<'a>, Error> {
+    pub fn new(options: &'a DeploymentOptions) -> Result<DeploymentTemplate<'a>, Error> {
         let counts = options.counts()?;
         let mut servers = options.directives()?;
         let record = CreationRecord {
@@ -82,7 +82,9 @@ impl<'a> DeploymentTemplate<'a> {
     }
 
     fn is_from_option(&self, name: &str) -> bool {
-        self.servers.last(name).is_some_and(|line| matches!(line.source, Some((_, Origin::Arguments))))
+        self.servers
+            .last(name)
+            .is_some_and(|line| matches!(line.source, Some((_, DirectiveOrigin::Arguments))))
     }
 
     /// Rejects a directive that the nodes cannot use. Depending on its origin, either fails or removes it with a note
@@ -91,7 +93,7 @@ impl<'a> DeploymentTemplate<'a> {
         if let Some((place, origin)) = self.servers.last(name).and_then(|line| line.source.as_ref()) {
             let place = describe(place);
             let is_setting_of_test = self.options.starter == StartCommand::Control && place == "--set";
-            if *origin == Origin::Arguments && !is_setting_of_test {
+            if *origin == DirectiveOrigin::Arguments && !is_setting_of_test {
                 return Err(Error::Usage(format!("{place}: '{name}' cannot be used: {reason}")));
             }
             self.notes.push(format!("{place}: '{name}' is not used: {reason}"));
@@ -115,7 +117,7 @@ impl<'a> DeploymentTemplate<'a> {
     fn find_input_files(&mut self) -> Result<(), Error> {
         if let Some(name) = self.servers.value("aclfile") {
             let path = path_of(&self.servers.in_dir(&name));
-            let users = text_file::read(&path, Syntax::Users);
+            let users = text_file::read(&path, ConfigFileKind::Users);
             self.users = Some(users.map_err(|error| Error::file("read the aclfile", &path, error))?);
             self.servers.set("aclfile", ACL_FILE);
         }
@@ -165,27 +167,27 @@ impl<'a> DeploymentTemplate<'a> {
     }
 
     fn choose_roles(&mut self) -> Result<(), Error> {
-        let Options { shape, starter, sync, min_sync_replicas, .. } = *self.options;
+        let DeploymentOptions { shape, starter, sync, min_sync_replicas, .. } = *self.options;
         match shape {
-            Topology::Cluster => self.require(
+            TopologyKind::Cluster => self.require(
                 "cluster-enabled",
                 "yes",
                 "this is a cluster. Pass --standalone for a single server",
             )?,
             // Leave `cluster-enabled` alone, because a test may build its own cluster from single servers.
-            Topology::Server if starter != StartCommand::Up => {}
+            TopologyKind::Server if starter != StartCommand::Up => {}
             _ => self.require("cluster-enabled", "no", "this is not a cluster")?,
         }
-        if shape != Topology::Server {
+        if shape != TopologyKind::Server {
             self.reject("replicaof", "this command chooses the masters")?;
         }
-        if shape != Topology::SentinelGroup && !self.for_sentinels.is_empty() {
+        if shape != TopologyKind::SentinelGroup && !self.for_sentinels.is_empty() {
             return Err(Error::Usage("a setting that starts with 'sentinel' requires Sentinels".into()));
         }
-        if shape == Topology::SentinelGroup && self.servers.is("replica-priority", "0") {
+        if shape == TopologyKind::SentinelGroup && self.servers.is("replica-priority", "0") {
             self.reject("replica-priority", "with 0 on all replicas, failover is impossible")?;
         }
-        if shape == Topology::SentinelGroup && self.servers.is("replica-announced", "no") {
+        if shape == TopologyKind::SentinelGroup && self.servers.is("replica-announced", "no") {
             self.reject("replica-announced", "the Sentinels must list the replicas")?;
         }
         if sync {
@@ -196,7 +198,7 @@ impl<'a> DeploymentTemplate<'a> {
         }
         // Like Redis, a Balas cluster node reduces `databases` to 1 at startup and logs a warning. Default to 1 to
         // avoid that warning, unless the node may behave like Valkey, which supports several databases in a cluster.
-        let has_one_database = shape == Topology::Cluster
+        let has_one_database = shape == TopologyKind::Cluster
             && self.options.server.is_none()
             && !self.servers.is("server-identity", "valkey")
             && self.servers.value("cluster-databases").is_none();
@@ -223,7 +225,7 @@ impl<'a> DeploymentTemplate<'a> {
             self.servers.remove("masterauth");
         }
         if replicates_as_default
-            && self.options.shape != Topology::Server
+            && self.options.shape != TopologyKind::Server
             && !self.is_from_option("masterauth")
         {
             self.require("masterauth", &password, "the replicas authenticate with their master's password")?;
@@ -278,8 +280,8 @@ impl<'a> DeploymentTemplate<'a> {
         }
         // Set a cluster secret, because the cluster bus listens on the same addresses and `requirepass` does not
         // protect it.
-        let opens_bus =
-            self.options.shape == Topology::Cluster && self.options.bind.is_some_and(|ip| !ip.is_loopback());
+        let opens_bus = self.options.shape == TopologyKind::Cluster
+            && self.options.bind.is_some_and(|ip| !ip.is_loopback());
         if let Some(password) = self.servers.value("requirepass").filter(|_| opens_bus) {
             self.servers.set_default("cluster-secret", &password);
         }
@@ -300,7 +302,7 @@ impl<'a> DeploymentTemplate<'a> {
             has(&[host]) || host.parse().is_ok_and(is_local)
         };
         for name in ["cluster-announce-ip", "replica-announce-ip"] {
-            if self.options.shape != Topology::Server
+            if self.options.shape != TopologyKind::Server
                 && self.servers.value(name).is_some_and(|host| !is_own(&host))
             {
                 self.reject(name, "the nodes do not listen on this address. Use --announce to set the host that cluster clients see")?;
@@ -310,8 +312,8 @@ impl<'a> DeploymentTemplate<'a> {
     }
 
     fn choose_port(&mut self) -> Result<(), Error> {
-        let Options { shape, starter, port, tls, .. } = *self.options;
-        let links: &[&str] = if shape == Topology::Cluster {
+        let DeploymentOptions { shape, starter, port, tls, .. } = *self.options;
+        let links: &[&str] = if shape == TopologyKind::Cluster {
             &["tls-cluster", "tls-replication"]
         } else {
             &["tls-replication"]
@@ -327,11 +329,11 @@ impl<'a> DeploymentTemplate<'a> {
             self.reject("port", "each node needs a port. --port 0 chooses free ones")?;
         }
         let usual =
-            (starter == StartCommand::Up).then_some(if shape == Topology::Cluster { 7000 } else { 6379 });
+            (starter == StartCommand::Up).then_some(if shape == TopologyKind::Cluster { 7000 } else { 6379 });
         // Usually ignore the port in a config file. Almost every file sets one, but scripts expect the default ports,
         // and parallel runs need free ones.
         let takes_port_of_file =
-            (starter, shape) == (StartCommand::Up, Topology::Server) || self.uses_tls && !tls;
+            (starter, shape) == (StartCommand::Up, TopologyKind::Server) || self.uses_tls && !tls;
         let differs = self.servers.port(name).is_some_and(|given| Some(given) != port.or(usual));
         if differs && !takes_port_of_file && !self.is_from_option(name) {
             self.reject(
@@ -348,7 +350,7 @@ impl<'a> DeploymentTemplate<'a> {
             self.servers.set_default("port", "0");
             self.servers.set_default("tls-replication", "yes");
         }
-        if shape == Topology::Server {
+        if shape == TopologyKind::Server {
             return Ok(());
         }
         let (choice, reason) =

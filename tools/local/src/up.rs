@@ -3,15 +3,15 @@
 //! After an error, a new deployment is stopped and removed, except for its logs. The nodes of an existing one keep running,
 //! so that the user can repair it. Ctrl-C before the deployment is ready stops all nodes that this command has started.
 
-use crate::certificates::Certificates;
-use crate::dir::{DeploymentDir, MessagePhrases, NodeDir, Role};
+use crate::certificates::CertificateDir;
+use crate::dir::{DeploymentDir, DeploymentWording, LocalNodeRole, NodeDir};
 use crate::down;
-use crate::options::{Options, StartCommand};
+use crate::options::{DeploymentOptions, StartCommand};
 use crate::ports::ReservedPorts;
-use crate::process::{self, Launcher, SpawnedNode};
+use crate::process::{self, NodeLauncher, SpawnedNode};
 use crate::template::DeploymentTemplate;
-use client::{Auth, Client, ConnectionSettings, Info};
-use common::approval::{ConfirmOptions, LossPermit, Plan};
+use client::{Client, ConnectConfig, ConnectionSettings, InfoReply};
+use common::approval::{AllowedDataLoss, ChangePlan, ConfirmArgs};
 use common::invocation::{self, shell_word};
 use common::{output, print_error, print_line};
 use config::bytes_of;
@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use survey::clock::pause;
 use survey::table::{self, plural};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The interval between updates of the status line.
 const WATCH_PERIOD_MS: u64 = 1000;
@@ -28,11 +28,11 @@ const WATCH_PERIOD_MS: u64 = 1000;
 /// A deployment in a directory, with the nodes that this process has started.
 pub struct LocalDeployment<'a> {
     pub dir: DeploymentDir,
-    pub auth: Auth,
-    words: MessagePhrases,
+    pub auth: ConnectConfig,
+    words: DeploymentWording,
     started: Vec<SpawnedNode>,
-    pub options: &'a Options,
-    pub interrupt: &'a Interrupt,
+    pub options: &'a DeploymentOptions,
+    pub interrupt: &'a InterruptCounter,
     _ports: ReservedPorts,
 }
 
@@ -40,14 +40,14 @@ impl<'a> LocalDeployment<'a> {
     /// Finds the deployment in `dir`, or creates the directories of a new one. Returns `None` for a dry run.
     pub fn open(
         dir: &Path,
-        options: &'a Options,
-        consent: ConfirmOptions,
-        interrupt: &'a Interrupt,
+        options: &'a DeploymentOptions,
+        consent: ConfirmArgs,
+        interrupt: &'a InterruptCounter,
     ) -> Result<Option<Self>, Error> {
         let deployment = options.shape.deployment();
-        let approve = |plan: Plan| plan.approve_briefly(&LossPermit::default(), consent);
+        let approve = |plan: ChangePlan| plan.approve_briefly(&AllowedDataLoss::default(), consent);
         let mut ports = ReservedPorts::default();
-        launcher(options, Role::Server).and(launcher(options, Role::Sentinel))?;
+        launcher(options, LocalNodeRole::Server).and(launcher(options, LocalNodeRole::Sentinel))?;
         if !down::orphans(dir).is_empty() {
             let down = down_command(deployment.words().tool, dir);
             let dir = dir.display();
@@ -64,7 +64,7 @@ impl<'a> LocalDeployment<'a> {
             }
             let stopped = dir.nodes.iter().filter(|node| process::pid_of(node).is_none());
             let steps = stopped.map(|node| format!("Start {}.", node.address()));
-            let Some(_) = approve(Plan::of_steps(steps))? else { return Ok(None) };
+            let Some(_) = approve(ChangePlan::of_steps(steps))? else { return Ok(None) };
             dir
         } else {
             let blueprint = DeploymentTemplate::new(options)?;
@@ -73,7 +73,7 @@ impl<'a> LocalDeployment<'a> {
             let paths = nodes.iter().map(|node| dir.join(node.port.to_string()));
             let steps = paths.map(|path| format!("Create a node in {} and start it.", path.display()));
             let loads = options.data.iter().map(|path| format!("Load {}.", path.display()));
-            let Some(_) = approve(Plan::of_steps(steps.chain(loads)))? else { return Ok(None) };
+            let Some(_) = approve(ChangePlan::of_steps(steps.chain(loads)))? else { return Ok(None) };
             DeploymentDir::create(dir, &nodes, &blueprint.record, options.tls)?
         };
         let mut local = LocalDeployment::new(dir, ports, options, interrupt)?;
@@ -85,10 +85,10 @@ impl<'a> LocalDeployment<'a> {
     pub fn new(
         mut dir: DeploymentDir,
         ports: ReservedPorts,
-        options: &'a Options,
-        interrupt: &'a Interrupt,
+        options: &'a DeploymentOptions,
+        interrupt: &'a InterruptCounter,
     ) -> Result<Self, Error> {
-        let renewed = if dir.has_tls() { Certificates::of(&dir.path).renew() } else { Ok(()) };
+        let renewed = if dir.has_tls() { CertificateDir::of(&dir.path).renew() } else { Ok(()) };
         let auth = renewed.and_then(|()| dir.auth()).inspect_err(|_| dir.remove_created())?;
         let words = dir.words();
         let started = Vec::new();
@@ -193,7 +193,7 @@ impl<'a> LocalDeployment<'a> {
     }
 
     /// Starts all stopped nodes with this role, and waits until they reply.
-    pub fn start_stopped(&mut self, role: Role) -> Result<(), Error> {
+    pub fn start_stopped(&mut self, role: LocalNodeRole) -> Result<(), Error> {
         let stopped: Vec<_> =
             self.dir.with_role(role).filter(|node| process::pid_of(node).is_none()).cloned().collect();
         self.start(&stopped)
@@ -234,9 +234,9 @@ impl<'a> LocalDeployment<'a> {
     pub fn keep_running(
         &mut self,
         detaches: bool,
-        state: impl Fn(&mut [(Role, Client)]) -> String,
+        state: impl Fn(&mut [(LocalNodeRole, Client)]) -> String,
     ) -> Result<(), Error> {
-        let MessagePhrases { object, pronoun, it_keeps, .. } = self.words;
+        let DeploymentWording { object, pronoun, it_keeps, .. } = self.words;
         if detaches {
             print_line!("{it_keeps} running. Stop {pronoun}: {}", self.down_command());
             return Ok(());
@@ -276,17 +276,17 @@ impl<'a> LocalDeployment<'a> {
 
     /// Returns connections to the reachable nodes, and a summary of the masters' key count, memory usage and command
     /// rate.
-    fn ask_nodes(&self) -> (Vec<(Role, Client)>, String) {
+    fn ask_nodes(&self) -> (Vec<(LocalNodeRole, Client)>, String) {
         let mut clients = Vec::new();
         let mut infos = Vec::new();
         for node in &self.dir.nodes {
             let Ok(mut client) = Client::connect(&node.address(), &self.auth) else { continue };
             let Ok(info) = client.info() else { continue };
             clients.push((node.role, client));
-            infos.extend((node.role != Role::Sentinel && info.is_master()).then_some(info));
+            infos.extend((node.role != LocalNodeRole::Sentinel && info.is_master()).then_some(info));
         }
         let sum = |name| infos.iter().filter_map(|info| info.number(name)).sum::<u64>();
-        let keys: u64 = infos.iter().map(Info::keys).sum();
+        let keys: u64 = infos.iter().map(InfoReply::keys).sum();
         let memory = table::bytes(sum("used_memory"));
         let commands = sum("instantaneous_ops_per_sec");
         (clients, format!("{}, {memory}, {commands} commands/s", plural(keys, "key")))
@@ -301,9 +301,9 @@ fn down_command(tool: &str, dir: &Path) -> String {
     format!("{} {tool} down --dir {}", invocation::program(), shell_word(&dir.to_string_lossy()))
 }
 
-fn launcher(options: &Options, role: Role) -> Result<Launcher, Error> {
-    let program = if role == Role::Sentinel { &options.sentinel } else { &options.server };
-    let mut launcher = Launcher::new(role, program.as_deref())?;
-    launcher.has_test_clock = options.starter == StartCommand::Control && role != Role::Sentinel;
+fn launcher(options: &DeploymentOptions, role: LocalNodeRole) -> Result<NodeLauncher, Error> {
+    let program = if role == LocalNodeRole::Sentinel { &options.sentinel } else { &options.server };
+    let mut launcher = NodeLauncher::new(role, program.as_deref())?;
+    launcher.has_test_clock = options.starter == StartCommand::Control && role != LocalNodeRole::Sentinel;
     if options.starter == StartCommand::Up { Ok(launcher) } else { launcher.tied_to_this_thread() }
 }

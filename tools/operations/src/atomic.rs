@@ -10,15 +10,15 @@
 //! | the target rejected the source's connection or commands | the slots move key by key, with the user's credentials |
 //! | anything else | [`Error::Migration`] |
 
-use crate::cluster::{Cluster, Member};
-use crate::event::{Event, Observer};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
+use crate::event::{EventCallback, OperationEvent};
 use crate::slot_mover::{GOSSIP_TIMEOUT_MS, SlotMove, SlotMover};
 use crate::{keys, steady};
-use client::topology::{Node, SlotRange};
-use client::{Address, Info};
+use client::topology::{ClusterNode, SlotRange};
+use client::{Address, InfoReply};
 use survey::clock::{Stopwatch, pause, wait_until_solved};
-use survey::migration::{MigrationStatus, Progress};
-use survey::{Error, Interrupt};
+use survey::migration::{MigrationProgress, MigrationStatus};
+use survey::{Error, InterruptCounter};
 
 /// The maximum number of concurrent migrations per node.
 const PER_NODE_MAX: usize = 4;
@@ -34,9 +34,9 @@ const MSETEX_WARNING: &str = "clients use MSETEX, which Valkey 9.1.0 does not fo
 
 /// Whether both nodes support atomic migration, it is safe to use, and our user is allowed to monitor it.
 pub(crate) fn is_available(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     step: &SlotMove,
-    observer: Observer<'_>,
+    observer: EventCallback<'_>,
 ) -> Result<bool, Error> {
     for member in [step.source, step.target] {
         match cluster.members[member].migrations() {
@@ -62,28 +62,28 @@ pub(crate) fn is_available(
 
 /// Whether the source is a Valkey server that has run MSETEX. Valkey 9.1.0 treats that command as having no slot, so it
 /// does not forward those writes to the target.
-fn loses_msetex(source: &mut Member) -> Result<bool, Error> {
-    let info = Info::parse(&source.request(&["INFO", "server", "commandstats"])?.text());
+fn loses_msetex(source: &mut ConnectedNode) -> Result<bool, Error> {
+    let info = InfoReply::parse(&source.request(&["INFO", "server", "commandstats"])?.text());
     Ok(!info.is_balas() && !info.text("cmdstat_msetex").is_empty())
 }
 
 /// Whether this move could trigger a Valkey 9.1 bug: when several databases are in use, an atomic migration makes the
 /// Valkey node and its replicas lose writes, even to slots that are not moving.
-fn has_valkey_and_databases(cluster: &mut Cluster, step: &SlotMove) -> Result<bool, Error> {
+fn has_valkey_and_databases(cluster: &mut ConnectedCluster, step: &SlotMove) -> Result<bool, Error> {
     let mut has_valkey = false;
     let mut has_databases = false;
     for member in cluster.pair(step.source, step.target) {
-        let info = Info::parse(&member.request(&["INFO", "server"])?.text());
+        let info = InfoReply::parse(&member.request(&["INFO", "server"])?.text());
         has_valkey |= !info.is_balas();
         has_databases |= keys::databases(member)?.iter().any(|&db| db != 0);
     }
     Ok(has_valkey && has_databases)
 }
 
-fn key_by_key(cluster: &Cluster, step: &SlotMove, reason: &str) -> Event<'static> {
+fn key_by_key(cluster: &ConnectedCluster, step: &SlotMove, reason: &str) -> OperationEvent<'static> {
     let from = &cluster.node(step.source).address;
     let to = &cluster.node(step.target).address;
-    Event::Notice(format!(
+    OperationEvent::Notice(format!(
         "The slots of {from} move to {to} key by key, because they cannot move atomically: {reason}"
     ))
 }
@@ -92,11 +92,11 @@ fn key_by_key(cluster: &Cluster, step: &SlotMove, reason: &str) -> Event<'static
 /// error. The first interrupt signal cancels the running migrations and waits for them to end; a second one stops
 /// waiting.
 pub(crate) fn run(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     mut waiting: Vec<SlotMove>,
     mover: &mut SlotMover<'_>,
 ) -> Result<Vec<SlotMove>, Error> {
-    let mut running: Vec<Migration> = Vec::new();
+    let mut running: Vec<AtomicMigration> = Vec::new();
     let mut refused = Vec::new();
     let mut errors = MigrationErrors::default();
     loop {
@@ -106,7 +106,7 @@ pub(crate) fn run(
         {
             let step = waiting.remove(next);
             match begin(cluster, &step, mover) {
-                Ok(Ok(name)) => running.push(Migration::new(step, name)),
+                Ok(Ok(name)) => running.push(AtomicMigration::new(step, name)),
                 Ok(Err(reason)) => {
                     (mover.observer)(key_by_key(cluster, &step, &reason));
                     refused.push(step);
@@ -116,16 +116,16 @@ pub(crate) fn run(
         }
         let Some(newest) = running.last() else { break };
         let pause_ms = (newest.watch.elapsed_ms() / PAUSE_DIVISOR).clamp(PAUSE_MS.0, PAUSE_MS.1);
-        pause(pause_ms, &Interrupt::default())?;
+        pause(pause_ms, &InterruptCounter::default())?;
         let signals = mover.interrupt.count();
         for mut migration in std::mem::take(&mut running) {
             match migration.poll_unless_lost(cluster, &mut errors, mover) {
-                Some(Outcome::Running) => running.push(migration),
-                Some(Outcome::Refused(reason)) => {
+                Some(MigrationState::Running) => running.push(migration),
+                Some(MigrationState::Refused(reason)) => {
                     (mover.observer)(key_by_key(cluster, &migration.step, &reason));
                     refused.push(migration.step);
                 }
-                Some(Outcome::Moved) | None => {}
+                Some(MigrationState::Moved) | None => {}
             }
         }
         if signals > 1 {
@@ -141,7 +141,7 @@ pub(crate) fn run(
 /// A node must not be a source and a target at the same time. Finishing an import bumps its config epoch, which applies
 /// to all slots that it still claims. Its claim to the slots that it is exporting could then override that of their new
 /// owner.
-fn may_begin(step: &SlotMove, running: &[Migration]) -> bool {
+fn may_begin(step: &SlotMove, running: &[AtomicMigration]) -> bool {
     let exports = |member| running.iter().filter(|other| other.step.source == member).count();
     let imports = |member| running.iter().filter(|other| other.step.target == member).count();
     imports(step.source) + exports(step.target) == 0
@@ -165,7 +165,7 @@ impl MigrationErrors {
         self.first.get_or_insert(error);
     }
 
-    fn has_lost(&self, node: &Node) -> bool {
+    fn has_lost(&self, node: &ClusterNode) -> bool {
         self.lost.contains(&node.address)
     }
 }
@@ -180,7 +180,7 @@ struct AcceptedMigration {
 
 /// Starts a migration. The inner error is the reason why the slots must move key by key.
 fn begin(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     step: &SlotMove,
     mover: &SlotMover<'_>,
 ) -> Result<Result<AcceptedMigration, String>, Error> {
@@ -213,10 +213,10 @@ fn begin(
 /// Waits until the target sees the source as the owner of `slots`, and no running migration involves any of those
 /// slots.
 fn wait_ready(
-    source: &mut Member,
-    target: &mut Member,
+    source: &mut ConnectedNode,
+    target: &mut ConnectedNode,
     slots: &[u16],
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     let overlaps = |entry: &MigrationStatus| {
         entry.is_running()
@@ -250,34 +250,34 @@ fn wait_ready(
     })?
 }
 
-fn owns_all(node: &Node, slots: &[u16]) -> bool {
+fn owns_all(node: &ClusterNode, slots: &[u16]) -> bool {
     node.is_master() && slots.iter().all(|&slot| node.owns(slot))
 }
 
 /// Returns how many commands the ACL rules of a node have refused.
-fn denials(member: &mut Member) -> Result<u64, Error> {
-    let info = Info::parse(&member.request(&["INFO", "stats"])?.text());
+fn denials(member: &mut ConnectedNode) -> Result<u64, Error> {
+    let info = InfoReply::parse(&member.request(&["INFO", "stats"])?.text());
     let counters = ["acl_access_denied_cmd", "acl_access_denied_key", "acl_access_denied_db"];
     Ok(counters.into_iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add))
 }
 
 /// Lists the source's migrations. Treats LOADING and MASTERDOWN as an empty list, because a source that gave away its
 /// last slot may now be a syncing replica.
-fn migrations_of_source(source: &mut Member) -> Result<Vec<MigrationStatus>, Error> {
+fn migrations_of_source(source: &mut ConnectedNode) -> Result<Vec<MigrationStatus>, Error> {
     match source.migrations() {
         Err(Error::Node(error)) if matches!(error.cause.code(), "LOADING" | "MASTERDOWN") => Ok(Vec::new()),
         entries => entries,
     }
 }
 
-enum Outcome {
+enum MigrationState {
     Running,
     Moved,
     /// The slots must move key by key, for this reason.
     Refused(String),
 }
 
-struct Migration {
+struct AtomicMigration {
     step: SlotMove,
     accepted: AcceptedMigration,
     watch: Stopwatch,
@@ -288,9 +288,9 @@ struct Migration {
     ended_on_source_ms: Option<u64>,
 }
 
-impl Migration {
-    fn new(step: SlotMove, accepted: AcceptedMigration) -> Migration {
-        Migration {
+impl AtomicMigration {
+    fn new(step: SlotMove, accepted: AcceptedMigration) -> AtomicMigration {
+        AtomicMigration {
             step,
             accepted,
             watch: Stopwatch::start(),
@@ -305,10 +305,10 @@ impl Migration {
     /// cancel this migration and returns `None`.
     fn poll_unless_lost(
         &mut self,
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         errors: &mut MigrationErrors,
         mover: &mut SlotMover<'_>,
-    ) -> Option<Outcome> {
+    ) -> Option<MigrationState> {
         let [source, target] = cluster.pair(self.step.source, self.step.target);
         if !errors.has_lost(&source.node) && !errors.has_lost(&target.node) {
             match self.poll(source, target, mover) {
@@ -324,10 +324,10 @@ impl Migration {
 
     fn poll(
         &mut self,
-        source: &mut Member,
-        target: &mut Member,
+        source: &mut ConnectedNode,
+        target: &mut ConnectedNode,
         mover: &mut SlotMover<'_>,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<MigrationState, Error> {
         if mover.interrupt.count() > 0 {
             self.cancel(source)?;
         }
@@ -352,7 +352,7 @@ impl Migration {
             }
             self.progress_due_ms = self.watch.elapsed_ms() + PROGRESS_MS;
         }
-        Ok(Outcome::Running)
+        Ok(MigrationState::Running)
     }
 
     fn own(&self, entries: Vec<MigrationStatus>) -> Option<MigrationStatus> {
@@ -361,7 +361,7 @@ impl Migration {
 
     /// Cancels all of the source's outgoing migrations, if this one is still running. Does nothing during the final
     /// ownership handover: Valkey would resume writes, and lose them when the target takes the slots.
-    fn cancel(&self, source: &mut Member) -> Result<(), Error> {
+    fn cancel(&self, source: &mut ConnectedNode) -> Result<(), Error> {
         let entries = migrations_of_source(source)?;
         if !entries.iter().any(MigrationStatus::is_handing_over)
             && self.own(entries).is_some_and(|own| own.is_running())
@@ -374,14 +374,16 @@ impl Migration {
 
     /// Returns the number of keys sent so far. Fails early if the target has failed, been forgotten or become a
     /// replica, because the source could take a minute to time out.
-    fn sent_keys(&self, source: &mut Member, target: &mut Member) -> Result<u64, Error> {
+    fn sent_keys(&self, source: &mut ConnectedNode, target: &mut ConnectedNode) -> Result<u64, Error> {
         source.refresh()?;
         require_master(source, target)?;
         // Prefer the target's count, because the source also counts keys in transit.
         for member in [&mut *target, &mut *source] {
-            let info = Info::parse(&member.request(&["INFO", "migration"])?.text());
+            let info = InfoReply::parse(&member.request(&["INFO", "migration"])?.text());
             if info.number("slot_migrations_running").is_some() {
-                let own = Progress::parse_all(&info).into_iter().find(|line| line.name == self.accepted.name);
+                let own = MigrationProgress::parse_all(&info)
+                    .into_iter()
+                    .find(|line| line.name == self.accepted.name);
                 return Ok(own.map_or(0, |line| line.keys));
             }
         }
@@ -390,25 +392,25 @@ impl Migration {
         Ok(counts.into_iter().fold(0, u64::saturating_add))
     }
 
-    fn report_keys(&mut self, keys: u64, observer: Observer<'_>) {
+    fn report_keys(&mut self, keys: u64, observer: EventCallback<'_>) {
         let keys = keys.clamp(self.reported_keys, self.step.key_count());
-        observer(Event::KeysMoved((keys - self.reported_keys) as usize));
+        observer(OperationEvent::KeysMoved((keys - self.reported_keys) as usize));
         self.reported_keys = keys;
     }
 
     /// Determines the migration's outcome. `export` is the source's entry for it.
     fn conclude(
         &mut self,
-        source: &mut Member,
-        target: &mut Member,
+        source: &mut ConnectedNode,
+        target: &mut ConnectedNode,
         export: Option<MigrationStatus>,
-        observer: Observer<'_>,
-    ) -> Result<Outcome, Error> {
+        observer: EventCallback<'_>,
+    ) -> Result<MigrationState, Error> {
         let import = self.own(target.migrations()?);
         target.refresh()?;
         if owns_all(&target.node, &self.step.slots) {
             self.report_success(source, target, export, observer)?;
-            return Ok(Outcome::Moved);
+            return Ok(MigrationState::Moved);
         }
         let now_ms = self.watch.elapsed_ms();
         source.refresh()?;
@@ -417,7 +419,7 @@ impl Migration {
         if import.as_ref().is_some_and(MigrationStatus::is_running)
             && now_ms - *self.ended_on_source_ms.get_or_insert(now_ms) < TARGET_TIMEOUT_MS
         {
-            return Ok(Outcome::Running);
+            return Ok(MigrationState::Running);
         }
         let is_owner =
             target.view.by_id(&source.node.id).is_some_and(|line| owns_all(line, &self.step.slots));
@@ -429,25 +431,25 @@ impl Migration {
 
     fn report_success(
         &mut self,
-        source: &mut Member,
-        target: &Member,
+        source: &mut ConnectedNode,
+        target: &ConnectedNode,
         export: Option<MigrationStatus>,
-        observer: Observer<'_>,
+        observer: EventCallback<'_>,
     ) -> Result<(), Error> {
         self.report_keys(self.step.key_count(), observer);
         let (from, to) = (&source.node.address, &target.node.address);
         for (&slot, &keys) in self.step.slots.iter().zip(&self.step.keys) {
-            observer(Event::SlotMoved { slot, keys, source: from, target: to });
+            observer(OperationEvent::SlotMoved { slot, keys, source: from, target: to });
         }
         if let Some(MigrationStatus { state, message, .. }) =
             export.filter(|export| export.state != "success")
         {
-            observer(Event::Notice(format!(
+            observer(OperationEvent::Notice(format!(
                 "{to} took the slots after {from} had ended the migration, so their last writes may be lost: {state} {message}"
             )));
         }
         if loses_msetex(source)? {
-            observer(Event::Notice(format!(
+            observer(OperationEvent::Notice(format!(
                 "Writes to {} may be lost: {MSETEX_WARNING}",
                 source.node.address
             )));
@@ -459,22 +461,24 @@ impl Migration {
     /// original roles and slots.
     fn explain_failure(
         &self,
-        source: &Member,
-        target: &mut Member,
+        source: &ConnectedNode,
+        target: &mut ConnectedNode,
         export: MigrationStatus,
         import: Option<MigrationStatus>,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<MigrationState, Error> {
         let (from, to) = (source.node.address.clone(), target.node.address.clone());
         let (witness, reason) = match import {
             _ if export.state == "cancelled" => {
                 (from.clone(), "it was canceled by CLUSTER CANCELSLOTMIGRATIONS".to_owned())
             }
-            None => return Ok(Outcome::Refused(export.message)),
+            None => return Ok(MigrationState::Refused(export.message)),
             // If the target's ACL denial count has risen, it probably denied the commands that the source sent as
             // `masteruser`. Fall back to MIGRATE, which uses our credentials instead. Never do so after an OOM error:
             // the denials may be from other clients, and MIGRATE would make a full target evict keys.
             Some(import) if !import.message.contains("OOM") && denials(target)? > self.accepted.denials => {
-                return Ok(Outcome::Refused(format!("the ACL rules on {to} deny masteruser's commands")));
+                return Ok(MigrationState::Refused(format!(
+                    "the ACL rules on {to} deny masteruser's commands"
+                )));
             }
             // Use the message from the node that caused the failure. The other node sees only a closed connection.
             Some(import) if import.message.is_empty() || import.message.starts_with("Connection lost") => {
@@ -487,7 +491,7 @@ impl Migration {
 }
 
 /// Fails if `subject` is no longer a master, or if `observer` has forgotten it or sees it as failed or as a replica.
-fn require_master(observer: &Member, subject: &Member) -> Result<(), Error> {
+fn require_master(observer: &ConnectedNode, subject: &ConnectedNode) -> Result<(), Error> {
     let reason = match observer.view.by_id(&subject.node.id) {
         None => "has been forgotten",
         Some(line) if line.is("fail") => "has failed",

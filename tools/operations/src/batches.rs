@@ -10,14 +10,14 @@
 //! Each step is done for all slots of a batch before the next one begins. So each slot goes through the same states as
 //! with `redis-cli`, but nodes save nodes.conf once per step instead of once per slot.
 
-use crate::cluster::{Cluster, Member};
-use crate::event::Event;
+use crate::cluster::{ConnectedCluster, ConnectedNode};
+use crate::event::OperationEvent;
 use crate::keys::{self, KeyMover};
 use crate::restarted;
 use crate::slot_mover::SlotMover;
-use client::topology::Direction;
+use client::topology::MigrationDirection;
 use survey::clock::{Stopwatch, pause};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 const BATCH_SLOTS_MAX: usize = 128;
 /// The key limit per batch. Batches must finish quickly, because multi-key commands can fail while their slot is
@@ -31,7 +31,7 @@ impl SlotMover<'_> {
     /// A second one stops it mid-batch, after the current round of MIGRATE commands.
     pub fn move_key_by_key(
         &mut self,
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         source: usize,
         target: usize,
         mut slots: &[u16],
@@ -64,7 +64,7 @@ impl SlotMover<'_> {
             let from = &cluster.node(source).address;
             let to = &cluster.node(target).address;
             for (&slot, keys) in empty.iter().zip(moved) {
-                (self.observer)(Event::SlotMoved { slot, keys, source: from, target: to });
+                (self.observer)(OperationEvent::SlotMoved { slot, keys, source: from, target: to });
             }
             drained?;
             if empty.len() < batch.len() {
@@ -77,7 +77,7 @@ impl SlotMover<'_> {
     /// Makes the target the owner of slots that have no keys on the source.
     fn hand_over(
         &self,
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         source: usize,
         target: usize,
         slots: &[u16],
@@ -94,7 +94,8 @@ impl SlotMover<'_> {
         if let Err(error) = member.set_slots(slots, &["NODE", &id]) {
             // Ignore the error if the source has become a replica, which happens when it loses its last slot. Check its
             // role, because the error message varies.
-            let is_replica = |member: &mut Member| member.client.info().is_ok_and(|info| !info.is_master());
+            let is_replica =
+                |member: &mut ConnectedNode| member.client.info().is_ok_and(|info| !info.is_master());
             if !is_replica(member) && member.set_slots(slots, &["NODE", &id]).is_err() && !is_replica(member)
             {
                 return Err(error);
@@ -121,7 +122,7 @@ impl SlotMover<'_> {
 }
 
 /// Returns how many of the slots form the next batch.
-fn batch_len(source: &mut Member, slots: &[u16]) -> Result<usize, Error> {
+fn batch_len(source: &mut ConnectedNode, slots: &[u16]) -> Result<usize, Error> {
     let mut sum = 0u64;
     let fits = |count: &u64| {
         sum = sum.saturating_add(*count);
@@ -137,12 +138,12 @@ fn batch_len(source: &mut Member, slots: &[u16]) -> Result<usize, Error> {
 /// Returns the number of keys left in each slot on the source. Fails unless, after counting, the source is still a
 /// master that is migrating these slots. If it had become a replica, a count of zero would not prove that the new
 /// master has no keys there.
-fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<u64>, Error> {
+fn keys_left(source: &mut ConnectedNode, slots: &[u16], target_id: &str) -> Result<Vec<u64>, Error> {
     let counts = keys::count(source, slots)?;
     source.refresh()?;
     let node = &source.node;
     let migrates = |slot: &u16| {
-        let mut open = node.open_slots.iter().filter(|open| open.direction == Direction::Migrating);
+        let mut open = node.open_slots.iter().filter(|open| open.direction == MigrationDirection::Migrating);
         node.owns(*slot) && open.any(|open| open.slot == *slot && open.peer == target_id)
     };
     if node.is_master() && slots.iter().all(migrates) {
@@ -153,13 +154,13 @@ fn keys_left(source: &mut Member, slots: &[u16], target_id: &str) -> Result<Vec<
 }
 
 /// Waits until `member` sees node `id` as the owner of `slot`. Returns false on a timeout or error.
-fn learns_of_owner(member: &mut Member, slot: u16, id: &str) -> bool {
+fn learns_of_owner(member: &mut ConnectedNode, slot: u16, id: &str) -> bool {
     let watch = Stopwatch::start();
     while member.refresh().is_ok() && watch.elapsed_ms() < REPLICA_TIMEOUT_MS {
         if member.view.by_id(id).is_some_and(|owner| owner.owns(slot)) {
             return true;
         }
-        drop(pause(1, &Interrupt::default()));
+        drop(pause(1, &InterruptCounter::default()));
     }
     false
 }

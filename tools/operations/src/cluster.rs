@@ -1,10 +1,10 @@
 //! A running cluster: a connection to each node, and each node's view of the cluster.
 
-use client::topology::{Node, View};
-use client::{Address, Auth, Client, ClientError, Info, Value};
+use client::topology::{ClusterNode, TopologyView};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::migration::MigrationStatus;
-use survey::{Error, InSyncStatus, ReplicationMode, Scope, Survey, SyncReplicationInfo};
+use survey::{DeploymentSurvey, Error, InSyncStatus, PollScope, ReplicationMode, SyncReplicationInfo};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;
@@ -13,22 +13,22 @@ const PIPELINE_MAX: usize = 1024;
 const LANES: usize = 32;
 
 /// A reachable cluster node.
-pub struct Member {
+pub struct ConnectedNode {
     /// The node's own line in CLUSTER NODES, with the address at which it answers.
-    pub node: Node,
-    pub view: View,
+    pub node: ClusterNode,
+    pub view: TopologyView,
     pub client: Client,
     /// The configuration directives that the current operation will set on this node but has not set yet. Only a new,
     /// empty master has any. They override the node's actual values, so that the plan reflects its future
     /// configuration.
     pub planned: BTreeMap<String, String>,
-    /// Extra connections over which [`Member::set_slots`] spreads its commands.
+    /// Extra connections over which [`ConnectedNode::set_slots`] spreads its commands.
     lanes: Vec<Client>,
 }
 
-impl Member {
+impl ConnectedNode {
     /// Connects to a node that must run in cluster mode.
-    pub fn connect_checked(address: &Address, auth: &Auth) -> Result<Member, Error> {
+    pub fn connect_checked(address: &Address, auth: &ConnectConfig) -> Result<ConnectedNode, Error> {
         let mut client = Client::open(address, auth)?;
         if !client.info()?.is_in_cluster() {
             return Err(Error::refused(
@@ -36,21 +36,21 @@ impl Member {
                 "is not a cluster node: its redis.conf is missing 'cluster-enabled yes'",
             ));
         }
-        Member::of(client)
+        ConnectedNode::of(client)
     }
 
     /// Connects to whichever node answers at `address`. The caller is responsible for checking the node ID.
-    pub fn connect(address: &Address, auth: &Auth) -> Result<Member, Error> {
-        Member::of(Client::discover(address, auth).map_err(|error| error.at(address))?)
+    pub fn connect(address: &Address, auth: &ConnectConfig) -> Result<ConnectedNode, Error> {
+        ConnectedNode::of(Client::discover(address, auth).map_err(|error| error.at(address))?)
     }
 
-    pub fn of(mut client: Client) -> Result<Member, Error> {
+    pub fn of(mut client: Client) -> Result<ConnectedNode, Error> {
         let view = view_of(&mut client)?;
-        Member::with_view(client, view)
+        ConnectedNode::with_view(client, view)
     }
 
-    fn with_view(client: Client, view: View) -> Result<Member, Error> {
-        Ok(Member {
+    fn with_view(client: Client, view: TopologyView) -> Result<ConnectedNode, Error> {
+        Ok(ConnectedNode {
             node: own_line(&view, client.address())?,
             view,
             client,
@@ -71,9 +71,9 @@ impl Member {
     }
 
     /// Returns INFO, which is empty if the command is renamed or forbidden.
-    pub fn info_if_allowed(&mut self) -> Result<Info, Error> {
+    pub fn info_if_allowed(&mut self) -> Result<InfoReply, Error> {
         match self.client.info() {
-            Err(error) if error.cause.is_unavailable() => Ok(Info::default()),
+            Err(error) if error.cause.is_unavailable() => Ok(InfoReply::default()),
             info => Ok(info?),
         }
     }
@@ -81,7 +81,7 @@ impl Member {
     /// Returns the synchronous replication state. A node that does not report one is treated as asynchronous.
     pub fn in_sync(&mut self) -> SyncReplicationInfo {
         let reply = self.client.call(&["INFO", "replication"]);
-        reply.map(|reply| SyncReplicationInfo::of(&Info::parse(&reply.text()))).unwrap_or_default()
+        reply.map(|reply| SyncReplicationInfo::of(&InfoReply::parse(&reply.text()))).unwrap_or_default()
     }
 
     /// Whether the node or its shard uses synchronous replication.
@@ -98,7 +98,7 @@ impl Member {
             return value.parse().unwrap_or(0);
         }
         let reply = self.request(&["CONFIG", "GET", name]).ok();
-        reply.and_then(|reply| Info::from_pairs(&reply).number(name)).unwrap_or(0) as usize
+        reply.and_then(|reply| InfoReply::from_pairs(&reply).number(name)).unwrap_or(0) as usize
     }
 
     /// Returns `min-replicas-to-write`, or 0 if `min-replicas-max-lag` disables it.
@@ -118,7 +118,7 @@ impl Member {
             return self.needed_replicas() > 0;
         }
         let Ok(reply) = self.client.call(&["INFO", "replication"]) else { return false };
-        let info = Info::parse(&reply.text());
+        let info = InfoReply::parse(&reply.text());
         let good = info.number("min_slaves_good_slaves").filter(|_| info.is_master());
         SyncReplicationInfo::of(&info).status == InSyncStatus::TooFew
             || good.is_some_and(|good| good < self.replicas_to_write() as u64)
@@ -187,8 +187,8 @@ impl Member {
 
     /// Opens extra connections for bulk SETSLOT. Valkey blocks each SETSLOT until its replicas acknowledge it, so the
     /// commands can overlap only on separate connections.
-    pub fn open_lanes(&mut self, auth: &Auth) {
-        let waits = |info: client::Info| {
+    pub fn open_lanes(&mut self, auth: &ConnectConfig) {
+        let waits = |info: client::InfoReply| {
             !info.text("valkey_version").is_empty()
                 && info.number("connected_slaves").is_some_and(|count| count > 0)
         };
@@ -207,12 +207,12 @@ impl Member {
     }
 
     pub fn knows_master(&self, id: &str) -> bool {
-        self.view.by_id(id).is_some_and(Node::is_master)
+        self.view.by_id(id).is_some_and(ClusterNode::is_master)
     }
 }
 
 /// Fails if an address leads to several nodes, as a load balancer does. An unreachable address is not an error.
-pub fn require_one_node(address: &Address, auth: &Auth) -> Result<(), Error> {
+pub fn require_one_node(address: &Address, auth: &ConnectConfig) -> Result<(), Error> {
     if Client::is_load_balancer(address, auth).unwrap_or(false) {
         return Err(Error::refused(
             address,
@@ -223,35 +223,35 @@ pub fn require_one_node(address: &Address, auth: &Auth) -> Result<(), Error> {
 }
 
 /// Sends CLUSTER NODES to a node and parses the reply.
-pub fn view_of(client: &mut Client) -> Result<View, Error> {
+pub fn view_of(client: &mut Client) -> Result<TopologyView, Error> {
     let text = client.request(&["CLUSTER", "NODES"])?.text();
-    View::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))
+    TopologyView::parse(&text, client.address()).ok_or_else(|| Error::invalid_view(client.address()))
 }
 
-fn own_line(view: &View, address: &Address) -> Result<Node, Error> {
+fn own_line(view: &TopologyView, address: &Address) -> Result<ClusterNode, Error> {
     let node =
         view.myself().ok_or_else(|| Error::not_ready(address, "is missing from its own CLUSTER NODES"))?;
-    Ok(Node { address: address.clone(), ..node.clone() })
+    Ok(ClusterNode { address: address.clone(), ..node.clone() })
 }
 
 /// A known cluster node that could not be reached or queried.
-pub struct AbsentNode {
+pub struct UnreachableNode {
     /// The node's CLUSTER NODES entry, from whichever member reports the highest config epoch for it.
-    pub node: Node,
+    pub node: ClusterNode,
     pub error: Error,
 }
 
-impl AbsentNode {
+impl UnreachableNode {
     pub fn is_loading(&self) -> bool {
         matches!(&self.error, Error::Node(error) if error.cause.code() == "LOADING")
     }
 }
 
-pub struct Cluster {
+pub struct ConnectedCluster {
     /// The reachable nodes: first the seed, then the rest in the order of the seed's CLUSTER NODES.
-    pub members: Vec<Member>,
-    pub absent: Vec<AbsentNode>,
-    pub auth: Auth,
+    pub members: Vec<ConnectedNode>,
+    pub absent: Vec<UnreachableNode>,
+    pub auth: ConnectConfig,
     /// Whether this is a test cluster whose data may be lost. If so, migrations skip the check that neither master has
     /// restarted without keys that another node in its shard still holds.
     pub is_disposable: bool,
@@ -260,21 +260,21 @@ pub struct Cluster {
     first_shards: Vec<Vec<String>>,
 }
 
-impl Cluster {
+impl ConnectedCluster {
     /// Connects to all nodes of a cluster, starting from a user-supplied address, which may be a load balancer.
-    pub fn enter(address: &Address, auth: &Auth) -> Result<Cluster, Error> {
-        Cluster::load(&Client::resolve_seed(address, auth)?, auth)
+    pub fn enter(address: &Address, auth: &ConnectConfig) -> Result<ConnectedCluster, Error> {
+        ConnectedCluster::load(&Client::resolve_seed(address, auth)?, auth)
     }
 
     /// Discovers and connects to the nodes that `seed` knows. The seed's view may be stale, so nodes and addresses
     /// known only to other members are added.
-    pub fn load(seed: &Address, auth: &Auth) -> Result<Cluster, Error> {
-        let mut survey = Survey::of_cluster(seed, auth, Scope::Slots)?;
+    pub fn load(seed: &Address, auth: &ConnectConfig) -> Result<ConnectedCluster, Error> {
+        let mut survey = DeploymentSurvey::of_cluster(seed, auth, PollScope::Slots)?;
         let mut member_at = |address: &Address| match survey.take_connection(address)? {
-            Some((client, view)) => Member::with_view(client, view),
-            None => Member::connect(address, auth),
+            Some((client, view)) => ConnectedNode::with_view(client, view),
+            None => ConnectedNode::connect(address, auth),
         };
-        let mut cluster = Cluster::from_members(vec![member_at(seed)?], auth);
+        let mut cluster = ConnectedCluster::from_members(vec![member_at(seed)?], auth);
         let mut tried = BTreeSet::new();
         let mut observer = 0;
         while let Some(member) = cluster.members.get(observer) {
@@ -299,13 +299,13 @@ impl Cluster {
                         cluster.members.push(member);
                     }
                     Err(_) if cluster.nodes().any(|known| known.id == node.id) => {}
-                    Err(error) => cluster.absent.push(AbsentNode { node, error }),
+                    Err(error) => cluster.absent.push(UnreachableNode { node, error }),
                 }
             }
             observer += 1;
         }
         cluster.update_absent();
-        let shard = |master: &Node| {
+        let shard = |master: &ClusterNode| {
             let replicas = cluster.nodes().filter(|node| node.master.as_ref() == Some(&master.id));
             replicas.chain([master]).map(|node| node.id.clone()).collect()
         };
@@ -315,31 +315,31 @@ impl Cluster {
 
     /// Whether `member` knows any other node in this cluster. A node that was reset does not, and may have joined
     /// another cluster.
-    pub fn is_known_to(&self, member: &Member) -> bool {
+    pub fn is_known_to(&self, member: &ConnectedNode) -> bool {
         self.nodes().any(|node| node.id != member.node.id && member.view.by_id(&node.id).is_some())
     }
 
     /// Updates each absent node to its newest CLUSTER NODES entry, keeping the address that was tried.
     fn update_absent(&mut self) {
-        for AbsentNode { node, .. } in &mut self.absent {
+        for UnreachableNode { node, .. } in &mut self.absent {
             for member in &self.members {
                 if let Some(line) =
                     member.view.by_id(&node.id).filter(|line| line.config_epoch > node.config_epoch)
                 {
-                    *node = Node { address: node.address.clone(), ..line.clone() };
+                    *node = ClusterNode { address: node.address.clone(), ..line.clone() };
                 }
             }
         }
     }
 
     /// Returns each member's CLUSTER NODES entry for node `id`.
-    pub fn lines_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a Node> {
+    pub fn lines_of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a ClusterNode> {
         self.members.iter().filter_map(move |member| member.view.by_id(id))
     }
 
-    /// Builds a `Cluster` from connected nodes, which need not know each other yet.
-    pub fn from_members(members: Vec<Member>, auth: &Auth) -> Cluster {
-        Cluster {
+    /// Builds a `ConnectedCluster` from connected nodes, which need not know each other yet.
+    pub fn from_members(members: Vec<ConnectedNode>, auth: &ConnectConfig) -> ConnectedCluster {
+        ConnectedCluster {
             members,
             absent: Vec::new(),
             auth: auth.clone(),
@@ -350,26 +350,27 @@ impl Cluster {
 
     /// Reconnects to the cluster. The new seed is the first node that answers and still has the same ID.
     pub fn reload(&mut self) -> Result<(), Error> {
-        let mut known = self.nodes().map(|node| reach(node, |address| Member::connect(address, &self.auth)));
+        let mut known =
+            self.nodes().map(|node| reach(node, |address| ConnectedNode::connect(address, &self.auth)));
         let first = known.next().expect("a cluster has its first member");
         let seed = first.or_else(|error| known.find_map(Result::ok).ok_or(error))?;
         drop(known);
-        Cluster { members: self.members, absent: self.absent, .. } =
-            Cluster::load(&seed.node.address, &self.auth)?;
+        ConnectedCluster { members: self.members, absent: self.absent, .. } =
+            ConnectedCluster::load(&seed.node.address, &self.auth)?;
         Ok(())
     }
 
     /// Returns the members, and then the absent nodes.
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub fn nodes(&self) -> impl Iterator<Item = &ClusterNode> {
         self.members.iter().map(|member| &member.node).chain(self.absent.iter().map(|absent| &absent.node))
     }
 
     /// Borrows two members mutably. Requires: the indexes differ.
-    pub fn pair(&mut self, source: usize, target: usize) -> [&mut Member; 2] {
+    pub fn pair(&mut self, source: usize, target: usize) -> [&mut ConnectedNode; 2] {
         self.members.get_disjoint_mut([source, target]).expect("source and target are different members")
     }
 
-    pub fn node(&self, member: usize) -> &Node {
+    pub fn node(&self, member: usize) -> &ClusterNode {
         &self.members[member].node
     }
 
@@ -428,18 +429,21 @@ impl Cluster {
 
     /// Returns a member's entry as other nodes list it in CLUSTER NODES. Use this to get an address that other nodes
     /// can reach: the address that we connected to, such as `localhost`, may work only from this host.
-    pub fn as_known(&self, member: usize) -> &Node {
+    pub fn as_known(&self, member: usize) -> &ClusterNode {
         let node = self.node(member);
         self.lines_of(&node.id).find(|line| !line.is("myself") && !line.is("noaddr")).unwrap_or(node)
     }
 
     pub fn refresh(&mut self) -> Result<(), Error> {
-        self.members.iter_mut().try_for_each(Member::refresh)
+        self.members.iter_mut().try_for_each(ConnectedNode::refresh)
     }
 }
 
 /// Connects to a node by IP address, falling back to its host name.
-fn reach(node: &Node, mut member_at: impl FnMut(&Address) -> Result<Member, Error>) -> Result<Member, Error> {
+fn reach(
+    node: &ClusterNode,
+    mut member_at: impl FnMut(&Address) -> Result<ConnectedNode, Error>,
+) -> Result<ConnectedNode, Error> {
     if node.is("noaddr") {
         return Err(Error::Unhealthy(format!("the address of node {} is unknown", node.id)));
     }

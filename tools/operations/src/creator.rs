@@ -4,23 +4,23 @@
 //!  assign slots and epochs ──▶ MEET ──▶ wait until all nodes know each other ──▶ REPLICATE
 //! ```
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::membership;
-use crate::plan::Plan;
-use common::approval::Approval;
+use crate::plan::ClusterLayoutPlan;
+use common::approval::PlanApproval;
 use common::print_error;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
-pub fn require_empty(member: &mut Member) -> Result<(), Error> {
+pub fn require_empty(member: &mut ConnectedNode) -> Result<(), Error> {
     membership::content(member)?.map_or(Ok(()), |what| Err(not_empty(member, what)))
 }
 
-pub fn not_empty(member: &Member, what: &str) -> Error {
+pub fn not_empty(member: &ConnectedNode, what: &str) -> Error {
     Error::refused(&member.node.address, format!("is not empty: it already {what}"))
 }
 
 /// Adds a node to a new cluster's members. Fails if it is already listed under another address.
-pub fn enlist(members: &mut Vec<Member>, member: Member) -> Result<(), Error> {
+pub fn enlist(members: &mut Vec<ConnectedNode>, member: ConnectedNode) -> Result<(), Error> {
     if let Some(other) = members.iter().find(|other| other.node.id == member.node.id) {
         return Err(Error::refused(
             &member.node.address,
@@ -32,7 +32,7 @@ pub fn enlist(members: &mut Vec<Member>, member: Member) -> Result<(), Error> {
 }
 
 /// Assigns slots to the masters, and gives each node a distinct config epoch to avoid epoch collisions.
-pub fn assign(cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
+pub fn assign(cluster: &mut ConnectedCluster, plan: &ClusterLayoutPlan) -> Result<(), Error> {
     for master in &plan.masters {
         // Use ADDSLOTS, because Redis 6 has no ADDSLOTSRANGE.
         let slots = master.slots.slots().map(|slot| slot.to_string());
@@ -53,11 +53,11 @@ pub fn assign(cluster: &mut Cluster, plan: &Plan) -> Result<(), Error> {
 /// Introduces the nodes to each other, and attaches each replica to its master. Calls `on_second` once per second while
 /// waiting.
 pub fn join(
-    cluster: &mut Cluster,
-    plan: &Plan,
-    approval: &Approval,
-    interrupt: &Interrupt,
-    on_second: &mut dyn FnMut(&Cluster, u64),
+    cluster: &mut ConnectedCluster,
+    plan: &ClusterLayoutPlan,
+    approval: &PlanApproval,
+    interrupt: &InterruptCounter,
+    on_second: &mut dyn FnMut(&ConnectedCluster, u64),
 ) -> Result<(), Error> {
     let all: Vec<usize> = (0..cluster.members.len()).collect();
     membership::introduce(cluster, &all, interrupt, on_second)?;
@@ -70,7 +70,7 @@ pub fn join(
 }
 
 /// Resets the nodes after an error. A master that has received keys in the meantime rejects the reset.
-pub fn undo(cluster: &mut Cluster) {
+pub fn undo(cluster: &mut ConnectedCluster) {
     for member in &mut cluster.members {
         if let Err(error) = member.request(&["CLUSTER", "RESET", "HARD"]) {
             print_error!("balas: could not reset {error}");

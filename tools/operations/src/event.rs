@@ -3,7 +3,7 @@
 use client::Address;
 use survey::Error;
 
-pub enum Event<'a> {
+pub enum OperationEvent<'a> {
     /// A migration phase begins that will move `keys` keys. Atomic migrations run first, and `later_keys` counts the
     /// keys left for the key-by-key phase that follows. A retry reports this event again, and its counts may include
     /// keys that the failed attempt had already sent.
@@ -35,4 +35,4 @@ pub enum Event<'a> {
     Recovering(&'a Error),
 }
 
-pub type Observer<'a> = &'a mut dyn FnMut(Event<'_>);
+pub type EventCallback<'a> = &'a mut dyn FnMut(OperationEvent<'_>);

@@ -1,7 +1,7 @@
 //! Copies function libraries from a migration's source to its target, because clients of the moved slots may call them.
 
-use crate::cluster::{Cluster, Member};
-use crate::event::{Event, Observer};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
+use crate::event::{EventCallback, OperationEvent};
 use client::printable;
 use std::collections::BTreeMap;
 use survey::Error;
@@ -9,14 +9,14 @@ use survey::Error;
 /// Loads the libraries that the target lacks, and reports any whose code differs. Error replies are reported but not
 /// fatal.
 pub(crate) fn copy_missing(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     source: usize,
     target: usize,
-    observer: Observer<'_>,
+    observer: EventCallback<'_>,
 ) -> Result<(), Error> {
     let [source, target] = cluster.pair(source, target);
     let (from, to) = (source.node.address.clone(), target.node.address.clone());
-    let mut notice = |text| observer(Event::Notice(text));
+    let mut notice = |text| observer(OperationEvent::Notice(text));
     let (wanted, present) = match libraries(source).and_then(|wanted| Ok((wanted, libraries(target)?))) {
         Ok(both) => both,
         Err(error) if error.is_reply() => {
@@ -43,7 +43,7 @@ pub(crate) fn copy_missing(
 }
 
 /// Returns a node's function libraries as a map from name to source code.
-pub(crate) fn libraries(member: &mut Member) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
+pub(crate) fn libraries(member: &mut ConnectedNode) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Error> {
     match member.client.request(&["FUNCTION", "LIST", "WITHCODE"]) {
         // The node does not support functions.
         Err(error) if error.cause.code() == "ERR" => Ok(BTreeMap::new()),

@@ -1,23 +1,23 @@
 //! Replaces a running master with one of its replicas. The master pauses writes until the replica has caught up.
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::{replicas, steady};
-use client::Info;
+use client::InfoReply;
 use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, InSyncStatus, Interrupt, SyncReplicationInfo};
+use survey::{Error, InSyncStatus, InterruptCounter, SyncReplicationInfo};
 
 /// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const FAILOVER_MS: u64 = 6000;
 
 /// Returns the reason, if any, why it is currently unsafe to fail over or to take a node out of service.
-pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
+pub fn obstacle(cluster: &mut ConnectedCluster) -> Option<String> {
     obstacle_without(cluster, None)
 }
 
 /// Runs the same checks as [`obstacle`], but does not require the replica with ID `leaving` to be in sync. That
 /// replica is about to be taken out of service. During an upgrade it may be unable to sync at all, because its master
 /// already runs a newer version.
-pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<String> {
+pub fn obstacle_without(cluster: &mut ConnectedCluster, leaving: Option<&str>) -> Option<String> {
     if let Some(absent) = cluster.absent.first() {
         return Some(absent.error.to_string());
     }
@@ -31,7 +31,7 @@ pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<
     let mut infos = Vec::new();
     for member in &mut cluster.members {
         if leaving == Some(&member.node.id) {
-            infos.push(Info::default());
+            infos.push(InfoReply::default());
             continue;
         }
         match ready(member, &signature) {
@@ -43,7 +43,7 @@ pub fn obstacle_without(cluster: &mut Cluster, leaving: Option<&str>) -> Option<
 }
 
 /// Returns a node's INFO, or an error unless the node is available and fully connected.
-fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
+fn ready(member: &mut ConnectedNode, signature: &str) -> Result<InfoReply, Error> {
     let info = member.client.info()?;
     let unreached = member.view.members().find(|node| node.is_suspected() || !node.is_connected);
     let reason = if info.is_loading() {
@@ -64,11 +64,11 @@ fn ready(member: &mut Member, signature: &str) -> Result<Info, Error> {
 
 /// Describes a replica, if any, that is eligible for its master's in-sync set (the synchronous replicas) but has not
 /// joined it. `infos` holds each member's INFO; members with an empty entry are skipped.
-fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
+fn outsider(cluster: &ConnectedCluster, infos: &[InfoReply]) -> Option<String> {
     if !cluster.masters().into_iter().all(|master| SyncReplicationInfo::is_supported(&infos[master])) {
         return None;
     }
-    cluster.members.iter().zip(infos).find_map(|(Member { node, .. }, info)| {
+    cluster.members.iter().zip(infos).find_map(|(ConnectedNode { node, .. }, info)| {
         let master = cluster.find(node.master.as_ref()?)?;
         let of_master = SyncReplicationInfo::of(&infos[master]);
         let can_join = of_master.status != InSyncStatus::Off
@@ -87,10 +87,10 @@ fn outsider(cluster: &Cluster, infos: &[Info]) -> Option<String> {
 ///
 /// Requires: there is no [`obstacle`].
 pub fn promote(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     replica: usize,
     timeout_ms: u64,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     let node = cluster.node(replica).clone();
     let master = node.master.as_ref().and_then(|id| cluster.find_master(id));
@@ -104,10 +104,11 @@ pub fn promote(
     member.request(&["CLUSTER", "FAILOVER"])?;
     // Make this wait uninterruptible. The failover continues even after Ctrl-C, and the caller needs to know which node
     // ends up as the master.
-    let promoted = wait_until_solved("the failover", FAILOVER_MS, POLL_MS, &Interrupt::default(), || {
-        member.refresh().map_err(|error| error.to_string())?;
-        if member.node.is_master() { Ok(()) } else { Err(String::new()) }
-    });
+    let promoted =
+        wait_until_solved("the failover", FAILOVER_MS, POLL_MS, &InterruptCounter::default(), || {
+            member.refresh().map_err(|error| error.to_string())?;
+            if member.node.is_master() { Ok(()) } else { Err(String::new()) }
+        });
     let reason = "has not taken over within 5 s. Its log, or that of its master, says why";
     promoted.map_err(|_| Error::not_ready(&node.address, reason))?;
     steady::wait_until(cluster, timeout_ms, interrupt, steady::disagreement)

@@ -1,9 +1,9 @@
 //! Runs slot transfers and repairs to completion, even if nodes restart or fail over.
 
-use crate::cluster::Cluster;
-use crate::event::Event;
-use crate::keys::{self, OnConflict};
-use crate::plan::transfers::Transfer;
+use crate::cluster::ConnectedCluster;
+use crate::event::OperationEvent;
+use crate::keys::{self, KeyConflictPolicy};
+use crate::plan::transfers::SlotTransfer;
 use crate::slot_mover::{SlotMove, SlotMover};
 use crate::{atomic, functions, repairer, restarted, steady, target_memory};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub struct SlotAssignment {
 
 impl SlotAssignment {
     /// Converts a planned transfer. `masters` maps the plan's master indexes to indexes in `cluster.members`.
-    pub fn of(cluster: &Cluster, masters: &[usize], transfer: &Transfer) -> SlotAssignment {
+    pub fn of(cluster: &ConnectedCluster, masters: &[usize], transfer: &SlotTransfer) -> SlotAssignment {
         SlotAssignment {
             target: cluster.node(masters[transfer.target]).id.clone(),
             slots: transfer.slots.clone(),
@@ -35,9 +35,9 @@ impl SlotAssignment {
 /// Runs `attempt` until it succeeds, fails permanently or runs out of retries. Waits for the cluster to stabilize
 /// before each retry. `attempt` receives the failure counter, and should reset it whenever it makes progress.
 pub fn persist(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     mover: &mut SlotMover<'_>,
-    mut attempt: impl FnMut(&mut Cluster, &mut SlotMover<'_>, &mut u64) -> Result<(), Error>,
+    mut attempt: impl FnMut(&mut ConnectedCluster, &mut SlotMover<'_>, &mut u64) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut failures = 0;
     loop {
@@ -51,7 +51,7 @@ pub fn persist(
             result => return result,
         };
         if failures == 0 {
-            (mover.observer)(Event::Recovering(&error));
+            (mover.observer)(OperationEvent::Recovering(&error));
         }
         failures += 1;
         pause(failures * BACKOFF_MS, mover.interrupt)?;
@@ -61,7 +61,7 @@ pub fn persist(
 
 /// Moves each slot in `goals` to its target, retrying after errors. Reports each slot to the observer only once.
 pub fn reach(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     goals: &[SlotAssignment],
     mover: &mut SlotMover<'_>,
 ) -> Result<(), Error> {
@@ -72,8 +72,8 @@ pub fn reach(
         if !std::mem::take(&mut is_first) {
             repair(cluster, &slots, mover)?;
         }
-        let mut observer = |event: Event<'_>| {
-            if let Event::SlotMoved { slot, .. } = event {
+        let mut observer = |event: OperationEvent<'_>| {
+            if let OperationEvent::SlotMoved { slot, .. } = event {
                 *failures = 0;
                 if !left.remove(&slot) {
                     return;
@@ -95,15 +95,15 @@ pub fn reach(
 }
 
 /// Repairs any of `slots` that a failed attempt left in an inconsistent state.
-fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
+fn repair(cluster: &mut ConnectedCluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Result<(), Error> {
     let mut options = mover.options;
     // `Replace` means that the user wants the source's values to win, but it overwrites the copy on whichever node
     // receives a key. A repair can move keys from the target back to the source, so keep the slot owner's copy instead.
-    if options.on_conflict == OnConflict::Replace {
-        options.on_conflict = OnConflict::KeepOwners;
+    if options.on_conflict == KeyConflictPolicy::Replace {
+        options.on_conflict = KeyConflictPolicy::KeepOwners;
     }
-    let mut observer = |event: Event<'_>| {
-        if !matches!(event, Event::SlotMoved { .. }) {
+    let mut observer = |event: OperationEvent<'_>| {
+        if !matches!(event, OperationEvent::SlotMoved { .. }) {
             (mover.observer)(event);
         }
     };
@@ -122,7 +122,11 @@ fn repair(cluster: &mut Cluster, slots: &[u16], mover: &mut SlotMover<'_>) -> Re
 }
 
 /// Moves each slot in `goals` that its target does not own yet.
-fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMover<'_>) -> Result<(), Error> {
+fn advance(
+    cluster: &mut ConnectedCluster,
+    goals: &[SlotAssignment],
+    mover: &mut SlotMover<'_>,
+) -> Result<(), Error> {
     let claims = cluster.claims();
     let mut pairs: BTreeMap<(usize, usize), Vec<u16>> = BTreeMap::new();
     for goal in goals {
@@ -131,9 +135,12 @@ fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMove
         for &slot in &goal.slots {
             match claims[usize::from(slot)] {
                 Some(source) if source != target => pairs.entry((source, target)).or_default().push(slot),
-                Some(_) => {
-                    (mover.observer)(Event::SlotMoved { slot, keys: 0, source: address, target: address })
-                }
+                Some(_) => (mover.observer)(OperationEvent::SlotMoved {
+                    slot,
+                    keys: 0,
+                    source: address,
+                    target: address,
+                }),
                 None => {
                     return Err(Error::not_ready(
                         address,
@@ -157,7 +164,11 @@ fn advance(cluster: &mut Cluster, goals: &[SlotAssignment], mover: &mut SlotMove
 }
 
 /// Moves slots atomically if both nodes support it, and key by key otherwise.
-fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<SlotMove>) -> Result<(), Error> {
+fn move_all(
+    mover: &mut SlotMover<'_>,
+    cluster: &mut ConnectedCluster,
+    moves: Vec<SlotMove>,
+) -> Result<(), Error> {
     for step in &moves {
         restarted::require_complete_members(cluster, &[step.source, step.target])?;
         if cluster.members[step.target].lacks_replicas() {
@@ -177,18 +188,18 @@ fn move_all(mover: &mut SlotMover<'_>, cluster: &mut Cluster, moves: Vec<SlotMov
     }
     let keys = |moves: &[SlotMove]| moves.iter().map(SlotMove::key_count).fold(0, u64::saturating_add);
     if !at_once.is_empty() {
-        (mover.observer)(Event::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
+        (mover.observer)(OperationEvent::Begins { keys: keys(&at_once), later_keys: keys(&by_key) });
         for round in target_memory::in_rounds(cluster, &at_once, mover.interrupt)? {
             by_key.extend(atomic::run(cluster, round, mover)?);
         }
     }
     if !by_key.is_empty() {
-        (mover.observer)(Event::Begins { keys: keys(&by_key), later_keys: 0 });
+        (mover.observer)(OperationEvent::Begins { keys: keys(&by_key), later_keys: 0 });
     }
     by_key.iter().try_for_each(|step| mover.move_key_by_key(cluster, step.source, step.target, &step.slots))
 }
 
-fn target_of(cluster: &Cluster, goal: &SlotAssignment) -> Result<usize, Error> {
+fn target_of(cluster: &ConnectedCluster, goal: &SlotAssignment) -> Result<usize, Error> {
     cluster.successor(&goal.target).ok_or_else(|| match cluster.nodes().find(|node| node.id == goal.target) {
         Some(node) => Error::not_ready(&node.address, "is the migration target but is unreachable"),
         None => {

@@ -3,12 +3,12 @@
 //! MIGRATE blocks the source node and buffers every key in the command. Keys therefore move in rounds, which have a
 //! byte limit and are resized according to how long they take.
 
-use crate::cluster::{Cluster, Member};
-use crate::event::{Event, Observer};
-use client::{Address, Auth, Info, Value};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
+use crate::event::{EventCallback, OperationEvent};
+use client::{Address, ConnectConfig, InfoReply, Value};
 use std::time::Duration;
 use survey::clock::Stopwatch;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 const ROUND_KEYS_MIN: usize = 10;
 const ROUND_KEYS_MAX: usize = 2560;
@@ -21,7 +21,7 @@ const REPLY_MARGIN: Duration = Duration::from_secs(60);
 
 /// What happens to a key that exists on both nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OnConflict {
+pub enum KeyConflictPolicy {
     /// Fail unless the values are equal.
     Compare,
     /// Overwrite the target's value with the source's.
@@ -31,29 +31,29 @@ pub enum OnConflict {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct KeyOptions {
+pub struct KeyMigrationOptions {
     /// The timeout of MIGRATE.
     pub timeout_ms: u64,
     /// The maximum number of keys in one MIGRATE.
     pub keys_per_command: usize,
-    pub on_conflict: OnConflict,
+    pub on_conflict: KeyConflictPolicy,
     /// Whether to move slots key by key even if both nodes support atomic migration.
     pub is_forced: bool,
 }
 
-impl Default for KeyOptions {
-    fn default() -> KeyOptions {
-        KeyOptions {
+impl Default for KeyMigrationOptions {
+    fn default() -> KeyMigrationOptions {
+        KeyMigrationOptions {
             timeout_ms: 60_000,
             keys_per_command: 500,
-            on_conflict: OnConflict::KeepOwners,
+            on_conflict: KeyConflictPolicy::KeepOwners,
             is_forced: false,
         }
     }
 }
 
 /// Builds the start of a MIGRATE command. The caller appends any flags, `KEYS` and the key names.
-pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &Auth) -> Vec<Vec<u8>> {
+pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &ConnectConfig) -> Vec<Vec<u8>> {
     let port = target.port.to_string();
     let db = db.to_string();
     let timeout = timeout_ms.to_string();
@@ -69,14 +69,14 @@ pub fn migrate_command(target: &Address, db: u32, timeout_ms: u64, auth: &Auth) 
 }
 
 /// Returns the credentials for MIGRATE. They are empty if the target has no password, because it would reject AUTH.
-pub fn login_for(target: &mut Member, auth: &Auth) -> Auth {
+pub fn login_for(target: &mut ConnectedNode, auth: &ConnectConfig) -> ConnectConfig {
     let is_refused =
         |command: Vec<&[u8]>| target.client.call(&command).is_err_and(|error| error.code() == "ERR");
-    if auth.command().is_some_and(is_refused) { Auth::default() } else { auth.clone() }
+    if auth.command().is_some_and(is_refused) { ConnectConfig::default() } else { auth.clone() }
 }
 
 /// Returns the number of keys in all databases.
-pub fn total(member: &mut Member) -> Result<i64, Error> {
+pub fn total(member: &mut ConnectedNode) -> Result<i64, Error> {
     let mut keys = 0i64;
     for db in databases(member)? {
         let size = in_database(member, db, |member| member.request(&["DBSIZE"]))?;
@@ -86,16 +86,16 @@ pub fn total(member: &mut Member) -> Result<i64, Error> {
 }
 
 /// Returns the databases that have keys. With `cluster-databases`, a cluster can have several.
-pub fn databases(member: &mut Member) -> Result<Vec<u32>, Error> {
-    let info = Info::parse(&member.request(&["INFO", "keyspace"])?.text());
+pub fn databases(member: &mut ConnectedNode) -> Result<Vec<u32>, Error> {
+    let info = InfoReply::parse(&member.request(&["INFO", "keyspace"])?.text());
     Ok(info.numbered("db").map(|(db, _)| db).collect())
 }
 
 /// Runs `work` with a database selected.
 pub fn in_database<T>(
-    member: &mut Member,
+    member: &mut ConnectedNode,
     db: u32,
-    work: impl FnOnce(&mut Member) -> Result<T, Error>,
+    work: impl FnOnce(&mut ConnectedNode) -> Result<T, Error>,
 ) -> Result<T, Error> {
     if db == 0 {
         return work(member);
@@ -106,20 +106,24 @@ pub fn in_database<T>(
     result
 }
 
-pub fn count_in(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+pub fn count_in(member: &mut ConnectedNode, slots: &[u16]) -> Result<Vec<u64>, Error> {
     let replies = member.for_slots("COUNTKEYSINSLOT", slots, &[])?;
     let counts: Option<Vec<u64>> = replies.iter().map(|reply| reply.integer()?.try_into().ok()).collect();
     counts.ok_or_else(|| Error::not_ready(&member.node.address, "did not report its key count"))
 }
 
 /// Returns the number of keys in each slot, in all databases.
-pub fn count(member: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+pub fn count(member: &mut ConnectedNode, slots: &[u16]) -> Result<Vec<u64>, Error> {
     let databases = databases(member)?;
     count_in_databases(member, &databases, slots)
 }
 
 /// Returns the number of keys in each slot, summed over `databases`.
-pub fn count_in_databases(member: &mut Member, databases: &[u32], slots: &[u16]) -> Result<Vec<u64>, Error> {
+pub fn count_in_databases(
+    member: &mut ConnectedNode,
+    databases: &[u32],
+    slots: &[u16],
+) -> Result<Vec<u64>, Error> {
     let mut counts = vec![0u64; slots.len()];
     for &db in databases {
         let more = in_database(member, db, |member| count_in(member, slots))?;
@@ -134,15 +138,15 @@ pub struct KeyMover {
     target: usize,
     /// The address that the source uses to reach the target.
     address: Address,
-    login: Auth,
-    options: KeyOptions,
+    login: ConnectConfig,
+    options: KeyMigrationOptions,
     round_keys: usize,
 }
 
 /// The source and target of a [`KeyMover`], and the database being migrated.
 struct MigrationEndpoints<'a> {
-    source: &'a mut Member,
-    target: &'a mut Member,
+    source: &'a mut ConnectedNode,
+    target: &'a mut ConnectedNode,
     db: u32,
 }
 
@@ -150,7 +154,12 @@ struct MigrationEndpoints<'a> {
 type MigrateBatch = (usize, Vec<Vec<u8>>);
 
 impl KeyMover {
-    pub fn new(cluster: &mut Cluster, source: usize, target: usize, options: KeyOptions) -> KeyMover {
+    pub fn new(
+        cluster: &mut ConnectedCluster,
+        source: usize,
+        target: usize,
+        options: KeyMigrationOptions,
+    ) -> KeyMover {
         let known = cluster.members[source].view.by_id(&cluster.node(target).id);
         let address = known.unwrap_or(cluster.as_known(target)).address.clone();
         let login = login_for(&mut cluster.members[target], &cluster.auth);
@@ -162,11 +171,11 @@ impl KeyMover {
     /// Requires: the slots are open on the source.
     pub fn drain(
         &mut self,
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         slots: &[u16],
         moved: &mut [u64],
-        interrupt: &Interrupt,
-        observer: Observer<'_>,
+        interrupt: &InterruptCounter,
+        observer: EventCallback<'_>,
     ) -> Result<(), Error> {
         let [source, target] = cluster.pair(self.source, self.target);
         for db in databases(source)? {
@@ -187,7 +196,7 @@ impl KeyMover {
                     }
                     self.run_round(&mut sides, &groups, observer)?;
                     groups.iter().for_each(|(at, keys)| moved[*at] += keys.len() as u64);
-                    observer(Event::KeysMoved(groups.iter().map(|(_, keys)| keys.len()).sum()));
+                    observer(OperationEvent::KeysMoved(groups.iter().map(|(_, keys)| keys.len()).sum()));
                 }
             })?;
         }
@@ -195,7 +204,7 @@ impl KeyMover {
     }
 
     /// Chooses the keys for the next round. Returns an empty list if the slots are empty.
-    fn next_round(&self, source: &mut Member, slots: &[u16]) -> Result<Vec<MigrateBatch>, Error> {
+    fn next_round(&self, source: &mut ConnectedNode, slots: &[u16]) -> Result<Vec<MigrateBatch>, Error> {
         let mut room = self.round_keys as u64;
         let mut wanted = Vec::new();
         for (at, count) in count_in(source, slots)?.into_iter().enumerate() {
@@ -233,7 +242,7 @@ impl KeyMover {
         &mut self,
         sides: &mut MigrationEndpoints<'_>,
         groups: &[MigrateBatch],
-        observer: Observer<'_>,
+        observer: EventCallback<'_>,
     ) -> Result<(), Error> {
         let groups: Vec<&[Vec<u8>]> =
             groups.iter().map(|(_, keys)| &keys[..]).filter(|keys| !keys.is_empty()).collect();
@@ -278,24 +287,25 @@ impl KeyMover {
         &self,
         sides: &mut MigrationEndpoints<'_>,
         keys: &[Vec<u8>],
-        observer: Observer<'_>,
+        observer: EventCallback<'_>,
     ) -> Result<(), Error> {
         let policy = self.options.on_conflict;
-        observer(Event::KeysExist { compares: policy == OnConflict::Compare });
-        let differing = if policy == OnConflict::Replace { Vec::new() } else { differing(sides, keys)? };
-        if policy == OnConflict::Compare && !differing.is_empty() {
+        observer(OperationEvent::KeysExist { compares: policy == KeyConflictPolicy::Compare });
+        let differing =
+            if policy == KeyConflictPolicy::Replace { Vec::new() } else { differing(sides, keys)? };
+        if policy == KeyConflictPolicy::Compare && !differing.is_empty() {
             let from = sides.source.node.address.clone();
             let to = sides.target.node.address.clone();
             return Err(Error::Conflict { from, to, keys: differing });
         }
         let target_owns = sides.target.node.owns(protocol::slot_of(&keys[0]).get());
-        let keeps_target = policy == OnConflict::KeepOwners && target_owns;
+        let keeps_target = policy == KeyConflictPolicy::KeepOwners && target_owns;
         let loser = if keeps_target { &sides.source.node.address } else { &sides.target.node.address };
-        differing.iter().for_each(|key| observer(Event::Discarded { key, node: loser }));
+        differing.iter().for_each(|key| observer(OperationEvent::Discarded { key, node: loser }));
         let error = if keeps_target {
             delete_duplicates(sides, keys)?
         } else {
-            observer(Event::Replacing);
+            observer(OperationEvent::Replacing);
             self.migrate(sides, &[keys], true)?.pop().flatten()
         };
         error.map_or(Ok(()), |text| Err(sides.source.refusal(text)))
@@ -303,7 +313,7 @@ impl KeyMover {
 }
 
 /// Returns how many of the keys fit into a round.
-fn fitting(source: &mut Member, keys: &[(usize, Vec<u8>)]) -> Result<usize, Error> {
+fn fitting(source: &mut ConnectedNode, keys: &[(usize, Vec<u8>)]) -> Result<usize, Error> {
     let sizes = source.pipeline(keys.iter().map(|(_, key)| [&b"MEMORY"[..], b"USAGE", key]))?;
     let mut bytes = 0u64;
     let fits = |size: &&Value| {
@@ -316,7 +326,7 @@ fn fitting(source: &mut Member, keys: &[(usize, Vec<u8>)]) -> Result<usize, Erro
 }
 
 /// Sends ASKING followed by `command key`, and returns the reply to `command`.
-fn ask(member: &mut Member, command: &str, key: &[u8]) -> Result<Value, Error> {
+fn ask(member: &mut ConnectedNode, command: &str, key: &[u8]) -> Result<Value, Error> {
     let replies = member.pipeline([&[&b"ASKING"[..]][..], &[command.as_bytes(), key]])?;
     Ok(replies.into_iter().next_back().unwrap_or(Value::Null))
 }
@@ -343,8 +353,8 @@ fn differing(sides: &mut MigrationEndpoints<'_>, keys: &[Vec<u8>]) -> Result<Vec
 
 /// Compares values by digest, because equal sets and hashes can have different dumps. Returns false if DEBUG is
 /// disabled, as it is on most nodes.
-fn have_same_digest(source: &mut Member, target: &mut Member, key: &[u8]) -> bool {
-    let digest = |member: &mut Member| member.request(&[&b"DEBUG"[..], b"DIGEST-VALUE", key]).ok();
+fn have_same_digest(source: &mut ConnectedNode, target: &mut ConnectedNode, key: &[u8]) -> bool {
+    let digest = |member: &mut ConnectedNode| member.request(&[&b"DEBUG"[..], b"DIGEST-VALUE", key]).ok();
     digest(source).is_some_and(|ours| digest(target) == Some(ours))
 }
 

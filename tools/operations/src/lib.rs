@@ -1,6 +1,6 @@
 //! Changes a running cluster. `balas cluster …` and `balas cli --cluster …` are front ends of this crate.
 //!
-//! Start at [`cluster::Cluster`], which holds a connection to each node. [`plan`] decides what to do without IO, and
+//! Start at [`cluster::ConnectedCluster`], which holds a connection to each node. [`plan`] decides what to do without IO, and
 //! [`job`] runs slot transfers with a `SlotMover`. [`manager`] is the `redis-cli` front end.
 //!
 //! No state is stored outside the cluster, so any operation can pick up where another left off.

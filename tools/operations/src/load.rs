@@ -1,12 +1,12 @@
 //! Measures the load of each slot on its master. Results have one value per slot.
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::keys;
-use client::{Address, Info, Value, attribute};
+use client::{Address, InfoReply, Value, attribute};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::clock::{Stopwatch, pause};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The number of keys sampled per slot and database if a node does not report memory usage per slot.
 pub const SAMPLES_PER_SLOT: usize = 16;
@@ -15,8 +15,8 @@ const RANDOM_SAMPLES: usize = 1000;
 
 /// Calls `measure` with each master and its slots, and collects the value that it returns for each slot.
 fn by_slot(
-    cluster: &mut Cluster,
-    mut measure: impl FnMut(&mut Member, &[u16]) -> Result<Vec<u64>, Error>,
+    cluster: &mut ConnectedCluster,
+    mut measure: impl FnMut(&mut ConnectedNode, &[u16]) -> Result<Vec<u64>, Error>,
 ) -> Result<Vec<u64>, Error> {
     let mut loads = vec![0; SLOT_COUNT];
     for master in cluster.members.iter_mut().filter(|member| !member.node.slots.is_empty()) {
@@ -28,14 +28,14 @@ fn by_slot(
     Ok(loads)
 }
 
-pub fn keys(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
+pub fn keys(cluster: &mut ConnectedCluster) -> Result<Vec<u64>, Error> {
     by_slot(cluster, keys::count)
 }
 
 /// Returns the memory usage of each slot. Calls `on_estimate` for each master on which it has to be estimated.
 pub fn memory_bytes(
-    cluster: &mut Cluster,
-    interrupt: &Interrupt,
+    cluster: &mut ConnectedCluster,
+    interrupt: &InterruptCounter,
     on_estimate: impl Fn(&Address),
 ) -> Result<Vec<u64>, Error> {
     by_slot(cluster, |master, slots| memory_of_slots(master, slots, interrupt, &on_estimate))
@@ -44,9 +44,9 @@ pub fn memory_bytes(
 /// Returns the memory usage in bytes of each of `slots` on one master. If the master does not report it, calls
 /// `on_estimate` and estimates the usage from a sample of keys.
 pub fn memory_of_slots(
-    master: &mut Member,
+    master: &mut ConnectedNode,
     slots: &[u16],
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
     on_estimate: impl Fn(&Address),
 ) -> Result<Vec<u64>, Error> {
     if let Some(bytes) = slot_stats(master, slots, "memory-bytes")? {
@@ -65,7 +65,7 @@ pub fn memory_of_slots(
 }
 
 /// Estimates each slot's memory in the selected database: its key count times the mean size of a sample.
-fn estimate_memory(master: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error> {
+fn estimate_memory(master: &mut ConnectedNode, slots: &[u16]) -> Result<Vec<u64>, Error> {
     let counts = keys::count_in(master, slots)?;
     let samples = master.for_slots("GETKEYSINSLOT", slots, &[&SAMPLES_PER_SLOT.to_string()])?;
     let names = samples.iter().flat_map(Value::items).map(|key| key.bytes().unwrap_or_default());
@@ -81,7 +81,7 @@ fn estimate_memory(master: &mut Member, slots: &[u16]) -> Result<Vec<u64>, Error
 }
 
 /// Estimates the memory usage of keys with a TTL from a random sample. `info` must include the `keyspace` section.
-pub fn volatile_bytes(master: &mut Member, info: &Info) -> Result<u64, Error> {
+pub fn volatile_bytes(master: &mut ConnectedNode, info: &InfoReply) -> Result<u64, Error> {
     let mut sum = 0.0;
     for db in keys::databases(master)? {
         let count =
@@ -91,7 +91,7 @@ pub fn volatile_bytes(master: &mut Member, info: &Info) -> Result<u64, Error> {
     Ok(sum as u64)
 }
 
-fn mean_volatile_bytes(master: &mut Member) -> Result<f64, Error> {
+fn mean_volatile_bytes(master: &mut ConnectedNode) -> Result<f64, Error> {
     let samples = master.request_all(std::iter::repeat_n(["RANDOMKEY"], RANDOM_SAMPLES))?;
     let keys = || samples.iter().filter_map(Value::bytes);
     let lifetimes = master.pipeline(keys().map(|key| [&b"PTTL"[..], key]))?;
@@ -109,16 +109,16 @@ pub struct CpuMeter {
 }
 
 impl CpuMeter {
-    pub fn start(cluster: &mut Cluster) -> Result<CpuMeter, Error> {
+    pub fn start(cluster: &mut ConnectedCluster) -> Result<CpuMeter, Error> {
         Ok(CpuMeter { watch: Stopwatch::start(), micros: cpu_micros(cluster)? })
     }
 
     /// Waits for `wait_ms`, then returns each slot's CPU usage since the meter started, in nanoseconds per second.
     pub fn nanos_per_s(
         self,
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         wait_ms: u64,
-        interrupt: &Interrupt,
+        interrupt: &InterruptCounter,
     ) -> Result<Vec<u64>, Error> {
         pause(wait_ms, interrupt)?;
         let elapsed_ms = self.watch.elapsed_ms().max(1);
@@ -136,7 +136,7 @@ impl CpuMeter {
     }
 }
 
-fn cpu_micros(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
+fn cpu_micros(cluster: &mut ConnectedCluster) -> Result<Vec<u64>, Error> {
     by_slot(cluster, |master, slots| {
         let reason = "does not report the CPU time of its slots. That needs Balas, Valkey 8 or Redis 8.2, and \
                       CONFIG SET cluster-slot-stats-enabled yes (for Redis: cpu) on all masters";
@@ -145,14 +145,14 @@ fn cpu_micros(cluster: &mut Cluster) -> Result<Vec<u64>, Error> {
 }
 
 /// Returns a metric of CLUSTER SLOT-STATS for each of the slots, or `None` if the node lacks the command or the metric.
-fn slot_stats(master: &mut Member, slots: &[u16], metric: &str) -> Result<Option<Vec<u64>>, Error> {
+fn slot_stats(master: &mut ConnectedNode, slots: &[u16], metric: &str) -> Result<Option<Vec<u64>>, Error> {
     let reply = match master.client.request(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"]) {
         Err(error) if error.cause.code() == "ERR" => return Ok(None),
         reply => reply?,
     };
     let parse = |entry: &Value| {
         let [slot, metrics] = entry.items() else { return None };
-        Some((slot.integer()?, Info::from_pairs(metrics).number(metric)?))
+        Some((slot.integer()?, InfoReply::from_pairs(metrics).number(metric)?))
     };
     let Some(metrics) = reply.items().iter().map(parse).collect::<Option<BTreeMap<i64, u64>>>() else {
         return Ok(None);

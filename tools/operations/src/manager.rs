@@ -16,15 +16,15 @@ mod options;
 mod session;
 mod slots;
 
-use client::Auth;
+use client::ConnectConfig;
 use console::Console;
-use options::Options;
-use session::{Failure, Outcome, Session};
+use options::ManagerOptions;
+use session::{SubcommandContext, SubcommandError, SubcommandResult};
 use std::ops::RangeInclusive;
 use std::process::ExitCode;
 
 /// The command line of `balas cli --cluster …`.
-pub struct Request {
+pub struct ManagerCommandLine {
     /// The word after `--cluster`.
     pub subcommand: String,
     /// The positional arguments, such as node addresses.
@@ -33,14 +33,14 @@ pub struct Request {
     pub options: Vec<(String, Vec<String>)>,
     /// The data read from stdin for `-x` or `-X`. For `-X`, also the tag that marks the argument to replace.
     pub stdin: Option<(Vec<u8>, Option<Vec<u8>>)>,
-    pub auth: Auth,
+    pub auth: ConnectConfig,
     pub is_verbose: bool,
 }
 
 struct Subcommand {
     name: &'static str,
     arity: RangeInclusive<usize>,
-    run: fn(&Session) -> Outcome,
+    run: fn(&SubcommandContext) -> SubcommandResult,
     /// The help lines: first the positional arguments, then each option without its `--cluster-` prefix.
     usage: &'static [&'static str],
 }
@@ -75,7 +75,7 @@ const SUBCOMMANDS: &[Subcommand] = &[
     Subcommand { name: "help", arity: 0..=ANY, run: help::run, usage: &[""] },
 ];
 
-pub fn run(request: Request) -> ExitCode {
+pub fn run(request: ManagerCommandLine) -> ExitCode {
     let console = Console::from_environment();
     match dispatch(request, console) {
         Ok(()) => ExitCode::SUCCESS,
@@ -86,21 +86,24 @@ pub fn run(request: Request) -> ExitCode {
     }
 }
 
-fn dispatch(request: Request, console: Console) -> Outcome {
-    let options = Options::parse(&request.options, request.is_verbose)?;
+fn dispatch(request: ManagerCommandLine, console: Console) -> SubcommandResult {
+    let options = ManagerOptions::parse(&request.options, request.is_verbose)?;
     let mut args = request.args;
     match request.stdin {
         None => {}
         Some((input, None)) => args.push(input),
         Some((input, Some(tag))) => {
             let tagged = args.iter_mut().find(|arg| **arg == tag);
-            *tagged.ok_or_else(|| Failure::usage("Using -X option but stdin tag not match."))? = input;
+            *tagged.ok_or_else(|| SubcommandError::usage("Using -X option but stdin tag not match."))? =
+                input;
         }
     }
     let subcommand = SUBCOMMANDS.iter().find(|subcommand| subcommand.name == request.subcommand);
-    let subcommand = subcommand.ok_or_else(|| Failure::usage("Unknown --cluster subcommand"))?;
+    let subcommand = subcommand.ok_or_else(|| SubcommandError::usage("Unknown --cluster subcommand"))?;
     if !subcommand.arity.contains(&args.len()) {
-        return Err(Failure::usage("[ERR] Wrong number of arguments for specified --cluster sub command"));
+        return Err(SubcommandError::usage(
+            "[ERR] Wrong number of arguments for specified --cluster sub command",
+        ));
     }
-    (subcommand.run)(&Session::new(args, options, request.auth, console))
+    (subcommand.run)(&SubcommandContext::new(args, options, request.auth, console))
 }

@@ -1,15 +1,15 @@
 //! Adds nodes to a cluster and removes them.
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::{losses, restarted, steady};
 use client::topology::BUS_PORT_OFFSET;
-use client::topology::Node;
+use client::topology::ClusterNode;
 use client::{Address, Value};
-use common::approval::{Approval, LossPermit};
+use common::approval::{AllowedDataLoss, PlanApproval};
 use common::print_error;
 use std::net::IpAddr;
 use survey::clock::{Stopwatch, pause, wait_for};
-use survey::{Error, InSyncStatus, Interrupt};
+use survey::{Error, InSyncStatus, InterruptCounter};
 
 pub const JOIN_TIMEOUT_MS: u64 = 60_000;
 /// How often CLUSTER MEET is resent. A node abandons a handshake after `cluster-node-timeout`, or one second if that is
@@ -26,17 +26,17 @@ const LEAVE_TIMEOUT_MS: u64 = 10_000;
 const SAVE_TIMEOUT_MS: u64 = 60_000;
 
 /// The data loss allowed when removing a node from its shard: none.
-pub const KEEP_ALL_KEYS: LossPermit = LossPermit {
+pub const KEEP_ALL_KEYS: AllowedDataLoss = AllowedDataLoss {
     allowed: Vec::new(),
     advice: "No reachable master has these keys. Start their master, or run 'balas cluster recover' or 'fix' first",
 };
 
 /// Describes why a node is not empty. Returns `None` for an empty node.
-pub fn content(member: &mut Member) -> Result<Option<&'static str>, Error> {
+pub fn content(member: &mut ConnectedNode) -> Result<Option<&'static str>, Error> {
     if member.view.nodes.len() > 1 { Ok(Some("knows other nodes")) } else { own_data(member) }
 }
 
-pub fn own_data(member: &mut Member) -> Result<Option<&'static str>, Error> {
+pub fn own_data(member: &mut ConnectedNode) -> Result<Option<&'static str>, Error> {
     Ok(if member.node.slot_count() > 0 {
         Some("owns slots")
     } else {
@@ -47,7 +47,7 @@ pub fn own_data(member: &mut Member) -> Result<Option<&'static str>, Error> {
 /// Gives an empty node a new ID if it has belonged to a cluster, and returns whether it did. Reusing the old ID is
 /// unsafe: CLUSTER FORGET spreads through gossip for a minute, so the node could be forgotten again after rejoining and
 /// receiving keys.
-pub fn renew_id(member: &mut Member) -> Result<bool, Error> {
+pub fn renew_id(member: &mut ConnectedNode) -> Result<bool, Error> {
     let has_past =
         member.client.cluster_info()?.number("cluster_current_epoch").is_some_and(|epoch| epoch > 0);
     if !has_past || !member.node.is_master() || member.node.slot_count() > 0 {
@@ -60,7 +60,7 @@ pub fn renew_id(member: &mut Member) -> Result<bool, Error> {
 
 /// Builds CLUSTER MEET for a node. The command needs an IP address, so a hostname is replaced by `reached`, the IP that
 /// we connected to.
-fn meet_command(node: &Node, reached: Option<IpAddr>) -> Vec<String> {
+fn meet_command(node: &ClusterNode, reached: Option<IpAddr>) -> Vec<String> {
     let Address { host, port } = &node.address;
     let ip = host.parse().ok().or(reached).map_or(host.clone(), |ip: IpAddr| ip.to_string());
     let bus_port = node.bus_port.filter(|&port| port != 0).unwrap_or(port.saturating_add(BUS_PORT_OFFSET));
@@ -70,10 +70,10 @@ fn meet_command(node: &Node, reached: Option<IpAddr>) -> Vec<String> {
 /// Introduces each member in `new` to every other member, and waits until they all know each other. Sending CLUSTER
 /// MEET for each pair is faster than relying on gossip. Calls `on_second` once per second while waiting.
 pub fn introduce(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     new: &[usize],
-    interrupt: &Interrupt,
-    on_second: &mut dyn FnMut(&Cluster, u64),
+    interrupt: &InterruptCounter,
+    on_second: &mut dyn FnMut(&ConnectedCluster, u64),
 ) -> Result<(), Error> {
     let mut commands = Vec::new();
     for member in 0..cluster.members.len() {
@@ -113,16 +113,20 @@ pub fn introduce(
 }
 
 /// Returns a node's FUNCTION DUMP payload, for use with FUNCTION RESTORE.
-pub fn dump_functions(member: &mut Member) -> Result<Vec<u8>, Error> {
+pub fn dump_functions(member: &mut ConnectedNode) -> Result<Vec<u8>, Error> {
     Ok(member.request(&["FUNCTION", "DUMP"])?.bytes().unwrap_or_default().to_vec())
 }
 
-pub fn list_functions(member: &mut Member) -> Result<Vec<Value>, Error> {
+pub fn list_functions(member: &mut ConnectedNode) -> Result<Vec<Value>, Error> {
     Ok(member.request(&["FUNCTION", "LIST"])?.into_items())
 }
 
 /// Copies all function libraries, replacing any that have the same name.
-pub fn copy_functions(from: &mut Member, to: &mut Member, approval: &Approval) -> Result<(), Error> {
+pub fn copy_functions(
+    from: &mut ConnectedNode,
+    to: &mut ConnectedNode,
+    approval: &PlanApproval,
+) -> Result<(), Error> {
     // Skip the restore if there is nothing to copy, because an older node rejects even an empty dump from a newer one.
     if list_functions(from)?.is_empty() {
         return Ok(());
@@ -133,7 +137,7 @@ pub fn copy_functions(from: &mut Member, to: &mut Member, approval: &Approval) -
 
 /// Returns the master with the fewest running replicas, breaking ties by total known replicas. Masters with slots are
 /// preferred.
-pub fn least_replicated(cluster: &Cluster, except: &str) -> Option<usize> {
+pub fn least_replicated(cluster: &ConnectedCluster, except: &str) -> Option<usize> {
     let masters = cluster.masters().into_iter().filter(|&master| cluster.node(master).id != except);
     masters.min_by_key(|&master| {
         let node = cluster.node(master);
@@ -143,10 +147,10 @@ pub fn least_replicated(cluster: &Cluster, except: &str) -> Option<usize> {
 }
 
 pub fn replicate(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     replica: usize,
     master: usize,
-    approval: &Approval,
+    approval: &PlanApproval,
 ) -> Result<(), Error> {
     let id = cluster.node(master).id.clone();
     approval.require(losses::of_dataset(cluster, replica)?.as_slice())?;
@@ -157,8 +161,8 @@ pub fn replicate(
 
 /// Waits until no node is loading. A loading node would miss CLUSTER FORGET, and reintroduce the removed node through
 /// gossip.
-pub fn wait_loaded(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<(), Error> {
-    let loading = |cluster: &mut Cluster| {
+pub fn wait_loaded(cluster: &mut ConnectedCluster, interrupt: &InterruptCounter) -> Result<(), Error> {
+    let loading = |cluster: &mut ConnectedCluster| {
         cluster.absent.iter().find(|absent| absent.is_loading()).map(|absent| absent.error.to_string())
     };
     if loading(cluster).is_none() {
@@ -171,10 +175,10 @@ pub fn wait_loaded(cluster: &mut Cluster, interrupt: &Interrupt) -> Result<(), E
 /// Reassigns the replicas of node `id` to other masters, then makes all members forget that node. Calls `on_replica`
 /// with each replica and its new master.
 pub fn forget(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     id: &str,
-    approval: &Approval,
-    interrupt: &Interrupt,
+    approval: &PlanApproval,
+    interrupt: &InterruptCounter,
     on_replica: &mut dyn FnMut(&Address, &Address),
 ) -> Result<(), Error> {
     require_not_awaited(cluster, id)?;
@@ -200,7 +204,7 @@ pub fn forget(
 
 /// Fails if a master may be waiting for node `id` to return with data that the master lacks. Forgetting that node could
 /// lose acknowledged writes.
-pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error> {
+pub fn require_not_awaited(cluster: &mut ConnectedCluster, id: &str) -> Result<(), Error> {
     for master in cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0) {
         let in_sync = master.in_sync();
         // The node may have the missing writes if it is in the master's in-sync set (its synchronous replicas). A
@@ -226,7 +230,10 @@ pub fn require_not_awaited(cluster: &mut Cluster, id: &str) -> Result<(), Error>
 
 /// Waits briefly until a node that no longer serves slots stops sending MOVED redirects, which indicates that its
 /// clients have updated their slot maps. After CLUSTER RESET, it would reply CLUSTERDOWN instead of redirecting them.
-pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
+pub fn wait_for_clients_to_leave(
+    member: &mut ConnectedNode,
+    interrupt: &InterruptCounter,
+) -> Result<(), Error> {
     let watch = Stopwatch::start();
     let mut quiet = Stopwatch::start();
     let mut redirects = String::new();
@@ -250,16 +257,16 @@ pub fn wait_for_clients_to_leave(member: &mut Member, interrupt: &Interrupt) -> 
 /// An unreachable node misses the removal, and when it returns it may reintroduce the removed node through gossip. By
 /// then the removed node may own slots in another cluster. If it still had its old ID, its claims could override those
 /// of this cluster's masters, which would then delete their keys in those slots.
-pub fn reset_option(cluster: &Cluster) -> &'static str {
+pub fn reset_option(cluster: &ConnectedCluster) -> &'static str {
     if cluster.absent.is_empty() { "SOFT" } else { "HARD" }
 }
 
 /// Makes a removed member forget the cluster and its keys.
 pub fn reset(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     member: usize,
-    approval: &Approval,
-    interrupt: &Interrupt,
+    approval: &PlanApproval,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     approval.require(losses::of_dataset(cluster, member)?.as_slice())?;
     let option = reset_option(cluster);
@@ -273,8 +280,8 @@ pub fn reset(
 
 /// Rewrites the data files, which can still contain keys after CLUSTER RESET. Without this, the node would load those
 /// keys on restart and claim their slots.
-fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error> {
-    let wait_until_idle = |member: &mut Member| {
+fn rewrite_files(member: &mut ConnectedNode, interrupt: &InterruptCounter) -> Result<(), Error> {
+    let wait_until_idle = |member: &mut ConnectedNode| {
         wait_for("its files to be written", SAVE_TIMEOUT_MS, interrupt, || {
             let info = member.client.info()?;
             let jobs = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"];
@@ -300,7 +307,11 @@ fn rewrite_files(member: &mut Member, interrupt: &Interrupt) -> Result<(), Error
     Ok(())
 }
 
-fn request_when_loaded(member: &mut Member, command: &[&str], interrupt: &Interrupt) -> Result<(), Error> {
+fn request_when_loaded(
+    member: &mut ConnectedNode,
+    command: &[&str],
+    interrupt: &InterruptCounter,
+) -> Result<(), Error> {
     let condition = format!("{} to load its dataset", member.node.address);
     wait_for(&condition, LOADING_TIMEOUT_MS, interrupt, || match member.client.request(command) {
         Err(error) if error.cause.code() == "LOADING" => Ok(None),

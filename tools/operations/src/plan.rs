@@ -17,7 +17,7 @@ use survey::table::plural;
 
 /// A planned cluster. Nodes are indexes into the list of addresses that was passed to [`plan`].
 #[derive(PartialEq, Eq, Debug)]
-pub struct Plan {
+pub struct ClusterLayoutPlan {
     pub masters: Vec<PlannedMaster>,
 }
 
@@ -45,7 +45,7 @@ pub fn split_slots(masters: usize) -> Vec<SlotRange> {
 /// Plans a cluster of `nodes` whose masters have at least `replicas` replicas each. Remaining nodes become additional
 /// replicas. The masters are on as many hosts as possible. If possible, a master and its replicas are all on different
 /// hosts.
-pub fn plan(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
+pub fn plan(nodes: &[Address], replicas: usize) -> Result<ClusterLayoutPlan, Error> {
     let (mut plan, replica_nodes) = choose_masters(nodes, replicas)?;
     for round in replica_nodes.chunks(plan.masters.len()) {
         for &replica in round {
@@ -58,10 +58,10 @@ pub fn plan(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
     Ok(plan)
 }
 
-/// Returns the plan that `redis-cli` makes before it optimizes replica placement ([`Plan::improve_hosts`]). The
+/// Returns the plan that `redis-cli` makes before it optimizes replica placement ([`ClusterLayoutPlan::improve_hosts`]). The
 /// non-master nodes form a queue, with the first one moved to the back. Each master in turn takes its replicas from
 /// that queue, preferring nodes that are not on its own host.
-pub fn draft_like_redis_cli(nodes: &[Address], replicas: usize) -> Result<Plan, Error> {
+pub fn draft_like_redis_cli(nodes: &[Address], replicas: usize) -> Result<ClusterLayoutPlan, Error> {
     let (mut plan, mut free) = choose_masters(nodes, replicas)?;
     let count = plan.masters.len();
     let takers =
@@ -78,7 +78,7 @@ pub fn draft_like_redis_cli(nodes: &[Address], replicas: usize) -> Result<Plan, 
 }
 
 /// Returns a plan without replicas, and the nodes that remain.
-fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(Plan, Vec<usize>), Error> {
+fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(ClusterLayoutPlan, Vec<usize>), Error> {
     let master_count = nodes.len() / (replicas + 1);
     if master_count < MASTERS_MIN {
         return Err(Error::Usage(format!(
@@ -93,25 +93,28 @@ fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(Plan, Vec<usize
     let remaining = order.split_off(master_count);
     let masters = order.into_iter().zip(split_slots(master_count));
     let masters = masters.map(|(node, slots)| PlannedMaster { node, slots, replicas: Vec::new() });
-    Ok((Plan { masters: masters.collect() }, remaining))
+    Ok((ClusterLayoutPlan { masters: masters.collect() }, remaining))
 }
 
 /// The worst kind of host sharing found within any shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SharedHost {
+pub enum AntiAffinityViolation {
     Replicas,
     MasterAndReplica,
 }
 
-impl Plan {
-    pub fn shared_host(&self, nodes: &[Address]) -> Option<SharedHost> {
+impl ClusterLayoutPlan {
+    pub fn shared_host(&self, nodes: &[Address]) -> Option<AntiAffinityViolation> {
         let is_with_replica = |master: &PlannedMaster| {
             master.replicas.iter().any(|&replica| nodes[replica].host == nodes[master.node].host)
         };
         if self.masters.iter().any(is_with_replica) {
-            return Some(SharedHost::MasterAndReplica);
+            return Some(AntiAffinityViolation::MasterAndReplica);
         }
-        self.masters.iter().any(|master| host_cost(master, nodes) > 0).then_some(SharedHost::Replicas)
+        self.masters
+            .iter()
+            .any(|master| host_cost(master, nodes) > 0)
+            .then_some(AntiAffinityViolation::Replicas)
     }
 
     /// Swaps replicas between masters as long as that lowers the [`host_cost`].

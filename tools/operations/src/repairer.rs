@@ -1,31 +1,33 @@
 //! Finds the slots that need a repair, and carries out the plans of [`crate::plan::repair`].
 
-use crate::cluster::Cluster;
+use crate::cluster::ConnectedCluster;
 use crate::keys::{self, KeyMover};
 use crate::losses;
-use crate::plan::repair::{Repair, SlotHolder, SlotState, repair};
+use crate::plan::repair::{MasterSlotStatus, SlotRepairPlan, SlotState, repair};
 use crate::plan::transfers::spread;
 use crate::restarted;
 use crate::slot_mover::SlotMover;
-use client::topology::Direction;
+use client::topology::MigrationDirection;
 use std::collections::BTreeMap;
 use survey::Error;
 
 /// Returns, for each slot, the masters that claim it, hold keys in it, or have it open (migrating or importing).
-pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<SlotHolder>>, Error> {
+pub fn holders(cluster: &mut ConnectedCluster, slots: &[u16]) -> Result<Vec<Vec<MasterSlotStatus>>, Error> {
     let mut holders = vec![Vec::new(); slots.len()];
     for node in cluster.masters() {
         let counts = keys::count(&mut cluster.members[node], slots)?;
         let line = cluster.node(node);
         let states = line.open_slots.iter().map(|open| match open.direction {
-            Direction::Importing => (open.slot, SlotState::Importing),
-            Direction::Migrating => (open.slot, SlotState::Migrating { to: cluster.successor(&open.peer) }),
+            MigrationDirection::Importing => (open.slot, SlotState::Importing),
+            MigrationDirection::Migrating => {
+                (open.slot, SlotState::Migrating { to: cluster.successor(&open.peer) })
+            }
         });
         let states: BTreeMap<u16, SlotState> = states.collect();
         for ((&slot, keys), holders) in slots.iter().zip(counts).zip(&mut holders) {
             let state = states.get(&slot).copied().unwrap_or_default();
             if line.owns(slot) || keys > 0 || state != SlotState::Stable {
-                holders.push(SlotHolder { node, claims: line.owns(slot), keys, state });
+                holders.push(MasterSlotStatus { node, claims: line.owns(slot), keys, state });
             }
         }
     }
@@ -33,9 +35,12 @@ pub fn holders(cluster: &mut Cluster, slots: &[u16]) -> Result<Vec<Vec<SlotHolde
 }
 
 /// Plans a repair for each of `slots` that needs one. Slots with identical plans are grouped.
-pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec<u16>>, Error> {
+pub fn plan(
+    cluster: &mut ConnectedCluster,
+    slots: &[u16],
+) -> Result<BTreeMap<SlotRepairPlan, Vec<u16>>, Error> {
     let open = cluster.open_slots();
-    let mut plans: BTreeMap<Repair, Vec<u16>> = BTreeMap::new();
+    let mut plans: BTreeMap<SlotRepairPlan, Vec<u16>> = BTreeMap::new();
     let mut unused = Vec::new();
     for (&slot, holders) in slots.iter().zip(holders(cluster, slots)?) {
         match repair(&holders) {
@@ -47,7 +52,10 @@ pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec
     let masters = cluster.masters();
     for (&owner, slots) in masters.iter().zip(spread(&cluster.slots_of(&masters), &unused)) {
         if !slots.is_empty() {
-            plans.entry(Repair { owner, is_new_owner: true, ..Repair::default() }).or_default().extend(slots);
+            plans
+                .entry(SlotRepairPlan { owner, is_new_owner: true, ..SlotRepairPlan::default() })
+                .or_default()
+                .extend(slots);
         }
     }
     Ok(plans)
@@ -55,7 +63,7 @@ pub fn plan(cluster: &mut Cluster, slots: &[u16]) -> Result<BTreeMap<Repair, Vec
 
 /// Tells each master who currently owns the slots that it is importing. A node ignores gossip about such slots. If the
 /// source fails over, the importer therefore still attributes them to the failed node, and considers the cluster down.
-pub fn update_importers(cluster: &mut Cluster) -> Result<(), Error> {
+pub fn update_importers(cluster: &mut ConnectedCluster) -> Result<(), Error> {
     let claims = cluster.claims();
     for master in cluster.masters() {
         let member = &cluster.members[master];
@@ -79,8 +87,8 @@ pub fn update_importers(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Carries out all plans.
 pub fn run_all(
-    cluster: &mut Cluster,
-    plans: &BTreeMap<Repair, Vec<u16>>,
+    cluster: &mut ConnectedCluster,
+    plans: &BTreeMap<SlotRepairPlan, Vec<u16>>,
     mover: &mut SlotMover<'_>,
 ) -> Result<(), Error> {
     update_importers(cluster)?;
@@ -91,8 +99,8 @@ pub fn run_all(
 }
 
 pub fn run(
-    cluster: &mut Cluster,
-    plan: &Repair,
+    cluster: &mut ConnectedCluster,
+    plan: &SlotRepairPlan,
     slots: &[u16],
     mover: &mut SlotMover<'_>,
 ) -> Result<(), Error> {
@@ -127,7 +135,11 @@ pub fn run(
 
 /// Rechecks that no unexpected member owns the slots. Members answered at different times, so slots that were changing
 /// owners may have appeared to have none.
-fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<(), Error> {
+fn require_no_other_owner(
+    cluster: &mut ConnectedCluster,
+    plan: &SlotRepairPlan,
+    slots: &[u16],
+) -> Result<(), Error> {
     for (at, member) in cluster.members.iter_mut().enumerate() {
         match member.refresh() {
             // Skip a replica that replies with an error: it may be loading its master's dataset.
@@ -147,7 +159,7 @@ fn require_no_other_owner(cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -
 
 /// Cleans up after a failed operation by canceling the migration of each slot that has no keys on its target. While
 /// such a slot stays open, clients that create keys in it are redirected to the target, which may be rejecting writes.
-pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
+pub fn close_unused(cluster: &mut ConnectedCluster) -> Result<(), Error> {
     cluster.reload()?;
     let open = cluster.open_slots();
     for (plan, slots) in plan(cluster, &open)? {
@@ -167,7 +179,7 @@ pub fn close_unused(cluster: &mut Cluster) -> Result<(), Error> {
 
 /// Splits `slots` into those in which a master has keys and the rest.
 fn split_by_keys(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     master: usize,
     slots: Vec<u16>,
 ) -> Result<(Vec<u16>, Vec<u16>), Error> {
@@ -176,7 +188,7 @@ fn split_by_keys(
 }
 
 /// Makes a master the owner of `slots`, regardless of their previous owner.
-fn adopt(cluster: &mut Cluster, owner: usize, slots: &[u16]) -> Result<(), Error> {
+fn adopt(cluster: &mut ConnectedCluster, owner: usize, slots: &[u16]) -> Result<(), Error> {
     let id = cluster.node(owner).id.clone();
     let member = &mut cluster.members[owner];
     member.set_slots(slots, &["NODE", &id])?;
@@ -194,7 +206,7 @@ fn adopt(cluster: &mut Cluster, owner: usize, slots: &[u16]) -> Result<(), Error
 
 /// Moves stray keys in `slots` from `node` to the slots' owner.
 fn gather(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     node: usize,
     owner: usize,
     slots: &[u16],

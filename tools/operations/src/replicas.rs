@@ -1,18 +1,18 @@
 //! Checks that a master's replicas are caught up before a failover, and that it has enough of them.
 
-use crate::cluster::Cluster;
-use client::{Address, Auth, Client};
+use crate::cluster::ConnectedCluster;
+use client::{Address, Client, ConnectConfig};
 use survey::clock::wait_for;
-use survey::{Error, InSyncStatus, Interrupt};
+use survey::{Error, InSyncStatus, InterruptCounter};
 
 /// Waits until the replicas reach the master's current replication offset. The timeout applies to each replica
 /// separately.
 pub fn wait_caught_up(
     master: &mut Client,
     replicas: &[Address],
-    auth: &Auth,
+    auth: &ConnectConfig,
     timeout_ms: u64,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     let written = master.info()?.offset();
     for address in replicas {
@@ -27,7 +27,7 @@ pub fn wait_caught_up(
 /// Returns the name of the minimum-replicas directive, if any, that the shard would violate without member `leaving`.
 /// `replicas` is the current replica count.
 pub fn lacking(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     master: usize,
     leaving: usize,
     replicas: usize,

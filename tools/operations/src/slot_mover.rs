@@ -1,15 +1,15 @@
 //! Types shared by [atomic](super::atomic) and [key-by-key](super::batches) slot migration.
 
-use crate::cluster::Cluster;
-use crate::event::Observer;
-use crate::keys::KeyOptions;
-use common::approval::Approval;
+use crate::cluster::ConnectedCluster;
+use crate::event::EventCallback;
+use crate::keys::KeyMigrationOptions;
+use common::approval::PlanApproval;
 use survey::clock::wait_for;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
 
-/// A set of slots to migrate. `source` and `target` are indexes into `Cluster::members`.
+/// A set of slots to migrate. `source` and `target` are indexes into `ConnectedCluster::members`.
 pub struct SlotMove {
     pub source: usize,
     pub target: usize,
@@ -26,10 +26,10 @@ impl SlotMove {
 }
 
 pub struct SlotMover<'a> {
-    pub approval: &'a Approval,
-    pub options: KeyOptions,
-    pub interrupt: &'a Interrupt,
-    pub observer: Observer<'a>,
+    pub approval: &'a PlanApproval,
+    pub options: KeyMigrationOptions,
+    pub interrupt: &'a InterruptCounter,
+    pub observer: EventCallback<'a>,
 }
 
 impl SlotMover<'_> {
@@ -37,7 +37,7 @@ impl SlotMover<'_> {
     /// the target could claim the slots with too low an epoch, lose them again, and delete their keys.
     pub(super) fn wait_until_mutually_known(
         &self,
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         source: usize,
         target: usize,
     ) -> Result<(), Error> {

@@ -1,13 +1,13 @@
 //! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::{losses, restarted};
-use client::topology::Node;
-use client::{Address, Auth};
+use client::topology::ClusterNode;
+use client::{Address, ConnectConfig};
 use survey::clock::wait_until_solved;
 use survey::migration::MigrationStatus;
 use survey::table::plural;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// How long to wait for the cluster to stabilize. Allows for a failover with the default `cluster-node-timeout`, plus a
 /// second election.
@@ -16,10 +16,10 @@ const PAUSE_MAX_MS: u64 = 500;
 
 /// Reloads the cluster until `obstacle` returns `None`. On a timeout, the error includes the last obstacle reported.
 pub fn wait_until(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     timeout_ms: u64,
-    interrupt: &Interrupt,
-    mut obstacle: impl FnMut(&mut Cluster) -> Option<String>,
+    interrupt: &InterruptCounter,
+    mut obstacle: impl FnMut(&mut ConnectedCluster) -> Option<String>,
 ) -> Result<(), Error> {
     wait_until_solved("the cluster", timeout_ms, PAUSE_MAX_MS, interrupt, || {
         cluster.reload().map_err(|error| error.to_string())?;
@@ -29,7 +29,7 @@ pub fn wait_until(
 
 /// Returns the reason, if any, why slots cannot be moved or repaired right now. Slots left in the migrating or
 /// importing state are not an obstacle.
-pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
+pub fn obstacle(cluster: &mut ConnectedCluster) -> Option<String> {
     missing_master(cluster)
         .or_else(|| role_in_dispute(cluster))
         .or_else(|| slot_in_dispute(cluster))
@@ -39,7 +39,7 @@ pub fn obstacle(cluster: &mut Cluster) -> Option<String> {
 
 /// Returns the reason, if any, why the slots of unreachable masters cannot be reassigned yet, even though the user has
 /// agreed to lose their keys: a node that has those keys may still be running, or roles or slots are in dispute.
-pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
+pub fn obstacle_to_abandoning(cluster: &mut ConnectedCluster) -> Option<String> {
     running_absent(cluster)
         .or_else(|| reached_absent(cluster))
         .or_else(|| role_in_dispute(cluster))
@@ -48,9 +48,10 @@ pub fn obstacle_to_abandoning(cluster: &mut Cluster) -> Option<String> {
 
 /// Returns the reason, if any, why the cluster has not settled: there is an [`obstacle`], or the members disagree about
 /// the owner of a slot.
-pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
-    let slots =
-        |cluster: &Cluster| (!cluster.agrees_about_slots()).then(|| "the nodes disagree about slots".into());
+pub fn disagreement(cluster: &mut ConnectedCluster) -> Option<String> {
+    let slots = |cluster: &ConnectedCluster| {
+        (!cluster.agrees_about_slots()).then(|| "the nodes disagree about slots".into())
+    };
     obstacle(cluster).or_else(|| slots(cluster))
 }
 
@@ -61,11 +62,11 @@ pub fn disagreement(cluster: &mut Cluster) -> Option<String> {
 /// failed node.
 pub fn handshake_of(
     address: &Address,
-    auth: &Auth,
-) -> Result<impl FnMut(&mut Cluster) -> Option<String> + use<>, Error> {
-    let mut new = Member::connect_checked(address, auth)?;
-    Ok(move |cluster: &mut Cluster| {
-        let is_meeting = |member: &Member| member.view.nodes.iter().any(|line| line.is("handshake"));
+    auth: &ConnectConfig,
+) -> Result<impl FnMut(&mut ConnectedCluster) -> Option<String> + use<>, Error> {
+    let mut new = ConnectedNode::connect_checked(address, auth)?;
+    Ok(move |cluster: &mut ConnectedCluster| {
+        let is_meeting = |member: &ConnectedNode| member.view.nodes.iter().any(|line| line.is("handshake"));
         let is_in_doubt = new.view.nodes.len() > 1 && cluster.find(&new.node.id).is_none();
         // A handshake appears first on the new node and then on the members, so we must read their views in that order,
         // or we could miss it on both sides. Refresh the new node's view now, before the caller reloads the members'
@@ -76,17 +77,17 @@ pub fn handshake_of(
 }
 
 /// Describes an unreachable node that may have the only copy of some keys.
-pub fn missing_master(cluster: &mut Cluster) -> Option<String> {
+pub fn missing_master(cluster: &mut ConnectedCluster) -> Option<String> {
     let stake = losses::stakes(cluster).into_iter().next()?;
     Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
 }
 
 /// Describes a missing master, or one of its replicas, that is running but cannot be queried because it is loading, is
 /// busy or rejects our credentials.
-pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
+pub fn running_absent(cluster: &mut ConnectedCluster) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
         let id = &cluster.absent[stake.absent].node.id;
-        let in_shard = |node: &Node| node.id == *id || node.master.as_ref() == Some(id);
+        let in_shard = |node: &ClusterNode| node.id == *id || node.master.as_ref() == Some(id);
         let running =
             cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())?;
         Some(format!("a node is running but cannot be queried: {}", running.error))
@@ -94,9 +95,9 @@ pub fn running_absent(cluster: &mut Cluster) -> Option<String> {
 }
 
 /// Describes a master that we cannot reach, but that another node still can.
-fn reached_absent(cluster: &mut Cluster) -> Option<String> {
+fn reached_absent(cluster: &mut ConnectedCluster) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
-        let Node { id, address, .. } = &cluster.absent[stake.absent].node;
+        let ClusterNode { id, address, .. } = &cluster.absent[stake.absent].node;
         let is_reached = cluster.lines_of(id).any(|line| line.is_connected && !line.is_suspected());
         is_reached.then(|| format!("{address} does not answer, but other nodes still reach it"))
     })
@@ -104,7 +105,7 @@ fn reached_absent(cluster: &mut Cluster) -> Option<String> {
 
 /// Describes a synchronous master that is not serving keys. Such a master may have restarted without keys that a
 /// replica still has.
-fn waiting_master(cluster: &mut Cluster) -> Option<String> {
+fn waiting_master(cluster: &mut ConnectedCluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.slot_count() > 0).find_map(|master| {
         let reason = restarted::waiting(master.in_sync())?;
         Some(format!("{} {reason}", master.node.address))
@@ -113,7 +114,7 @@ fn waiting_master(cluster: &mut Cluster) -> Option<String> {
 
 /// Describes a running atomic migration. It prevents planning, because its slots are about to change owners and their
 /// keys appear on both nodes.
-fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
+fn atomic_migration(cluster: &mut ConnectedCluster) -> Option<String> {
     cluster.members.iter_mut().filter(|member| member.node.is_master()).find_map(|master| {
         let entry = master.migrations().ok()?.into_iter().find(MigrationStatus::is_running)?;
         let verb = if entry.is_export { "exports" } else { "imports" };
@@ -126,9 +127,9 @@ fn atomic_migration(cluster: &mut Cluster) -> Option<String> {
     })
 }
 
-fn role_in_dispute(cluster: &Cluster) -> Option<String> {
-    cluster.members.iter().find_map(|Member { node, .. }| {
-        let has_other_role = |observer: &&Member| match observer.view.by_id(&node.id) {
+fn role_in_dispute(cluster: &ConnectedCluster) -> Option<String> {
+    cluster.members.iter().find_map(|ConnectedNode { node, .. }| {
+        let has_other_role = |observer: &&ConnectedNode| match observer.view.by_id(&node.id) {
             Some(line) => line.is_master() != node.is_master(),
             None => node.slot_count() > 0,
         };
@@ -138,7 +139,7 @@ fn role_in_dispute(cluster: &Cluster) -> Option<String> {
 }
 
 /// Describes a slot that two masters claim. The cluster resolves this on its own, in favor of the higher config epoch.
-fn slot_in_dispute(cluster: &Cluster) -> Option<String> {
+fn slot_in_dispute(cluster: &ConnectedCluster) -> Option<String> {
     let claims = cluster.claims();
     cluster.masters().into_iter().find_map(|master| {
         let slot =

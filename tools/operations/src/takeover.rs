@@ -1,13 +1,13 @@
 //! Finds shards whose master is lost, and promotes a replica in each without the master's cooperation.
 
-use crate::cluster::{Cluster, Member};
-use crate::plan::recovery::{self, Candidate, InSyncSetView, MasterLinkState};
-use client::topology::Node;
-use client::{Info, Value};
-use common::approval::{Approval, Loss};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
+use crate::plan::recovery::{self, InSyncSetView, MasterLinkState, PromotionCandidate};
+use client::topology::ClusterNode;
+use client::{InfoReply, Value};
+use common::approval::{DataLoss, PlanApproval};
 use std::collections::HashMap;
 use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, InSyncStatus, Interrupt, SyncReplicationInfo};
+use survey::{Error, InSyncStatus, InterruptCounter, SyncReplicationInfo};
 
 /// A replica that has heard from its master within this time is considered still connected.
 const HEARD_S: u64 = 2;
@@ -17,21 +17,21 @@ const ELECTION_MS: u64 = 6000;
 
 /// A shard whose master does not answer.
 pub struct LostShard {
-    pub master: Node,
+    pub master: ClusterNode,
     /// The master's last replication offset known to any reachable node, or 0 if unknown.
     pub master_offset: u64,
-    pub candidates: Vec<Candidate>,
-    pub absent_replicas: Vec<Node>,
+    pub candidates: Vec<PromotionCandidate>,
+    pub absent_replicas: Vec<ClusterNode>,
 }
 
-pub struct Outage {
+pub struct ClusterOutage {
     /// The number of masters with slots, including the lost ones.
     pub masters: usize,
     pub shards: Vec<LostShard>,
 }
 
-impl Outage {
-    pub fn of(cluster: &mut Cluster) -> Result<Outage, Error> {
+impl ClusterOutage {
+    pub fn of(cluster: &mut ConnectedCluster) -> Result<ClusterOutage, Error> {
         let masters = owners(cluster).len();
         let lost = lost_masters(cluster);
         let offsets = if lost.is_empty() { HashMap::new() } else { announced_offsets(cluster) };
@@ -51,7 +51,7 @@ impl Outage {
                 master,
             });
         }
-        Ok(Outage { masters, shards })
+        Ok(ClusterOutage { masters, shards })
     }
 
     pub fn can_elect(&self) -> bool {
@@ -59,30 +59,30 @@ impl Outage {
     }
 }
 
-fn owners(cluster: &Cluster) -> Vec<&Node> {
+fn owners(cluster: &ConnectedCluster) -> Vec<&ClusterNode> {
     recovery::owners(cluster.members.iter().map(|member| &member.view))
 }
 
-fn lost_masters(cluster: &Cluster) -> Vec<Node> {
+fn lost_masters(cluster: &ConnectedCluster) -> Vec<ClusterNode> {
     owners(cluster).into_iter().filter(|owner| cluster.find(&owner.id).is_none()).cloned().collect()
 }
 
-fn candidate(replica: &mut Member) -> Result<Candidate, Error> {
+fn candidate(replica: &mut ConnectedNode) -> Result<PromotionCandidate, Error> {
     let info = replica.client.info()?;
     let SyncReplicationInfo { status, set: ids, .. } = SyncReplicationInfo::of(&info);
     let set = (status != InSyncStatus::Off)
         .then_some(InSyncSetView { is_member: status == InSyncStatus::Member, ids });
-    Ok(Candidate::of(&replica.node, &info, set))
+    Ok(PromotionCandidate::of(&replica.node, &info, set))
 }
 
 /// Returns the highest offset that any member reports for each node in CLUSTER SHARDS.
-fn announced_offsets(cluster: &mut Cluster) -> HashMap<String, u64> {
+fn announced_offsets(cluster: &mut ConnectedCluster) -> HashMap<String, u64> {
     let mut offsets: HashMap<String, u64> = HashMap::new();
     for member in &mut cluster.members {
         let Ok(reply) = member.request(&["CLUSTER", "SHARDS"]) else { continue };
         let fields = reply.items().iter().flat_map(|shard| shard.items().chunks_exact(2));
         let nodes = fields.filter(|field| field[0].bytes() == Some(b"nodes")).map(|field| &field[1]);
-        for node in nodes.flat_map(Value::items).map(Info::from_pairs) {
+        for node in nodes.flat_map(Value::items).map(InfoReply::from_pairs) {
             let known = offsets.entry(node.text("id").to_owned()).or_default();
             *known = node.number("replication-offset").unwrap_or(0).max(*known);
         }
@@ -92,17 +92,18 @@ fn announced_offsets(cluster: &mut Cluster) -> HashMap<String, u64> {
 
 /// Returns a reason to believe that an unreachable master is still running, or that a replica has not reported all of
 /// its data.
-pub fn doubt(cluster: &mut Cluster) -> Option<String> {
-    let is_replica =
-        |owner: &&Node| cluster.find(&owner.id).is_some_and(|member| !cluster.node(member).is_master());
+pub fn doubt(cluster: &mut ConnectedCluster) -> Option<String> {
+    let is_replica = |owner: &&ClusterNode| {
+        cluster.find(&owner.id).is_some_and(|member| !cluster.node(member).is_master())
+    };
     if let Some(owner) = owners(cluster).into_iter().find(is_replica) {
         return Some(format!("not all nodes know that {} is a replica", owner.address));
     }
     lost_masters(cluster).iter().find_map(|master| sign_of_life(cluster, master))
 }
 
-fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
-    let in_shard = |node: &Node| node.id == master.id || node.master.as_ref() == Some(&master.id);
+fn sign_of_life(cluster: &mut ConnectedCluster, master: &ClusterNode) -> Option<String> {
+    let in_shard = |node: &ClusterNode| node.id == master.id || node.master.as_ref() == Some(&master.id);
     // An error reply means that the node is alive: it is loading, is busy, or rejects our credentials.
     if let Some(absent) =
         cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.error.is_reply())
@@ -132,19 +133,19 @@ fn sign_of_life(cluster: &mut Cluster, master: &Node) -> Option<String> {
 
 /// The node IDs of a replica to promote and of the lost master that it replaces.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Promotion {
+pub struct ReplicaPromotion {
     pub replica: String,
     pub master: String,
 }
 
 /// Promotes the replicas, by election if possible, because an election guarantees a single winner.
 pub fn promote(
-    cluster: &mut Cluster,
-    promotions: &[Promotion],
+    cluster: &mut ConnectedCluster,
+    promotions: &[ReplicaPromotion],
     can_elect: bool,
-    losses: &[Loss],
-    approval: &Approval,
-    interrupt: &Interrupt,
+    losses: &[DataLoss],
+    approval: &PlanApproval,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     approval.require(losses)?;
     if can_elect {
@@ -163,11 +164,11 @@ pub fn promote(
 }
 
 /// Returns the member indexes of the chosen replicas whose shards still have no new master.
-fn pending(cluster: &mut Cluster, promotions: &[Promotion]) -> Result<Vec<usize>, Error> {
+fn pending(cluster: &mut ConnectedCluster, promotions: &[ReplicaPromotion]) -> Result<Vec<usize>, Error> {
     cluster.refresh()?;
     let lost = lost_masters(cluster);
     let open = promotions.iter().filter(|promotion| lost.iter().any(|master| master.id == promotion.master));
-    let follows = |promotion: &Promotion| {
+    let follows = |promotion: &ReplicaPromotion| {
         cluster
             .find(&promotion.replica)
             .filter(|&replica| cluster.node(replica).master.as_ref() == Some(&promotion.master))
@@ -177,10 +178,14 @@ fn pending(cluster: &mut Cluster, promotions: &[Promotion]) -> Result<Vec<usize>
 
 /// Sends CLUSTER FAILOVER to all replicas before reading any reply. Otherwise, the first promotions could restore a
 /// majority, which might elect different replicas from the chosen ones.
-fn fail_over(cluster: &mut Cluster, promotions: &[Promotion], option: &str) -> Result<(), Error> {
+fn fail_over(
+    cluster: &mut ConnectedCluster,
+    promotions: &[ReplicaPromotion],
+    option: &str,
+) -> Result<(), Error> {
     let replicas = pending(cluster, promotions)?;
     for &replica in &replicas {
-        let Member { client, node, .. } = &mut cluster.members[replica];
+        let ConnectedNode { client, node, .. } = &mut cluster.members[replica];
         client.connection().queue(&["CLUSTER", "FAILOVER", option]);
         client.connection().flush().map_err(|error| error.at(&node.address))?;
     }

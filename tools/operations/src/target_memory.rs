@@ -3,12 +3,12 @@
 //! A target cannot evict keys that it is still importing atomically. One large migration would therefore displace even
 //! its hottest keys, or not fit at all. After each round, the imported keys become evictable like any others.
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::load;
 use crate::slot_mover::SlotMove;
-use client::{Address, Info, attribute};
+use client::{Address, InfoReply, attribute};
 use std::collections::BTreeMap;
-use survey::{Error, Interrupt, table};
+use survey::{Error, InterruptCounter, table};
 
 /// A round displaces at most `1 / ROUND_DIVISOR` of a target's evictable memory, unless that would take more than
 /// [`ROUNDS_MAX`] rounds.
@@ -16,7 +16,7 @@ const ROUND_DIVISOR: u64 = 4;
 const ROUNDS_MAX: u64 = 16;
 
 /// A source member's index, a target member's index, and the slots that move between them.
-pub type SlotFlow<'s> = (usize, usize, &'s [u16]);
+pub type PlannedSlotMove<'s> = (usize, usize, &'s [u16]);
 
 /// A target that may have less free memory than its new keys need.
 pub struct MemoryShortage {
@@ -43,8 +43,8 @@ struct NodeMemory {
 impl NodeMemory {
     /// Reads a node's memory state. For a migration source, `evicted_by` is the target's eviction policy, which will
     /// apply to the keys after they move. If it is `None`, the node's own policy is used.
-    fn of(member: &mut Member, evicted_by: Option<&str>) -> Result<NodeMemory, Error> {
-        let info = Info::parse(&member.request(&["INFO"])?.text());
+    fn of(member: &mut ConnectedNode, evicted_by: Option<&str>) -> Result<NodeMemory, Error> {
+        let info = InfoReply::parse(&member.request(&["INFO"])?.text());
         let number = |name| info.number(name).unwrap_or(0);
         let used = info.counted_bytes();
         let planned = |name: &str| member.planned.get(name).map(String::as_str);
@@ -133,9 +133,9 @@ fn sum<'b>(bytes: impl IntoIterator<Item = &'b u64>) -> u64 {
 
 /// Returns the shortage of each target. Skips targets if the nodes reject the measurement commands.
 pub fn shortages(
-    cluster: &mut Cluster,
-    flows: &[SlotFlow<'_>],
-    interrupt: &Interrupt,
+    cluster: &mut ConnectedCluster,
+    flows: &[PlannedSlotMove<'_>],
+    interrupt: &InterruptCounter,
 ) -> Result<BTreeMap<usize, MemoryShortage>, Error> {
     let mut found = BTreeMap::new();
     for target in (0..cluster.members.len()).filter(|member| flows.iter().any(|(_, to, _)| to == member)) {
@@ -149,10 +149,10 @@ pub fn shortages(
 }
 
 fn shortage(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     target: usize,
-    flows: &[SlotFlow<'_>],
-    interrupt: &Interrupt,
+    flows: &[PlannedSlotMove<'_>],
+    interrupt: &InterruptCounter,
 ) -> Result<Option<MemoryShortage>, Error> {
     let memory = NodeMemory::of(&mut cluster.members[target], None)?;
     if memory.free_bytes == u64::MAX {
@@ -176,9 +176,9 @@ fn shortage(
 
 /// Divides moves into rounds, each of which must end before the next one begins.
 pub fn in_rounds(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     moves: &[SlotMove],
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> Result<Vec<Vec<SlotMove>>, Error> {
     let flows = Vec::from_iter(moves.iter().map(|step| (step.source, step.target, &step.slots[..])));
     let round_of =

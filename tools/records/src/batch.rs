@@ -1,7 +1,7 @@
 //! The commands that a restore sends.
 
-use crate::read::Key;
-use persistence::rdb::RawKey;
+use crate::read::KeyRecord;
+use persistence::rdb::RawKeyRecord;
 use protocol::Slot;
 use protocol::reply::write_command;
 use std::ops::Range;
@@ -11,20 +11,20 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// A batch of RESP-encoded single-key commands for one database.
 #[derive(Default)]
-pub struct Batch {
+pub struct CommandBatch {
     pub db: u64,
     bytes: Vec<u8>,
     commands: Vec<(Slot, Range<usize>)>,
 }
 
-impl Batch {
+impl CommandBatch {
     pub fn push(&mut self, slot: Slot, command: &[&[u8]]) {
         let start = self.bytes.len();
         write_command(&mut self.bytes, command.iter().copied());
         self.commands.push((slot, start..self.bytes.len()));
     }
 
-    pub fn push_restore(&mut self, key: &Key<'_>, payload: &[u8]) {
+    pub fn push_restore(&mut self, key: &KeyRecord<'_>, payload: &[u8]) {
         with_command(&key.raw, payload, |command| self.push(key.slot, command));
     }
 
@@ -66,7 +66,7 @@ impl Batch {
 pub const PAYLOAD_AT: usize = 3;
 
 /// Builds a key's RESTORE command and passes it to `take`.
-pub fn with_command<T>(raw: &RawKey<'_>, payload: &[u8], take: impl FnOnce(&[&[u8]]) -> T) -> T {
+pub fn with_command<T>(raw: &RawKeyRecord<'_>, payload: &[u8], take: impl FnOnce(&[&[u8]]) -> T) -> T {
     let at_ms = raw.expire_at_ms.map(|at_ms| at_ms.to_string());
     let idle = raw.usage.idle_s.map(|seconds| ("IDLETIME", seconds.min(i32::MAX as u64).to_string()));
     let (name, usage) = raw.usage.freq.map(|freq| ("FREQ", freq.to_string())).or(idle).unwrap_or_default();

@@ -3,7 +3,7 @@
 
 use crate::monitor::InfoMonitor;
 use crate::spill::{self, SpillBuffer};
-use client::{Client, Info, attribute};
+use client::{Client, InfoReply, attribute};
 use survey::Error;
 use twox_hash::XxHash3_128;
 
@@ -19,12 +19,12 @@ pub(crate) struct ScanCoverage {
 }
 
 /// A scan that has found too few keys.
-pub struct Shortfall {
+pub struct ScanShortfall {
     found: u64,
     counted: u64,
 }
 
-impl std::fmt::Display for Shortfall {
+impl std::fmt::Display for ScanShortfall {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "returned only {} of its {} keys", self.found, self.counted)
     }
@@ -53,13 +53,13 @@ impl ScanCoverage {
         self.names.push(&XxHash3_128::oneshot(name).to_le_bytes(), ABSENT)
     }
 
-    /// Returns a `Shortfall` if the scan missed keys. One missing key is tolerated per write that the node processed
+    /// Returns a `ScanShortfall` if the scan missed keys. One missing key is tolerated per write that the node processed
     /// during the scan, because SCAN need not return keys that are created or deleted while it runs.
     pub(crate) fn finish(
         self,
         client: &mut Client,
         monitor: &mut InfoMonitor,
-    ) -> Result<Option<Shortfall>, Error> {
+    ) -> Result<Option<ScanShortfall>, Error> {
         // Use the lower of the key counts before and after the scan, so that new keys do not appear to be missing when
         // a proxy reports no write count.
         let counted = count_keys(self.db, client, monitor)?.min(self.keys_before);
@@ -73,7 +73,7 @@ impl ScanCoverage {
             || monitor.has_uncounted_changes
             || missing <= expiring_keys(&monitor.info, self.db)
                 && may_keep_expired_keys(client, &monitor.info)?;
-        Ok((!is_complete).then_some(Shortfall { found, counted }))
+        Ok((!is_complete).then_some(ScanShortfall { found, counted }))
     }
 }
 
@@ -90,19 +90,19 @@ fn count_keys(db: u64, client: &mut Client, monitor: &mut InfoMonitor) -> Result
     }
 }
 
-fn database_field(info: &Info, db: u64, name: &str) -> Option<u64> {
+fn database_field(info: &InfoReply, db: u64, name: &str) -> Option<u64> {
     attribute(info.text(&format!("db{db}")), ',', name)?.parse().ok()
 }
 
 /// Returns the number of keys with a TTL, plus the number of keys that contain fields with a TTL.
-fn expiring_keys(info: &Info, db: u64) -> u64 {
+fn expiring_keys(info: &InfoReply, db: u64) -> u64 {
     let field = |name| database_field(info, db, name).unwrap_or(0);
     field("expires").saturating_add(field("subexpiry").max(field("keys_with_volatile_items")))
 }
 
 /// Whether the node's key count may include expired keys. On a master, SCAN deletes them, but a replica or a paused
 /// master only hides them.
-fn may_keep_expired_keys(client: &mut Client, info: &Info) -> Result<bool, Error> {
+fn may_keep_expired_keys(client: &mut Client, info: &InfoReply) -> Result<bool, Error> {
     if !info.is_master() {
         return Ok(true);
     }
@@ -110,7 +110,7 @@ fn may_keep_expired_keys(client: &mut Client, info: &Info) -> Result<bool, Error
         // Redis does not report whether it is paused, so check whether CLIENT PAUSE was ever called. Redis 6 has no
         // per-subcommand statistics, so any CLIENT call counts there.
         "" => {
-            let stats = Info::parse(&client.request(&["INFO", "commandstats"])?.text());
+            let stats = InfoReply::parse(&client.request(&["INFO", "commandstats"])?.text());
             let calls = |name| attribute(stats.text(name), ',', "calls").unwrap_or("0");
             Ok(calls("cmdstat_client|pause") != "0" || calls("cmdstat_client") != "0")
         }

@@ -3,14 +3,16 @@
 //! The 128-bit hashes of all elements are summed. Where order matters, an element's hash includes its position.
 
 use crate::replies::DumpReply;
-use crate::summary::{Details, Kind, Summary};
-use json::{Number, View};
+use crate::summary::{KeySummary, KeySummaryDetails, ValueKind};
+use json::{JsonValueView, Number};
 use keyspace::listpack::Element;
 use keyspace::types::content::ContentItem;
 use keyspace::types::hyperloglog;
 use keyspace::types::stream::{StreamId, StreamValue};
 use keyspace::{Object, Type};
-use persistence::rdb::{DumpPayload, RawEncoding, RawKey, RdbError, Value, ValueBody, ValuePart};
+use persistence::rdb::{
+    DecodedValue, DumpPayload, RawEncoding, RawKeyRecord, RdbError, ValueBody, ValuePart,
+};
 use std::io::Read;
 use std::ops::Range;
 use twox_hash::XxHash3_128;
@@ -60,7 +62,7 @@ struct ValueHasher {
     elements: u64,
     /// The streaming hasher for a string or Bloom filter that arrives in pieces.
     text: Option<Box<XxHash3_128>>,
-    details: Details,
+    details: KeySummaryDetails,
 }
 
 /// Hashes a string. A HyperLogLog is hashed by its registers, because its encoding and cached cardinality can differ
@@ -89,13 +91,13 @@ impl ValueHasher {
         }
     }
 
-    fn add_elements(&mut self, value: &Value) {
+    fn add_elements(&mut self, value: &DecodedValue) {
         match value {
-            Value::Int(number) => {
+            DecodedValue::Int(number) => {
                 self.add_item(ContentItem::String(itoa::Buffer::new().format(*number).as_bytes()))
             }
-            Value::Str(text) => self.add_item(ContentItem::String(text)),
-            Value::Object(object) => object.visit_content(|item| self.add_item(item)),
+            DecodedValue::Str(text) => self.add_item(ContentItem::String(text)),
+            DecodedValue::Object(object) => object.visit_content(|item| self.add_item(item)),
         }
     }
 
@@ -128,8 +130,8 @@ impl ValueHasher {
         self.elements += 1;
     }
 
-    fn add_state(&mut self, value: &Value) {
-        if let Value::Object(Object::Stream(stream)) = value {
+    fn add_state(&mut self, value: &DecodedValue) {
+        if let DecodedValue::Object(Object::Stream(stream)) = value {
             self.add_stream_state(stream);
         }
     }
@@ -137,7 +139,12 @@ impl ValueHasher {
     /// Hashes a stream's metadata and consumer groups. Omits consumer timestamps, delivery times and idempotent
     /// producer (IDMP) records, which depend on each server's clock.
     fn add_stream_state(&mut self, stream: &StreamValue) {
-        let ValueHasher { tuple, content, details: Details { groups, counters, bookkeeping, .. }, .. } = self;
+        let ValueHasher {
+            tuple,
+            content,
+            details: KeySummaryDetails { groups, counters, bookkeeping, .. },
+            ..
+        } = self;
         let marks = stream.marks();
         tuple.id(marks.last_id).add_to(content);
         tuple.id(marks.max_deleted_id).number(marks.entries_added).add_to(counters);
@@ -166,45 +173,45 @@ impl ValueHasher {
     }
 
     /// Builds the value's summary. Returns `None` for an empty collection, because servers skip those when loading.
-    fn finish(mut self, known: Type, expire_at_ms: Option<i64>) -> Option<Summary> {
+    fn finish(mut self, known: Type, expire_at_ms: Option<i64>) -> Option<KeySummary> {
         if self.elements == 0 && matches!(known, Type::List | Type::Set | Type::ZSet | Type::Hash) {
             return None;
         }
         self.details.timed.sort_unstable();
         self.details.are_all_timed = self.elements > 0 && self.details.timed.len() as u64 == self.elements;
         let content = self.text.map_or(self.content, |text| text.finish_128());
-        Some(Summary { kind: Kind::Known(known), content, expire_at_ms, details: self.details })
+        Some(KeySummary { kind: ValueKind::Known(known), content, expire_at_ms, details: self.details })
     }
 }
 
 /// Hashes a JSON document, ignoring member order and number representation, which vary between servers.
-fn of_json(root: View<'_>, tuple: &mut TupleHasher) -> u128 {
+fn of_json(root: JsonValueView<'_>, tuple: &mut TupleHasher) -> u128 {
     let mut sum = 0;
     let mut open = vec![(0_u128, root)];
     while let Some((path, value)) = open.pop() {
         let path = path.to_le_bytes();
         match value {
-            View::Null => tuple.bytes(b"null"),
-            View::Bool(is_true) => tuple.bytes(b"boolean").number(is_true.into()),
-            View::String(text) => tuple.bytes(b"string").bytes(text),
-            View::Number(Number::Int(number)) => {
+            JsonValueView::Null => tuple.bytes(b"null"),
+            JsonValueView::Bool(is_true) => tuple.bytes(b"boolean").number(is_true.into()),
+            JsonValueView::String(text) => tuple.bytes(b"string").bytes(text),
+            JsonValueView::Number(Number::Int(number)) => {
                 tuple.bytes(b"integer").bytes(&i128::from(number).to_le_bytes())
             }
-            View::Number(Number::UInt(number)) => {
+            JsonValueView::Number(Number::UInt(number)) => {
                 tuple.bytes(b"integer").bytes(&i128::from(number).to_le_bytes())
             }
-            View::Number(Number::Float(number))
+            JsonValueView::Number(Number::Float(number))
                 if number.fract() == 0.0 && number.abs() <= u64::MAX as f64 =>
             {
                 tuple.bytes(b"integer").bytes(&(number as i128).to_le_bytes())
             }
-            View::Number(Number::Float(number)) => tuple.bytes(b"double").number(number.to_bits()),
-            View::Array(_) => {
+            JsonValueView::Number(Number::Float(number)) => tuple.bytes(b"double").number(number.to_bits()),
+            JsonValueView::Array(_) => {
                 let elements = value.elements().into_iter().flatten().zip(0..);
                 open.extend(elements.map(|(element, at)| (tuple.bytes(&path).number(at).finish(), element)));
                 tuple.bytes(b"array")
             }
-            View::Object(object) => {
+            JsonValueView::Object(object) => {
                 object.for_each(|name, member| open.push((tuple.bytes(&path).bytes(name).finish(), member)));
                 tuple.bytes(b"object")
             }
@@ -214,7 +221,7 @@ fn of_json(root: View<'_>, tuple: &mut TupleHasher) -> u128 {
     sum
 }
 
-type DigestResult = Result<Option<Summary>, RdbError>;
+type DigestResult = Result<Option<KeySummary>, RdbError>;
 
 fn of_small(
     form: RawEncoding,
@@ -223,9 +230,9 @@ fn of_small(
     expire_at_ms: Option<i64>,
 ) -> DigestResult {
     if let Some(text) = form.plain_string(value) {
-        let kind = Kind::Known(Type::String);
-        let details = Details::default();
-        return Ok(Some(Summary { kind, content: of_string(text), expire_at_ms, details }));
+        let kind = ValueKind::Known(Type::String);
+        let details = KeySummaryDetails::default();
+        return Ok(Some(KeySummary { kind, content: of_string(text), expire_at_ms, details }));
     }
     let Some(known) = form.value_type() else { return of_large(form, &mut value, supplement, expire_at_ms) };
     let mut digest = ValueHasher::default();
@@ -249,11 +256,14 @@ fn of_large(
     while let len @ 1.. = value.read(&mut piece).map_err(|source| RdbError::Io { offset: 0, source })? {
         hash.write(&piece[..len]);
     }
-    let details = Details { text: form.unsupported_type().unwrap_or_default(), ..Details::default() };
-    Ok(Some(Summary { kind: Kind::Opaque, content: hash.finish_128(), expire_at_ms, details }))
+    let details = KeySummaryDetails {
+        text: form.unsupported_type().unwrap_or_default(),
+        ..KeySummaryDetails::default()
+    };
+    Ok(Some(KeySummary { kind: ValueKind::Opaque, content: hash.finish_128(), expire_at_ms, details }))
 }
 
-fn or_unreadable(outcome: DigestResult) -> Option<Summary> {
+fn or_unreadable(outcome: DigestResult) -> Option<KeySummary> {
     outcome.unwrap_or_else(|error| {
         // Omit the offset, so that keys with the same problem share one message.
         let reason = match error {
@@ -262,7 +272,7 @@ fn or_unreadable(outcome: DigestResult) -> Option<Summary> {
             RdbError::Eof { .. } => "it is truncated".to_owned(),
             error => error.to_string(),
         };
-        Some(Summary::unreadable(format!("the value cannot be decoded ({reason})")))
+        Some(KeySummary::unreadable(format!("the value cannot be decoded ({reason})")))
     })
 }
 
@@ -270,17 +280,17 @@ fn or_unreadable(outcome: DigestResult) -> Option<Summary> {
 pub(crate) type OpenSectionFn<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>;
 
 /// Summarizes a key from an RDB file. A large value is reread from the file through `sections`.
-pub(crate) fn of_saved(raw: &RawKey<'_>, sections: OpenSectionFn<'_>) -> Option<Summary> {
+pub(crate) fn of_saved(raw: &RawKeyRecord<'_>, sections: OpenSectionFn<'_>) -> Option<KeySummary> {
     or_unreadable(match raw.body {
         ValueBody::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
         _ => of_large(raw.form, &mut sections(raw.range.clone()), &raw.supplement, raw.expire_at_ms),
     })
 }
 
-pub(crate) fn of_dump(dump: DumpReply<'_>) -> Option<Summary> {
+pub(crate) fn of_dump(dump: DumpReply<'_>) -> Option<KeySummary> {
     or_unreadable(match dump {
         DumpReply::Absent => Ok(None),
-        DumpReply::Unreadable(reason) => Ok(Some(Summary::unreadable(reason))),
+        DumpReply::Unreadable(reason) => Ok(Some(KeySummary::unreadable(reason))),
         DumpReply::Small { expire_at_ms, payload } => {
             DumpPayload::parse(payload).and_then(|DumpPayload { form, value, supplement }| {
                 of_small(form, value, supplement, expire_at_ms)
@@ -296,7 +306,7 @@ pub(crate) fn of_dump(dump: DumpReply<'_>) -> Option<Summary> {
 }
 
 /// Summarizes a decoded value. Returns `None` for an empty collection.
-pub(crate) fn of_object(object: &Object) -> Option<Summary> {
+pub(crate) fn of_object(object: &Object) -> Option<KeySummary> {
     let mut digest = ValueHasher::default();
     object.visit_content(|item| digest.add_item(item));
     if let Object::Stream(stream) = object {

@@ -1,26 +1,26 @@
 //! Collects a summary of every key on each side of a diff, and matches the two sides' keys by name.
 
-use crate::coverage::Shortfall;
+use crate::coverage::ScanShortfall;
 use crate::digest::{self, OpenSectionFn};
 use crate::live::{KeyNames, KeyReader};
-use crate::read::Key;
-use crate::recheck::KeyReading;
+use crate::read::KeyRecord;
+use crate::recheck::KeyObservation;
 use crate::spill::{self, SpillBuffer, put_number, take_number};
-use crate::summary::Summary;
+use crate::summary::KeySummary;
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use survey::Error;
 
 /// The keys that are compared on one side.
 #[derive(Clone)]
-pub struct Scope {
+pub struct ComparisonScope {
     /// The database index, or `None` for all databases.
     pub db: Option<u64>,
     pub slots: SlotSet,
     pub pattern: Option<Vec<u8>>,
 }
 
-impl Scope {
+impl ComparisonScope {
     fn matches_name(&self, name: &[u8]) -> bool {
         self.pattern.as_ref().is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, name))
     }
@@ -35,7 +35,13 @@ pub struct KeySummaries {
 }
 
 impl KeySummaries {
-    fn add(&mut self, db: u64, key: &[u8], summary: Option<Summary>, scope: &Scope) -> Result<(), Error> {
+    fn add(
+        &mut self,
+        db: u64,
+        key: &[u8],
+        summary: Option<KeySummary>,
+        scope: &ComparisonScope,
+    ) -> Result<(), Error> {
         let Some(summary) = summary else { return Ok(()) };
         self.name.clear();
         self.data.clear();
@@ -49,8 +55,8 @@ impl KeySummaries {
     /// Adds a key from an RDB file, if it is in `scope`.
     pub fn add_saved(
         &mut self,
-        key: &Key<'_>,
-        scope: &Scope,
+        key: &KeyRecord<'_>,
+        scope: &ComparisonScope,
         sections: OpenSectionFn<'_>,
     ) -> Result<(), Error> {
         if scope.db.is_some_and(|db| db != key.db)
@@ -67,9 +73,9 @@ impl KeySummaries {
         &mut self,
         reader: &mut KeyReader,
         db: u64,
-        scope: &Scope,
+        scope: &ComparisonScope,
         progress: &dyn Fn(u64) -> Result<(), Error>,
-    ) -> Result<Option<Shortfall>, Error> {
+    ) -> Result<Option<ScanShortfall>, Error> {
         let has_all_slots = scope.slots.is_all();
         let is_wanted =
             |name: &[u8]| scope.matches_name(name) && (has_all_slots || scope.slots.contains(Slot::of(name)));
@@ -82,24 +88,24 @@ impl KeySummaries {
 }
 
 /// A key whose summaries are not identical.
-pub struct Mismatch<'m> {
+pub struct MismatchedKey<'m> {
     /// The database index. Always 0 when a single database is compared.
     pub db: u64,
     pub key: &'m [u8],
-    pub sides: [Option<Summary>; 2],
+    pub sides: [Option<KeySummary>; 2],
 }
 
 /// Calls `visit` for each key that differs between the sides. Returns the number of identical keys.
 pub fn pair_keys(
     sides: [&[KeySummaries]; 2],
-    visit: &mut dyn FnMut(Mismatch<'_>) -> Result<(), Error>,
+    visit: &mut dyn FnMut(MismatchedKey<'_>) -> Result<(), Error>,
 ) -> Result<u64, Error> {
     let spills = [0, 1].map(|side| sides[side].iter().map(move |inventory| (side, &inventory.spill)));
     let mut identical = 0;
     spill::for_each_name(&Vec::from_iter(spills.into_iter().flatten()), &mut |mut key, records| {
         let (first_side, first) = records[0];
         let is_on_both = records.iter().any(|(side, _)| *side != first_side);
-        if is_on_both && Summary::is_readable(first) && records.iter().all(|(_, data)| *data == first) {
+        if is_on_both && KeySummary::is_readable(first) && records.iter().all(|(_, data)| *data == first) {
             identical += 1;
             return Ok(());
         }
@@ -107,18 +113,20 @@ pub fn pair_keys(
             let mut own = records.iter().filter(|(side, _)| *side == wanted).map(|(_, data)| *data);
             let first = own.next()?;
             Some(match own.all(|data| data == first) {
-                true => Summary::decode(first),
-                false => Summary::unreadable("the key exists more than once, with different values".into()),
+                true => KeySummary::decode(first),
+                false => {
+                    KeySummary::unreadable("the key exists more than once, with different values".into())
+                }
             })
         });
         let db = take_number(&mut key);
-        visit(Mismatch { db, key, sides })
+        visit(MismatchedKey { db, key, sides })
     })?;
     Ok(identical)
 }
 
 /// Reads and summarizes `keys` in the selected database, recording the replication position of each read.
-pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
+pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyObservation>, Error> {
     let mut names = KeyNames::default();
     keys.iter().for_each(|key| names.push(key));
     let mut values = Vec::new();
@@ -127,5 +135,7 @@ pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyR
         Ok(())
     })?;
     let readings = values.into_iter().zip(positions);
-    Ok(readings.map(|((is_large, summary), position)| KeyReading { summary, position, is_large }).collect())
+    Ok(readings
+        .map(|((is_large, summary), position)| KeyObservation { summary, position, is_large })
+        .collect())
 }

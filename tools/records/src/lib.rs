@@ -1,8 +1,8 @@
 //! The per-key hot paths of `balas backup`, `balas restore` and `balas diff`. They live in a separate crate so that
 //! they are compiled with optimizations, which release builds turn off for the `backup` crate.
 //!
-//! Start at [`read()`] for RDB files, or [`KeyReader`] for running nodes. A diff reduces each key to a [`Summary`], and
-//! a restore sends keys in a [`Batch`].
+//! Start at [`read()`] for RDB files, or [`KeyReader`] for running nodes. A diff reduces each key to a [`KeySummary`], and
+//! a restore sends keys in a [`CommandBatch`].
 //!
 //! ```text
 //!  RDB file ──▶ read ──┬──────────────────────▶ batch: the commands of a restore
@@ -31,14 +31,14 @@ mod recheck;
 mod inventory;
 mod export;
 
-pub use batch::{Batch, PAYLOAD_AT, with_command};
-pub use coverage::Shortfall;
+pub use batch::{CommandBatch, PAYLOAD_AT, with_command};
+pub use coverage::ScanShortfall;
 pub use export::RdbExporter;
-pub use inventory::{KeySummaries, Mismatch, Scope, pair_keys, read_summaries};
-pub use live::{KeyReader, ReplicationSpan, is_before_redis_7};
+pub use inventory::{ComparisonScope, KeySummaries, MismatchedKey, pair_keys, read_summaries};
+pub use live::{KeyReader, ReplicationOffsetRange, is_before_redis_7};
 pub use pace::RateLimiter;
 pub use pieces::dialect_of;
-pub use read::{CHECKPOINT_KEY, DatabaseMap, Key, ReadError, ReadSummary, Record, Selection, read};
-pub use recheck::{KeyReading, Stage, SuspectKey};
-pub use summary::Summary;
-pub use verdict::{CompareRules, Difference, Verdict};
+pub use read::{CHECKPOINT_KEY, DatabaseMap, KeyFilter, KeyRecord, RdbRecord, ReadError, ReadSummary, read};
+pub use recheck::{KeyObservation, RecheckEffort, SuspectKey};
+pub use summary::KeySummary;
+pub use verdict::{ComparisonVerdict, KeyDifference, TtlTolerance};

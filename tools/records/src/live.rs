@@ -3,15 +3,15 @@
 //! The reader fetches key sizes first, so that pending replies fit in the node's free memory, as tracked by the
 //! [`InfoMonitor`].
 
-use crate::coverage::{ScanCoverage, Shortfall};
+use crate::coverage::{ScanCoverage, ScanShortfall};
 use crate::monitor::{InfoMonitor, unix_ms};
 use crate::pace::RateLimiter;
 use crate::pieces::{PieceError, PieceReader};
 use crate::replies::{
     DumpReply, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk,
 };
-use client::{Client, ClientError, Info};
-use keyspace::types::Limits;
+use client::{Client, ClientError, InfoReply};
+use keyspace::types::EncodingLimits;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -69,11 +69,11 @@ impl KeyNames {
 }
 
 /// A callback that receives a key's index and its dump.
-pub(crate) type Visitor<'v> = &'v mut dyn FnMut(usize, DumpReply<'_>) -> Result<(), Error>;
+pub(crate) type DumpVisitor<'v> = &'v mut dyn FnMut(usize, DumpReply<'_>) -> Result<(), Error>;
 
 /// A node's position in its replication stream at the time a batch of keys was read.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct ReplicationSpan {
+pub struct ReplicationOffsetRange {
     /// A hash of the replication ID. `None` if it is unknown, or the node is a replica without a link to its master.
     pub history: Option<u64>,
     pub is_replica: bool,
@@ -82,11 +82,11 @@ pub struct ReplicationSpan {
     pub last: u64,
 }
 
-impl ReplicationSpan {
-    fn between(before: &Info, after: &Info) -> ReplicationSpan {
+impl ReplicationOffsetRange {
+    fn between(before: &InfoReply, after: &InfoReply) -> ReplicationOffsetRange {
         // Detect a replica by its master link, because a proxy may omit the `role` field.
         let is_replica = after.link().is_some();
-        let offset = |info: &Info| if is_replica { info.replica_offset() } else { info.offset() };
+        let offset = |info: &InfoReply| if is_replica { info.replica_offset() } else { info.offset() };
         let id = after.text("master_replid");
         let first = offset(before);
         let last = offset(after);
@@ -94,7 +94,7 @@ impl ReplicationSpan {
             && id == before.text("master_replid")
             && first.and(last).is_some()
             && (!is_replica || after.is_linked());
-        ReplicationSpan {
+        ReplicationOffsetRange {
             history: is_known.then(|| twox_hash::XxHash3_64::oneshot(id.as_bytes())),
             is_replica,
             first: first.unwrap_or(0),
@@ -105,7 +105,7 @@ impl ReplicationSpan {
 
 /// How the size of a key is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SizeMethod {
+enum SizeQueryMethod {
     MemoryUsage,
     /// STRLEN, which works only for strings. The sizes of other types stay unknown.
     StringLength,
@@ -113,7 +113,7 @@ enum SizeMethod {
 
 /// How the expiry time of a key is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ExpiryMethod {
+enum ExpiryQueryMethod {
     /// PEXPIRETIME.
     Absolute,
     /// PTTL, added to the result of a TIME command sent just before it.
@@ -122,9 +122,9 @@ enum ExpiryMethod {
     LocalClock,
 }
 
-impl ExpiryMethod {
+impl ExpiryQueryMethod {
     fn command(self) -> &'static str {
-        if self == ExpiryMethod::Absolute { "PEXPIRETIME" } else { "PTTL" }
+        if self == ExpiryQueryMethod::Absolute { "PEXPIRETIME" } else { "PTTL" }
     }
 }
 
@@ -143,8 +143,8 @@ pub struct KeyReader {
     /// Whether CLIENT NO-TOUCH is on, so that reads do not update the keys' LRU or LFU data.
     pub is_untouching: bool,
     /// `None` if the node rejects both MEMORY USAGE and TYPE, so that key sizes are unknown.
-    size_method: Option<SizeMethod>,
-    expiry_method: ExpiryMethod,
+    size_method: Option<SizeQueryMethod>,
+    expiry_method: ExpiryQueryMethod,
     db: u64,
     /// The maximum number of keys in the next pipeline, based on the size of recent replies. This limit applies even if
     /// key sizes are unknown or underreported, as they are for compressed strings.
@@ -157,7 +157,7 @@ pub struct KeyReader {
 
 impl KeyReader {
     /// Creates a reader, and also returns the node's INFO.
-    pub fn new(mut client: Client, pace: Arc<RateLimiter>) -> Result<(KeyReader, Info), Error> {
+    pub fn new(mut client: Client, pace: Arc<RateLimiter>) -> Result<(KeyReader, InfoReply), Error> {
         let asked_ms = unix_ms();
         let info = client.info()?;
         // The node read its clock at some point between our request and its reply. If its time falls within that
@@ -186,17 +186,17 @@ impl KeyReader {
         let uses_pttl = refusal(&["PEXPIRETIME", PROBE_KEY])?
             && (is_before_redis_7(&info) || !refusal(&["PTTL", PROBE_KEY])?);
         let expiry_method = if !uses_pttl {
-            ExpiryMethod::Absolute
+            ExpiryQueryMethod::Absolute
         } else if refusal(&["TIME"])? {
-            ExpiryMethod::LocalClock
+            ExpiryQueryMethod::LocalClock
         } else {
-            ExpiryMethod::ServerClock
+            ExpiryQueryMethod::ServerClock
         };
         let is_key_forbidden = refusal(&[expiry_method.command(), PROBE_KEY])?;
         let size_method = if is_key_forbidden || !refusal(&["MEMORY", "USAGE", PROBE_KEY, "SAMPLES", "0"])? {
-            Some(SizeMethod::MemoryUsage)
+            Some(SizeQueryMethod::MemoryUsage)
         } else if !refusal(&["TYPE", PROBE_KEY])? {
-            Some(SizeMethod::StringLength)
+            Some(SizeQueryMethod::StringLength)
         } else {
             None
         };
@@ -219,7 +219,7 @@ impl KeyReader {
     /// Whether the node is short of memory and rejects MEMORY USAGE, which is needed to keep replies within its free
     /// memory.
     pub fn needs_memory_usage(&self) -> bool {
-        self.size_method != Some(SizeMethod::MemoryUsage) && !self.monitor.has_room_for_dataset()
+        self.size_method != Some(SizeQueryMethod::MemoryUsage) && !self.monitor.has_room_for_dataset()
     }
 
     /// Returns the number of evictions that the node has reported since the last call.
@@ -299,7 +299,7 @@ impl KeyReader {
 
     /// Compares the number of keys found by the last scan with the node's own count. Requires: the keys' values have
     /// been read.
-    pub(crate) fn finish_scan(&mut self) -> Result<Option<Shortfall>, Error> {
+    pub(crate) fn finish_scan(&mut self) -> Result<Option<ScanShortfall>, Error> {
         self.coverage.take().map_or(Ok(None), |coverage| coverage.finish(&mut self.client, &mut self.monitor))
     }
 
@@ -318,7 +318,7 @@ impl KeyReader {
     }
 
     /// Reads keys from the selected database, in the order in which `names` lists them.
-    pub(crate) fn read(&mut self, names: &KeyNames, visit: Visitor<'_>) -> Result<(), Error> {
+    pub(crate) fn read(&mut self, names: &KeyNames, visit: DumpVisitor<'_>) -> Result<(), Error> {
         let sizes = self.sizes(names)?;
         let mut absent = Vec::new();
         let mut visit = |at, dump: DumpReply<'_>| {
@@ -344,8 +344,8 @@ impl KeyReader {
     pub(crate) fn read_with_positions(
         &mut self,
         names: &KeyNames,
-        visit: Visitor<'_>,
-    ) -> Result<Vec<ReplicationSpan>, Error> {
+        visit: DumpVisitor<'_>,
+    ) -> Result<Vec<ReplicationOffsetRange>, Error> {
         let sizes = self.sizes(names)?;
         let mut positions = Vec::new();
         let mut next = 0;
@@ -365,14 +365,15 @@ impl KeyReader {
                     self.client.connection().queue(&REPLICATION_INFO);
                 }
             }
-            positions.resize(next, ReplicationSpan::between(&before, &self.receive_info()?));
+            positions.resize(next, ReplicationOffsetRange::between(&before, &self.receive_info()?));
         }
         Ok(positions)
     }
 
-    fn receive_info(&mut self) -> Result<Info, Error> {
+    fn receive_info(&mut self) -> Result<InfoReply, Error> {
         self.flush()?;
-        let info = with_bulk(self.client.connection(), |text| Info::parse(&String::from_utf8_lossy(text)));
+        let info =
+            with_bulk(self.client.connection(), |text| InfoReply::parse(&String::from_utf8_lossy(text)));
         info.map_err(|error| self.failure(error))
     }
 
@@ -384,7 +385,7 @@ impl KeyReader {
             let max_keys = (self.monitor.pipeline_bytes() / OVERHEAD_BYTES) as usize;
             let numbers = names.batch_from(sizes.len(), max_keys);
             for name in numbers.clone().map(|at| names.get(at)) {
-                if method == SizeMethod::MemoryUsage {
+                if method == SizeQueryMethod::MemoryUsage {
                     // Use SAMPLES 0 for an exact size. By default, only the first few elements are measured.
                     self.client.connection().queue(&[b"MEMORY", &b"USAGE"[..], name, b"SAMPLES", b"0"]);
                 } else {
@@ -439,7 +440,7 @@ impl KeyReader {
         &mut self,
         names: &KeyNames,
         numbers: Range<usize>,
-        visit: Visitor<'_>,
+        visit: DumpVisitor<'_>,
     ) -> Result<(), Error> {
         let sent_ms = self.queue_pipeline(names, numbers.clone());
         self.flush()?;
@@ -450,7 +451,7 @@ impl KeyReader {
     fn queue_pipeline(&mut self, names: &KeyNames, numbers: Range<usize>) -> i64 {
         // Without TIME, expiration times are computed as send time plus PTTL. Queue all PTTL commands first, so that a
         // slow DUMP cannot skew the results.
-        let ttls_come_first = self.expiry_method == ExpiryMethod::LocalClock;
+        let ttls_come_first = self.expiry_method == ExpiryQueryMethod::LocalClock;
         if ttls_come_first {
             numbers.clone().for_each(|at| self.queue_expiry(names.get(at)));
         }
@@ -467,10 +468,10 @@ impl KeyReader {
         &mut self,
         numbers: Range<usize>,
         sent_ms: i64,
-        visit: Visitor<'_>,
+        visit: DumpVisitor<'_>,
     ) -> Result<(), Error> {
         let mut early_expiries = VecDeque::new();
-        if self.expiry_method == ExpiryMethod::LocalClock {
+        if self.expiry_method == ExpiryQueryMethod::LocalClock {
             early_expiries =
                 numbers.clone().map(|_| self.receive_expiry(sent_ms)).collect::<Result<_, _>>()?;
         }
@@ -493,7 +494,7 @@ impl KeyReader {
     }
 
     fn queue_expiry(&mut self, name: &[u8]) {
-        if self.expiry_method == ExpiryMethod::ServerClock {
+        if self.expiry_method == ExpiryQueryMethod::ServerClock {
             self.client.connection().queue(&["TIME"]);
         }
         self.client.connection().queue(&[self.expiry_method.command().as_bytes(), name]);
@@ -502,11 +503,11 @@ impl KeyReader {
     /// Reads a key's expiration time, converting a PTTL reply to the equivalent PEXPIRETIME reply.
     fn receive_expiry(&mut self, sent_ms: i64) -> Result<ReplyHeader, Error> {
         let base_ms = match self.expiry_method {
-            ExpiryMethod::Absolute => 0,
-            ExpiryMethod::ServerClock => {
+            ExpiryQueryMethod::Absolute => 0,
+            ExpiryQueryMethod::ServerClock => {
                 receive_time_ms(self.client.connection()).map_err(|error| self.failure(error))?
             }
-            ExpiryMethod::LocalClock => sent_ms,
+            ExpiryQueryMethod::LocalClock => sent_ms,
         };
         Ok(match self.receive_head()? {
             ReplyHeader::Integer(time_ms @ 0..) => ReplyHeader::Integer(base_ms.saturating_add(time_ms)),
@@ -520,7 +521,7 @@ impl KeyReader {
         names: &KeyNames,
         at: usize,
         size: Option<u64>,
-        visit: Visitor<'_>,
+        visit: DumpVisitor<'_>,
     ) -> Result<(), Error> {
         if self.size_method.is_none() {
             return self.read_pipeline(names, at..at + 1, visit);
@@ -535,7 +536,7 @@ impl KeyReader {
             size,
             has_changed: false,
             clock_offset_ms: self.clock_offset_ms,
-            limits: Limits::default(),
+            limits: EncodingLimits::default(),
         };
         let outcome = pieces.read();
         let size = pieces.size;
@@ -585,7 +586,7 @@ impl KeyReader {
 }
 
 /// Whether the node is too old for PEXPIRETIME and functions.
-pub fn is_before_redis_7(info: &Info) -> bool {
+pub fn is_before_redis_7(info: &InfoReply) -> bool {
     info.text("redis_version")
         .split('.')
         .next()

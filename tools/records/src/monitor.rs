@@ -2,7 +2,7 @@
 //!
 //! Unsent replies count toward `maxmemory`, so a reply that exceeds the free memory evicts keys or makes writes fail.
 
-use client::{Client, Info, NodeError};
+use client::{Client, InfoReply, NodeError};
 use std::time::UNIX_EPOCH;
 use survey::clock::Stopwatch;
 
@@ -28,13 +28,13 @@ pub(crate) fn unix_ms() -> i64 {
 pub(crate) fn is_enabled(client: &mut Client, directive: &str) -> Result<bool, NodeError> {
     match client.request(&["CONFIG", "GET", directive]) {
         Err(error) if error.cause.is_unavailable() => Ok(false),
-        reply => Ok(Info::from_pairs(&reply?).text(directive) == "yes"),
+        reply => Ok(InfoReply::from_pairs(&reply?).text(directive) == "yes"),
     }
 }
 
 pub(crate) struct InfoMonitor {
     /// The latest INFO.
-    pub info: Info,
+    pub info: InfoReply,
     age: Stopwatch,
     /// The value of `replica-ignore-maxmemory`, or false if it is unknown.
     replica_ignores_limit: bool,
@@ -47,7 +47,7 @@ pub(crate) struct InfoMonitor {
 }
 
 impl InfoMonitor {
-    pub(crate) fn new(client: &mut Client, info: Info) -> Result<InfoMonitor, NodeError> {
+    pub(crate) fn new(client: &mut Client, info: InfoReply) -> Result<InfoMonitor, NodeError> {
         let replica_ignores_limit = !info.is_master()
             && info.free_bytes().is_some()
             && is_enabled(client, "replica-ignore-maxmemory")?;

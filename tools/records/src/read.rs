@@ -1,8 +1,10 @@
 //! Reads the keys and functions of an RDB file, and selects the keys to restore.
 
-use persistence::index_catalog::{self, Catalog};
+use persistence::index_catalog::{self, IndexCatalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{ChecksumStatus, Event, RawKey, RdbError, ScanMode, ScannedRecord, Scanner};
+use persistence::rdb::{
+    ChecksumStatus, LargeValueMode, RawKeyRecord, RdbError, RdbReadEvent, RdbScanner, ScannedRecord,
+};
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use std::io::Read;
@@ -12,13 +14,13 @@ use survey::Error;
 /// key is never restored from a file.
 pub const CHECKPOINT_KEY: &[u8] = b"balas:restore";
 
-pub struct Key<'k> {
+pub struct KeyRecord<'k> {
     pub db: u64,
     pub slot: Slot,
-    pub raw: RawKey<'k>,
+    pub raw: RawKeyRecord<'k>,
 }
 
-impl Key<'_> {
+impl KeyRecord<'_> {
     pub fn is_checkpoint(&self) -> bool {
         self.db == 0 && self.raw.key == CHECKPOINT_KEY
     }
@@ -30,12 +32,12 @@ pub struct DatabaseMap {
     pub to: u64,
 }
 
-pub enum Record<'k> {
-    Key(Key<'k>),
+pub enum RdbRecord<'k> {
+    Key(KeyRecord<'k>),
     /// The code of a function library.
     Library(Vec<u8>),
     /// The definitions of the search indexes.
-    Indexes(Catalog),
+    Indexes(IndexCatalog),
     /// The encoded dictionary of `value-compression`.
     Dictionary(Vec<u8>),
     /// The name of a module that saved auxiliary data, which is not part of any key.
@@ -44,17 +46,17 @@ pub enum Record<'k> {
     UnfinishedRestore,
 }
 
-impl Record<'_> {
+impl RdbRecord<'_> {
     /// Applies `--map-db` by swapping the two database numbers, so that selecting `to` yields the keys saved in `from`.
     /// Returns `None` if the record must be dropped.
     pub fn mapped(mut self, map: Option<DatabaseMap>) -> Option<Self> {
         let Some(DatabaseMap { from, to }) = map.filter(|map| map.from != map.to) else { return Some(self) };
         match &mut self {
             // Drop the index definitions: search indexes exist only in database 0, so they cannot be remapped.
-            Record::Indexes(_) => return None,
-            Record::Key(key) if key.is_checkpoint() => {}
-            Record::Key(key) if key.db == from => key.db = to,
-            Record::Key(key) if key.db == to => key.db = from,
+            RdbRecord::Indexes(_) => return None,
+            RdbRecord::Key(key) if key.is_checkpoint() => {}
+            RdbRecord::Key(key) if key.db == from => key.db = to,
+            RdbRecord::Key(key) if key.db == to => key.db = from,
             _ => {}
         }
         Some(self)
@@ -89,11 +91,11 @@ pub struct ReadSummary {
 /// Passes a file's records to `visit`. Skips keys outside `slots`, and keys in slots that Valkey was importing.
 pub fn read(
     file: &mut dyn Read,
-    pass: ScanMode<'_>,
+    pass: LargeValueMode<'_>,
     mut slots: SlotSet,
-    visit: &mut dyn FnMut(Record<'_>) -> Result<(), ReadError>,
+    visit: &mut dyn FnMut(RdbRecord<'_>) -> Result<(), ReadError>,
 ) -> Result<ReadSummary, ReadError> {
-    let mut scanner = Scanner::new(file, pass);
+    let mut scanner = RdbScanner::new(file, pass);
     let mut db = 0;
     let mut other_keys = 0;
     let checksum = loop {
@@ -101,29 +103,29 @@ pub fn read(
             ScannedRecord::Key(raw) => {
                 let slot = Slot::of(&raw.key);
                 if slots.contains(slot) {
-                    visit(Record::Key(Key { db, slot, raw }))?;
+                    visit(RdbRecord::Key(KeyRecord { db, slot, raw }))?;
                 } else {
                     other_keys += 1;
                 }
             }
-            ScannedRecord::Other(Event::SelectDb(selected)) => db = selected,
-            ScannedRecord::Other(Event::Function(code)) => visit(Record::Library(code))?,
-            ScannedRecord::Other(Event::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
-                Catalog::decode(&value).map(Record::Indexes).map(&mut *visit).transpose()?;
+            ScannedRecord::Other(RdbReadEvent::SelectDb(selected)) => db = selected,
+            ScannedRecord::Other(RdbReadEvent::Function(code)) => visit(RdbRecord::Library(code))?,
+            ScannedRecord::Other(RdbReadEvent::Aux { name, value }) if name == index_catalog::AUX_FIELD => {
+                IndexCatalog::decode(&value).map(RdbRecord::Indexes).map(&mut *visit).transpose()?;
             }
-            ScannedRecord::Other(Event::Aux { name, .. }) if name == RESTORE_FIELD => {
-                visit(Record::UnfinishedRestore)?
+            ScannedRecord::Other(RdbReadEvent::Aux { name, .. }) if name == RESTORE_FIELD => {
+                visit(RdbRecord::UnfinishedRestore)?
             }
-            ScannedRecord::Other(Event::Aux { name, value }) if name == DICTIONARY_FIELD => {
-                visit(Record::Dictionary(value))?
+            ScannedRecord::Other(RdbReadEvent::Aux { name, value }) if name == DICTIONARY_FIELD => {
+                visit(RdbRecord::Dictionary(value))?
             }
-            ScannedRecord::Other(Event::ModuleAux { name }) => visit(Record::ModuleData(name))?,
-            ScannedRecord::Other(Event::SlotImport { ranges, .. }) => {
+            ScannedRecord::Other(RdbReadEvent::ModuleAux { name }) => visit(RdbRecord::ModuleData(name))?,
+            ScannedRecord::Other(RdbReadEvent::SlotImport { ranges, .. }) => {
                 let is_imported =
                     |slot: u64| ranges.iter().any(|&(first, last)| (first..=last).contains(&slot));
                 slots = slots.iter().filter(|slot| !is_imported(slot.get().into())).collect();
             }
-            ScannedRecord::Other(Event::Eof(checksum)) => break checksum,
+            ScannedRecord::Other(RdbReadEvent::Eof(checksum)) => break checksum,
             ScannedRecord::Other(_) => {}
         }
     };
@@ -131,7 +133,7 @@ pub fn read(
 }
 
 /// The filter that selects the keys to restore.
-pub struct Selection {
+pub struct KeyFilter {
     /// `None` means all databases.
     pub db: Option<u64>,
     pub slots: SlotSet,
@@ -140,12 +142,12 @@ pub struct Selection {
     pub now_ms: i64,
 }
 
-impl Selection {
-    pub fn matches(&self, key: &Key<'_>) -> bool {
+impl KeyFilter {
+    pub fn matches(&self, key: &KeyRecord<'_>) -> bool {
         self.db.is_none_or(|db| db == key.db) && self.slots.contains(key.slot) && self.matches_name(key)
     }
 
-    pub fn matches_name(&self, key: &Key<'_>) -> bool {
+    pub fn matches_name(&self, key: &KeyRecord<'_>) -> bool {
         !key.is_checkpoint()
             && self
                 .pattern
@@ -153,7 +155,7 @@ impl Selection {
                 .is_none_or(|pattern| pattern == b"*" || glob::matches(pattern, &key.raw.key))
     }
 
-    pub fn has_expired(&self, key: &Key<'_>) -> bool {
+    pub fn has_expired(&self, key: &KeyRecord<'_>) -> bool {
         key.raw.expire_at_ms.is_some_and(|at_ms| at_ms <= self.now_ms)
     }
 }

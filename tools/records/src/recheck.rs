@@ -5,9 +5,9 @@
 //! they have the same replication offset, or if one side's value was unchanged over a range of offsets that includes
 //! the other's. Without replication, the latest reads are compared.
 
-use crate::live::ReplicationSpan;
-use crate::summary::Summary;
-use crate::verdict::{CompareRules, Difference, Verdict};
+use crate::live::ReplicationOffsetRange;
+use crate::summary::KeySummary;
+use crate::verdict::{ComparisonVerdict, KeyDifference, TtlTolerance};
 use std::collections::VecDeque;
 
 /// How long a key must be unchanged on both sides before a difference is confirmed.
@@ -17,19 +17,19 @@ const SPANS_MAX: usize = 4;
 /// The number of conflicting reads at the same offset needed to confirm that a changing key differs.
 const CONFLICTS_MIN: u32 = 2;
 
-pub struct KeyReading {
+pub struct KeyObservation {
     /// `None` if the key does not exist.
-    pub summary: Option<Summary>,
-    pub position: ReplicationSpan,
+    pub summary: Option<KeySummary>,
+    pub position: ReplicationOffsetRange,
     /// Whether the value takes much longer to read than a typical value.
     pub is_large: bool,
 }
 
 /// Consecutive readings with the same result.
 struct UnchangedSpan {
-    summary: Option<Summary>,
-    first: ReplicationSpan,
-    last: ReplicationSpan,
+    summary: Option<KeySummary>,
+    first: ReplicationOffsetRange,
+    last: ReplicationOffsetRange,
     since_ms: u64,
     until_ms: u64,
     readings: u32,
@@ -55,7 +55,7 @@ impl UnchangedSpan {
 
 /// How much more effort to spend on rechecking a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Stage {
+pub enum RecheckEffort {
     Thorough,
     /// Many keys already differ, so two identical reads per side are enough. The initial scan counts as one read.
     Quick,
@@ -66,9 +66,9 @@ pub enum Stage {
 pub struct SuspectKey {
     pub db: u64,
     pub key: Vec<u8>,
-    /// Whether any reading [was large](KeyReading::is_large).
+    /// Whether any reading [was large](KeyObservation::is_large).
     pub is_large: bool,
-    scanned: [Option<Summary>; 2],
+    scanned: [Option<KeySummary>; 2],
     /// The recent spans of each side, newest first.
     spans: [VecDeque<UnchangedSpan>; 2],
     /// Whether each side is a file, which is read only once.
@@ -80,7 +80,7 @@ pub struct SuspectKey {
 
 impl SuspectKey {
     /// Creates a key to recheck. `scanned` holds its summary from each side's initial scan.
-    pub fn new(db: u64, key: Vec<u8>, scanned: [Option<Summary>; 2], is_file: [bool; 2]) -> SuspectKey {
+    pub fn new(db: u64, key: Vec<u8>, scanned: [Option<KeySummary>; 2], is_file: [bool; 2]) -> SuspectKey {
         let (first, last) = Default::default();
         let span = |side: usize| UnchangedSpan {
             summary: scanned[side].clone(),
@@ -110,7 +110,7 @@ impl SuspectKey {
     }
 
     /// Returns the latest reading of a side.
-    pub fn summary(&self, side: usize) -> Option<&Summary> {
+    pub fn summary(&self, side: usize) -> Option<&KeySummary> {
         self.spans[side].front()?.summary.as_ref()
     }
 
@@ -149,7 +149,12 @@ impl SuspectKey {
     }
 
     /// Records a read. `at_ms` can come from any monotonic clock.
-    pub fn note(&mut self, side: usize, KeyReading { summary, position, is_large }: KeyReading, at_ms: u64) {
+    pub fn note(
+        &mut self,
+        side: usize,
+        KeyObservation { summary, position, is_large }: KeyObservation,
+        at_ms: u64,
+    ) {
         self.is_large |= is_large;
         self.fresh_readings[side] += 1;
         let spans = &mut self.spans[side];
@@ -173,27 +178,30 @@ impl SuspectKey {
         }
     }
 
-    fn compare(&self, rules: &CompareRules, [a, b]: [&UnchangedSpan; 2]) -> Verdict {
+    fn compare(&self, rules: &TtlTolerance, [a, b]: [&UnchangedSpan; 2]) -> ComparisonVerdict {
         match rules.compare([a.summary.as_ref(), b.summary.as_ref()]) {
-            Verdict::Different(Difference::StreamCounters) if self.is_replicated() => {
-                Verdict::UnreplicatedCounters
+            ComparisonVerdict::Different(KeyDifference::StreamCounters) if self.is_replicated() => {
+                ComparisonVerdict::UnreplicatedCounters
             }
             verdict => verdict,
         }
     }
 
     /// Returns an equal verdict if any pair of comparable readings matches.
-    fn equality(&self, rules: &CompareRules) -> Option<Verdict> {
+    fn equality(&self, rules: &TtlTolerance) -> Option<ComparisonVerdict> {
         if !self.is_replicated() {
-            return Some(self.compare(rules, self.latest()?)).filter(Verdict::is_equal);
+            return Some(self.compare(rules, self.latest()?)).filter(ComparisonVerdict::is_equal);
         }
         let pairs = self.spans[0].iter().flat_map(|a| self.spans[1].iter().map(move |b| [a, b]));
-        pairs.filter(|[a, b]| a.meets(b)).map(|pair| self.compare(rules, pair)).find(Verdict::is_equal)
+        pairs
+            .filter(|[a, b]| a.meets(b))
+            .map(|pair| self.compare(rules, pair))
+            .find(ComparisonVerdict::is_equal)
     }
 
     /// Whether more reads are unlikely to change the verdict.
-    fn is_settled(&self, rules: &CompareRules, spans: [&UnchangedSpan; 2], stage: Stage) -> bool {
-        if stage != Stage::Thorough {
+    fn is_settled(&self, rules: &TtlTolerance, spans: [&UnchangedSpan; 2], stage: RecheckEffort) -> bool {
+        if stage != RecheckEffort::Thorough {
             return spans
                 .iter()
                 .zip(&self.scanned)
@@ -202,13 +210,13 @@ impl SuspectKey {
         // The two sides' clocks can differ, so a key or field may have expired on one side and be about to expire on
         // the other. Detect this by comparing both sides at the later of the two times, and keep rechecking if they
         // then match.
-        let later = CompareRules { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
+        let later = TtlTolerance { now_ms: [rules.now_ms[0].max(rules.now_ms[1]); 2], ..*rules };
         spans.iter().all(|span| span.until_ms - span.since_ms >= QUIET_MS)
             && !self.compare(&later, spans).is_equal()
     }
 
     /// Returns the verdict, or `None` if the key must be read again.
-    pub fn decide(&mut self, rules: &CompareRules, stage: Stage) -> Option<Verdict> {
+    pub fn decide(&mut self, rules: &TtlTolerance, stage: RecheckEffort) -> Option<ComparisonVerdict> {
         if let Some(equal) = self.equality(rules) {
             return Some(equal);
         }
@@ -224,12 +232,12 @@ impl SuspectKey {
         let has_steady_side = self.has_changed != [true; 2];
         self.conflicts += u32::from(is_replicated && is_comparable);
         let is_certain = if is_replicated { self.conflicts >= CONFLICTS_MIN } else { has_steady_side };
-        (stage == Stage::Last).then(|| match verdict {
+        (stage == RecheckEffort::Last).then(|| match verdict {
             _ if is_certain && !verdict.is_equal() => verdict,
             _ if has_steady_side && self.waits_for_replica() => {
-                Verdict::Unknown("the replica did not catch up within the --recheck period".into())
+                ComparisonVerdict::Unknown("the replica did not catch up within the --recheck period".into())
             }
-            _ => Verdict::Unknown("the key kept changing throughout the --recheck period".into()),
+            _ => ComparisonVerdict::Unknown("the key kept changing throughout the --recheck period".into()),
         })
     }
 }
@@ -237,20 +245,22 @@ impl SuspectKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::summary::{Details, Kind};
+    use crate::summary::{KeySummaryDetails, ValueKind};
     use keyspace::Type;
 
     /// Each step has a side, its offset, and its value. Returns the first verdict, which comes at the last step at the latest.
-    fn verdict(history: Option<u64>, steps: &[(usize, u64, u128)]) -> Verdict {
+    fn verdict(history: Option<u64>, steps: &[(usize, u64, u128)]) -> ComparisonVerdict {
         let mut suspect = SuspectKey::new(0, Vec::new(), [None, None], [false; 2]);
         let decided = steps.iter().zip(1..).find_map(|(&(side, offset, content), number)| {
-            let kind = Kind::Known(Type::String);
-            let summary = Some(Summary { kind, content, expire_at_ms: None, details: Details::default() });
-            let position = ReplicationSpan { history, is_replica: side == 1, first: offset, last: offset };
-            suspect.note(side, KeyReading { summary, position, is_large: false }, number * QUIET_MS);
+            let kind = ValueKind::Known(Type::String);
+            let summary =
+                Some(KeySummary { kind, content, expire_at_ms: None, details: KeySummaryDetails::default() });
+            let position =
+                ReplicationOffsetRange { history, is_replica: side == 1, first: offset, last: offset };
+            suspect.note(side, KeyObservation { summary, position, is_large: false }, number * QUIET_MS);
             suspect.decide(
-                &CompareRules::default(),
-                if number == steps.len() as u64 { Stage::Last } else { Stage::Thorough },
+                &TtlTolerance::default(),
+                if number == steps.len() as u64 { RecheckEffort::Last } else { RecheckEffort::Thorough },
             )
         });
         decided.expect("the last stage has a verdict")
@@ -258,11 +268,12 @@ mod tests {
 
     #[test]
     fn a_replica_is_compared_at_the_same_offset() {
-        let (different, unknown) =
-            (Verdict::Different(Difference::Value), |text: &str| Verdict::Unknown(text.into()));
+        let (different, unknown) = (ComparisonVerdict::Different(KeyDifference::Value), |text: &str| {
+            ComparisonVerdict::Unknown(text.into())
+        });
         for (steps, expected) in [
-            (&[(0, 50, 5), (1, 30, 3), (1, 30, 3), (1, 50, 5)][..], Verdict::Equal),
-            (&[(0, 50, 5), (1, 60, 5), (0, 70, 5)], Verdict::Equal),
+            (&[(0, 50, 5), (1, 30, 3), (1, 30, 3), (1, 50, 5)][..], ComparisonVerdict::Equal),
+            (&[(0, 50, 5), (1, 60, 5), (0, 70, 5)], ComparisonVerdict::Equal),
             (&[(0, 50, 5), (1, 50, 6), (0, 50, 5), (1, 50, 6)], different.clone()),
             // A counter that is wrong by one has the same value at another offset.
             (&[(0, 50, 5), (1, 40, 5), (1, 50, 6), (0, 60, 6), (1, 60, 7)], different),
@@ -281,11 +292,14 @@ mod tests {
 
     #[test]
     fn other_servers_are_compared_by_their_latest_values() {
-        assert_eq!(verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 6)]), Verdict::Equal);
+        assert_eq!(verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 6)]), ComparisonVerdict::Equal);
         assert_eq!(
             verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 4)]),
-            Verdict::Different(Difference::Value)
+            ComparisonVerdict::Different(KeyDifference::Value)
         );
-        assert!(matches!(verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 5)]), Verdict::Unknown(_)));
+        assert!(matches!(
+            verdict(None, &[(0, 0, 5), (1, 0, 4), (0, 0, 6), (1, 0, 5)]),
+            ComparisonVerdict::Unknown(_)
+        ));
     }
 }

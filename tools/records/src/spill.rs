@@ -17,7 +17,7 @@ const CHUNK_BYTES: usize = 16 << 10;
 const LOADED_BYTES: u64 = 16 << 20;
 
 #[derive(Default)]
-struct Bucket {
+struct SpillBucket {
     /// The file ranges that hold the bucket's spilled records.
     chunks: Vec<Range<u64>>,
     recent: Vec<u8>,
@@ -25,7 +25,7 @@ struct Bucket {
 
 #[derive(Default)]
 pub(crate) struct SpillBuffer {
-    buckets: Vec<Bucket>,
+    buckets: Vec<SpillBucket>,
     /// The spill file. It is anonymous, so it disappears when the process exits.
     file: Option<File>,
     file_bytes: u64,
@@ -60,8 +60,8 @@ fn take_record<'b>(bytes: &mut &'b [u8]) -> [&'b [u8]; 2] {
 
 impl SpillBuffer {
     pub(crate) fn push(&mut self, name: &[u8], data: &[u8]) -> Result<(), Error> {
-        self.buckets.resize_with(BUCKETS, Bucket::default);
-        let Bucket { chunks, recent } = &mut self.buckets[(XxHash3_64::oneshot(name) >> 56) as usize];
+        self.buckets.resize_with(BUCKETS, SpillBucket::default);
+        let SpillBucket { chunks, recent } = &mut self.buckets[(XxHash3_64::oneshot(name) >> 56) as usize];
         for part in [name, data] {
             put_number(recent, part.len() as u64);
             recent.extend_from_slice(part);
@@ -87,7 +87,7 @@ impl SpillBuffer {
     }
 
     fn for_each_chunk(&self, bucket: usize, mut take: impl FnMut(&[u8])) -> Result<(), Error> {
-        let Some(Bucket { chunks, recent }) = self.buckets.get(bucket) else { return Ok(()) };
+        let Some(SpillBucket { chunks, recent }) = self.buckets.get(bucket) else { return Ok(()) };
         let mut buffer = Vec::new();
         for (file, chunk) in self.file.iter().cycle().zip(chunks) {
             buffer.resize((chunk.end - chunk.start) as usize, 0);
@@ -101,15 +101,22 @@ impl SpillBuffer {
 
 /// A callback that receives a name and the data of every record with that name, each paired with the tag of its
 /// `SpillBuffer`.
-type Visitor<'v> = &'v mut dyn FnMut(&[u8], &[(usize, &[u8])]) -> Result<(), Error>;
+type RecordGroupVisitor<'v> = &'v mut dyn FnMut(&[u8], &[(usize, &[u8])]) -> Result<(), Error>;
 
 /// Calls `visit` once for each distinct name. Each spill is paired with a caller-chosen tag, which is passed along with
 /// its records.
-pub(crate) fn for_each_name(spills: &[(usize, &SpillBuffer)], visit: Visitor<'_>) -> Result<(), Error> {
+pub(crate) fn for_each_name(
+    spills: &[(usize, &SpillBuffer)],
+    visit: RecordGroupVisitor<'_>,
+) -> Result<(), Error> {
     group(spills, LOADED_BYTES, visit)
 }
 
-fn group(spills: &[(usize, &SpillBuffer)], loaded_bytes: u64, visit: Visitor<'_>) -> Result<(), Error> {
+fn group(
+    spills: &[(usize, &SpillBuffer)],
+    loaded_bytes: u64,
+    visit: RecordGroupVisitor<'_>,
+) -> Result<(), Error> {
     let mut loaded = Vec::new();
     let mut index = Vec::new();
     for bucket in 0..BUCKETS {
@@ -136,7 +143,11 @@ fn group(spills: &[(usize, &SpillBuffer)], loaded_bytes: u64, visit: Visitor<'_>
 }
 
 /// Groups the `loaded` records by name, and visits each group. `index` holds each record's name hash, offset and tag.
-fn visit_sorted(loaded: &[u8], index: &mut [(u64, usize, usize)], visit: Visitor<'_>) -> Result<(), Error> {
+fn visit_sorted(
+    loaded: &[u8],
+    index: &mut [(u64, usize, usize)],
+    visit: RecordGroupVisitor<'_>,
+) -> Result<(), Error> {
     index.sort_unstable_by_key(|entry| entry.0);
     let mut records = Vec::new();
     let mut same = Vec::new();

@@ -9,7 +9,7 @@ const HAS_EXPIRY: u8 = 0x40;
 const HAS_DETAILS: u8 = 0x80;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum ValueKind {
     Known(Type),
     /// A type that Balas cannot decode, so only the serialized value can be compared.
     Opaque,
@@ -17,17 +17,17 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Summary {
-    pub(crate) kind: Kind,
+pub struct KeySummary {
+    pub(crate) kind: ValueKind,
     /// The sum of the hashes of all elements.
     pub(crate) content: u128,
     pub(crate) expire_at_ms: Option<i64>,
-    pub(crate) details: Details,
+    pub(crate) details: KeySummaryDetails,
 }
 
 /// The parts of a summary that most keys do not need.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct Details {
+pub(crate) struct KeySummaryDetails {
     /// The name of an opaque type, or why the key is unreadable.
     pub text: String,
     /// The hash of a stream's consumer groups and their pending entries.
@@ -49,18 +49,18 @@ fn take_array<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
     *array
 }
 
-impl Summary {
-    pub fn unreadable(reason: String) -> Summary {
-        let details = Details { text: reason, ..Details::default() };
-        Summary { kind: Kind::Unreadable, content: 0, expire_at_ms: None, details }
+impl KeySummary {
+    pub fn unreadable(reason: String) -> KeySummary {
+        let details = KeySummaryDetails { text: reason, ..KeySummaryDetails::default() };
+        KeySummary { kind: ValueKind::Unreadable, content: 0, expire_at_ms: None, details }
     }
 
     /// Returns the type name as reported by TYPE, or `None` if the key is unreadable.
     pub fn type_name(&self) -> Option<&str> {
         match self.kind {
-            Kind::Known(known) => Some(known.name()),
-            Kind::Opaque => Some(&self.details.text),
-            Kind::Unreadable => None,
+            ValueKind::Known(known) => Some(known.name()),
+            ValueKind::Opaque => Some(&self.details.text),
+            ValueKind::Unreadable => None,
         }
     }
 
@@ -74,11 +74,11 @@ impl Summary {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let has_details = self.details != Details::default();
+        let has_details = self.details != KeySummaryDetails::default();
         let kind = match self.kind {
-            Kind::Known(known) => known as u8,
-            Kind::Opaque => OPAQUE,
-            Kind::Unreadable => UNREADABLE,
+            ValueKind::Known(known) => known as u8,
+            ValueKind::Opaque => OPAQUE,
+            ValueKind::Unreadable => UNREADABLE,
         };
         out.push(
             kind | self.expire_at_ms.map_or(0, |_| HAS_EXPIRY) | if has_details { HAS_DETAILS } else { 0 },
@@ -86,7 +86,8 @@ impl Summary {
         out.extend_from_slice(&self.content.to_le_bytes());
         self.expire_at_ms.iter().for_each(|at_ms| out.extend_from_slice(&at_ms.to_le_bytes()));
         if has_details {
-            let Details { text, groups, counters, bookkeeping, timed, are_all_timed } = &self.details;
+            let KeySummaryDetails { text, groups, counters, bookkeeping, timed, are_all_timed } =
+                &self.details;
             put_number(out, text.len() as u64);
             out.extend_from_slice(text.as_bytes());
             [groups, counters, bookkeeping]
@@ -100,18 +101,18 @@ impl Summary {
         }
     }
 
-    /// Decodes a summary. Requires: `bytes` was produced by [`Summary::encode`].
-    pub(crate) fn decode(mut bytes: &[u8]) -> Summary {
+    /// Decodes a summary. Requires: `bytes` was produced by [`KeySummary::encode`].
+    pub(crate) fn decode(mut bytes: &[u8]) -> KeySummary {
         let bytes = &mut bytes;
         let [head] = take_array(bytes);
         let kind = match head & UNREADABLE {
-            OPAQUE => Kind::Opaque,
-            UNREADABLE => Kind::Unreadable,
-            number => Kind::Known(Type::ALL[usize::from(number)]),
+            OPAQUE => ValueKind::Opaque,
+            UNREADABLE => ValueKind::Unreadable,
+            number => ValueKind::Known(Type::ALL[usize::from(number)]),
         };
         let content = u128::from_le_bytes(take_array(bytes));
         let expire_at_ms = (head & HAS_EXPIRY != 0).then(|| i64::from_le_bytes(take_array(bytes)));
-        let mut details = Details::default();
+        let mut details = KeySummaryDetails::default();
         if head & HAS_DETAILS != 0 {
             let len = take_number(bytes) as usize;
             details.text = String::from_utf8_lossy(bytes.split_off(..len).unwrap_or_default()).into_owned();
@@ -124,6 +125,6 @@ impl Summary {
                     .push((u128::from_le_bytes(take_array(bytes)), i64::from_le_bytes(take_array(bytes))));
             }
         }
-        Summary { kind, content, expire_at_ms, details }
+        KeySummary { kind, content, expire_at_ms, details }
     }
 }

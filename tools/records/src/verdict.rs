@@ -1,10 +1,10 @@
 //! Compares the summaries of one key.
 
-use crate::summary::{Kind, Summary};
+use crate::summary::{KeySummary, ValueKind};
 
 /// How a key differs. Only the first of these that applies is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Difference {
+pub enum KeyDifference {
     /// The key exists only on this side: 0 for A, or 1 for B.
     OnlyIn(usize),
     Type,
@@ -16,28 +16,28 @@ pub enum Difference {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum ComparisonVerdict {
     Equal,
     /// Equal, except that expiry times differ within the tolerance.
     NearTtl,
     /// Equal, except for stream metadata that servers do not replicate exactly: idle consumers, and read and delivery
-    /// counts. Between a master and its replica, this also covers [`Difference::StreamCounters`].
+    /// counts. Between a master and its replica, this also covers [`KeyDifference::StreamCounters`].
     UnreplicatedCounters,
     /// The key has expired or is gone on both sides.
     Gone,
-    Different(Difference),
+    Different(KeyDifference),
     /// The key could not be compared. Contains the reason.
     Unknown(String),
 }
 
-impl Verdict {
+impl ComparisonVerdict {
     pub fn is_equal(&self) -> bool {
-        !matches!(self, Verdict::Different(_) | Verdict::Unknown(_))
+        !matches!(self, ComparisonVerdict::Different(_) | ComparisonVerdict::Unknown(_))
     }
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct CompareRules {
+pub struct TtlTolerance {
     /// The current Unix time according to each side's clock.
     pub now_ms: [i64; 2],
     pub tolerance_ms: u64,
@@ -46,7 +46,7 @@ pub struct CompareRules {
 /// Clock skew below this threshold is ignored, because it may be measurement error.
 const SKEW_MS_MIN: u64 = 1000;
 
-impl CompareRules {
+impl TtlTolerance {
     /// Whether two expiration times match within the tolerance, either directly or after correcting for clock skew. If
     /// a key was copied with a relative TTL, its absolute expiration time is shifted by the skew between the two
     /// servers.
@@ -57,29 +57,30 @@ impl CompareRules {
                 && a_ms.abs_diff(b_ms.saturating_add(skew_ms)) <= self.tolerance_ms
     }
 
-    pub fn compare(&self, sides: [Option<&Summary>; 2]) -> Verdict {
+    pub fn compare(&self, sides: [Option<&KeySummary>; 2]) -> ComparisonVerdict {
         for (name, summary) in ["A", "B"].into_iter().zip(sides) {
-            if let Some(summary) = summary.filter(|summary| summary.kind == Kind::Unreadable) {
-                return Verdict::Unknown(format!("on {name}, {}", summary.details.text));
+            if let Some(summary) = summary.filter(|summary| summary.kind == ValueKind::Unreadable) {
+                return ComparisonVerdict::Unknown(format!("on {name}, {}", summary.details.text));
             }
         }
         // Compare before applying expiration, because the two clocks may disagree on whether identical keys have
         // expired.
         if let [Some(a), Some(b)] = sides
-            && let verdict @ (Verdict::Equal | Verdict::NearTtl | Verdict::UnreplicatedCounters) =
-                self.compare_present(a, b)
+            && let verdict @ (ComparisonVerdict::Equal
+            | ComparisonVerdict::NearTtl
+            | ComparisonVerdict::UnreplicatedCounters) = self.compare_present(a, b)
         {
             return verdict;
         }
         match [0, 1].map(|side| sides[side].and_then(|summary| unexpired(summary, self.now_ms[side]))) {
             [Some(a), Some(b)] => self.compare_present(&a, &b),
-            [Some(_), None] => Verdict::Different(Difference::OnlyIn(0)),
-            [None, Some(_)] => Verdict::Different(Difference::OnlyIn(1)),
-            [None, None] => Verdict::Gone,
+            [Some(_), None] => ComparisonVerdict::Different(KeyDifference::OnlyIn(0)),
+            [None, Some(_)] => ComparisonVerdict::Different(KeyDifference::OnlyIn(1)),
+            [None, None] => ComparisonVerdict::Gone,
         }
     }
 
-    fn compare_present(&self, a: &Summary, b: &Summary) -> Verdict {
+    fn compare_present(&self, a: &KeySummary, b: &KeySummary) -> ComparisonVerdict {
         let is_near = |(a, b): (&(u128, i64), &(u128, i64))| a.0 == b.0 && self.is_near(a.1, b.1);
         let (a_timed, b_timed) = (&a.details.timed, &b.details.timed);
         let has_same_ttl = match (a.expire_at_ms, b.expire_at_ms) {
@@ -87,33 +88,34 @@ impl CompareRules {
             (a_ms, b_ms) => a_ms == b_ms,
         };
         let difference = if a.type_name() != b.type_name() {
-            Difference::Type
-        } else if (a.kind, a.content) != (b.kind, b.content) && [a.kind, b.kind].contains(&Kind::Opaque) {
+            KeyDifference::Type
+        } else if (a.kind, a.content) != (b.kind, b.content) && [a.kind, b.kind].contains(&ValueKind::Opaque)
+        {
             let name = a.type_name().unwrap_or_default();
-            return Verdict::Unknown(format!(
+            return ComparisonVerdict::Unknown(format!(
                 "Balas cannot decode the type '{name}', and the serialized values differ"
             ));
         } else if a.content != b.content {
-            Difference::Value
+            KeyDifference::Value
         } else if a.details.groups != b.details.groups {
-            Difference::StreamGroups
+            KeyDifference::StreamGroups
         } else if !has_same_ttl {
-            Difference::Ttl
+            KeyDifference::Ttl
         } else if a_timed.len() != b_timed.len() || !a_timed.iter().zip(b_timed).all(is_near) {
-            Difference::FieldTtl
+            KeyDifference::FieldTtl
         } else if a.details.counters != b.details.counters {
-            Difference::StreamCounters
+            KeyDifference::StreamCounters
         } else if a.details.bookkeeping != b.details.bookkeeping {
-            return Verdict::UnreplicatedCounters;
+            return ComparisonVerdict::UnreplicatedCounters;
         } else {
-            return if a == b { Verdict::Equal } else { Verdict::NearTtl };
+            return if a == b { ComparisonVerdict::Equal } else { ComparisonVerdict::NearTtl };
         };
-        Verdict::Different(difference)
+        ComparisonVerdict::Different(difference)
     }
 }
 
 /// Returns the summary without its expired fields, or `None` if the key or all of its fields have expired.
-fn unexpired(summary: &Summary, now_ms: i64) -> Option<Summary> {
+fn unexpired(summary: &KeySummary, now_ms: i64) -> Option<KeySummary> {
     let mut left = summary.clone();
     for (hash, _) in left.details.timed.extract_if(.., |(_, at_ms)| *at_ms <= now_ms) {
         left.content = left.content.wrapping_sub(hash);
@@ -125,36 +127,41 @@ fn unexpired(summary: &Summary, now_ms: i64) -> Option<Summary> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::summary::Details;
+    use crate::summary::KeySummaryDetails;
     use keyspace::Type;
 
-    fn hash(content: u128, expire_at_ms: Option<i64>, timed: &[(u128, i64)]) -> Summary {
+    fn hash(content: u128, expire_at_ms: Option<i64>, timed: &[(u128, i64)]) -> KeySummary {
         let are_all_timed = timed.iter().map(|field| field.0).sum::<u128>() == content;
-        let details = Details { timed: timed.to_vec(), are_all_timed, ..Details::default() };
+        let details =
+            KeySummaryDetails { timed: timed.to_vec(), are_all_timed, ..KeySummaryDetails::default() };
         let (summary, mut bytes) =
-            (Summary { kind: Kind::Known(Type::Hash), content, expire_at_ms, details }, Vec::new());
+            (KeySummary { kind: ValueKind::Known(Type::Hash), content, expire_at_ms, details }, Vec::new());
         summary.encode(&mut bytes);
-        assert_eq!(Summary::decode(&bytes), summary);
+        assert_eq!(KeySummary::decode(&bytes), summary);
         summary
     }
 
     #[test]
     fn each_side_expires_by_its_own_clock() {
-        use Verdict::{Different, Equal, Gone, NearTtl};
-        let rules = CompareRules { now_ms: [10_000, 15_000], tolerance_ms: 100 };
+        use ComparisonVerdict::{Different, Equal, Gone, NearTtl};
+        let rules = TtlTolerance { now_ms: [10_000, 15_000], tolerance_ms: 100 };
         let key = |at_ms| Some(hash(1, Some(at_ms), &[]));
         for (a, b, expected) in [
             (key(12_000), key(12_000), Equal),
             (key(20_000), key(20_100), NearTtl),
             (key(20_000), key(25_000), NearTtl),
-            (key(20_000), key(20_101), Different(Difference::Ttl)),
-            (key(20_000), Some(hash(1, None, &[])), Different(Difference::Ttl)),
+            (key(20_000), key(20_101), Different(KeyDifference::Ttl)),
+            (key(20_000), Some(hash(1, None, &[])), Different(KeyDifference::Ttl)),
             (key(9_000), None, Gone),
-            (key(12_000), None, Different(Difference::OnlyIn(0))),
-            (key(9_000), key(30_000), Different(Difference::OnlyIn(1))),
+            (key(12_000), None, Different(KeyDifference::OnlyIn(0))),
+            (key(9_000), key(30_000), Different(KeyDifference::OnlyIn(1))),
             (Some(hash(3, None, &[(2, 9_000)])), Some(hash(1, None, &[])), Equal),
             (Some(hash(2, None, &[(2, 9_000)])), None, Gone),
-            (Some(hash(3, None, &[(2, 30_000)])), Some(hash(3, None, &[])), Different(Difference::FieldTtl)),
+            (
+                Some(hash(3, None, &[(2, 30_000)])),
+                Some(hash(3, None, &[])),
+                Different(KeyDifference::FieldTtl),
+            ),
         ] {
             assert_eq!(rules.compare([a.as_ref(), b.as_ref()]), expected, "{a:?} {b:?}");
         }
@@ -162,7 +169,10 @@ mod tests {
 
     #[test]
     fn an_unreadable_key_is_never_equal() {
-        let key = Summary::unreadable("denied".into());
-        assert_eq!(CompareRules::default().compare([Some(&key); 2]), Verdict::Unknown("on A, denied".into()));
+        let key = KeySummary::unreadable("denied".into());
+        assert_eq!(
+            TtlTolerance::default().compare([Some(&key); 2]),
+            ComparisonVerdict::Unknown("on A, denied".into())
+        );
     }
 }

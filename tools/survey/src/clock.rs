@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "this is the adapter that reads the clock")]
 
 use crate::error::Error;
-use crate::interrupt::Interrupt;
+use crate::interrupt::InterruptCounter;
 use std::time::{Duration, Instant, SystemTime};
 
 /// The time between two checks of a condition.
@@ -36,7 +36,7 @@ impl Stopwatch {
 }
 
 /// Sleeps for `ms` milliseconds. Returns an error as soon as the user interrupts the command.
-pub fn pause(ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
+pub fn pause(ms: u64, interrupt: &InterruptCounter) -> Result<(), Error> {
     let watch = Stopwatch::start();
     loop {
         interrupt.check()?;
@@ -50,7 +50,7 @@ pub fn pause(ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
 
 /// Sleeps between two checks of a condition. The delay starts small and grows with the time since `start`, so a
 /// condition that is met quickly is noticed quickly.
-pub fn pause_since(start: Stopwatch, interrupt: &Interrupt) -> Result<(), Error> {
+pub fn pause_since(start: Stopwatch, interrupt: &InterruptCounter) -> Result<(), Error> {
     pause((start.elapsed_ms() / 8).clamp(1, POLL_MS), interrupt)
 }
 
@@ -59,7 +59,7 @@ pub fn pause_since(start: Stopwatch, interrupt: &Interrupt) -> Result<(), Error>
 pub fn wait_for<T>(
     condition: &str,
     timeout_ms: u64,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
     mut done: impl FnMut() -> Result<Option<T>, Error>,
 ) -> Result<T, Error> {
     let watch = Stopwatch::start();
@@ -80,7 +80,7 @@ pub fn wait_until_solved<T>(
     condition: &str,
     timeout_ms: u64,
     pause_max_ms: u64,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
     mut check: impl FnMut() -> Result<T, String>,
 ) -> Result<T, Error> {
     let watch = Stopwatch::start();

@@ -1,8 +1,8 @@
 //! The state of a cluster as reported by one node.
 
-use super::link::{Link, count, field};
-use client::topology::{Node, View};
-use client::{Address, ClientError, Info, Value, printable};
+use super::link::{NodeConnection, count, field};
+use client::topology::{ClusterNode, TopologyView};
+use client::{Address, ClientError, InfoReply, Value, printable};
 use std::collections::HashMap;
 
 /// The endpoint reported for a node without a hostname when `cluster-preferred-endpoint-type` is `hostname`.
@@ -15,12 +15,12 @@ const RANGES_MAX: usize = 1000;
 #[derive(Default)]
 pub struct ClusterView {
     pub at_ms: u64,
-    pub view: View,
+    pub view: TopologyView,
     pub signature: String,
     /// A fingerprint of all node addresses, for comparing views.
     pub addresses: String,
     /// `INFO bus`, which only Balas has.
-    pub bus: Info,
+    pub bus: InfoReply,
     /// Whether the node is known to listen only on loopback addresses.
     pub is_loopback_only: bool,
     /// The master addresses that this node advertises to clients, keyed by node ID. Empty if CLUSTER SLOTS was skipped
@@ -39,7 +39,7 @@ impl ClusterView {
     /// Parses CLUSTER NODES. Returns `None` if it is invalid.
     pub fn parse(nodes: &Value, from: &Address, at_ms: u64) -> Option<ClusterView> {
         let text = nodes.text();
-        let view = View::parse(&text, from)?;
+        let view = TopologyView::parse(&text, from)?;
         let unanswered = |line: &str| {
             let mut words = line.split_ascii_whitespace();
             Some((words.next()?.to_owned(), words.nth(3)?.parse().ok().filter(|unix_ms| *unix_ms > 0)?))
@@ -55,7 +55,7 @@ impl ClusterView {
     }
 
     /// Fetches the bus links, endpoints and shards. `info` is the node's INFO.
-    pub fn complete(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
+    pub fn complete(&mut self, link: &mut NodeConnection, info: &InfoReply) -> Result<(), ClientError> {
         let listeners = info.numbered("listener").filter(|(_, line)| !line.starts_with("name=unix"));
         let fields = listeners.flat_map(|(_, line)| line.split(','));
         let addresses: Vec<&str> = fields.filter_map(|field| field.strip_prefix("bind=")).collect();
@@ -63,7 +63,7 @@ impl ClusterView {
         if info.is_balas()
             && let Ok(reply) = link.optional(&["INFO", "bus"])?
         {
-            self.bus = Info::parse(&reply.text());
+            self.bus = InfoReply::parse(&reply.text());
         }
         // Skip CLUSTER SLOTS on a node that knows no other nodes, because it never redirects clients.
         let ranges: usize = self.view.nodes.iter().map(|node| node.slots.len()).sum();
@@ -73,7 +73,7 @@ impl ClusterView {
         {
             self.endpoints = reply.items().iter().filter_map(master_endpoint).collect();
         }
-        let is_replaced = |node: &Node| node.is("fail") && node.is_master() && node.slots.is_empty();
+        let is_replaced = |node: &ClusterNode| node.is("fail") && node.is_master() && node.slots.is_empty();
         if self.view.nodes.iter().any(is_replaced)
             && !may_crash_on_shards(info)
             && let Ok(reply) = link.optional(&["CLUSTER", "SHARDS"])?
@@ -89,14 +89,14 @@ impl ClusterView {
     /// Returns the address to which this node redirects clients for `master`. The master's hostname is replaced by its
     /// IP address, so that results are comparable between nodes with different `cluster-preferred-endpoint-type`
     /// settings.
-    pub fn redirect_to(&self, master: &Node) -> Address {
+    pub fn redirect_to(&self, master: &ClusterNode) -> Address {
         let given = self.endpoints.get(&master.id).unwrap_or(&master.address);
         let is_alias = given.host.is_empty() || Some(&given.host) == master.hostname.as_ref();
         Address::new(if is_alias { &master.address.host } else { &given.host }, given.port)
     }
 
     /// Returns the master that owns the slots of `node`'s shard.
-    pub fn owner_in_shard_of(&self, node: &Node) -> Option<&Node> {
+    pub fn owner_in_shard_of(&self, node: &ClusterNode) -> Option<&ClusterNode> {
         let shard = self.shards.iter().find(|ids| ids.contains(&node.id))?;
         shard.iter().filter_map(|id| self.view.by_id(id)).find(|other| !other.slots.is_empty())
     }
@@ -116,7 +116,7 @@ fn node_ids(shard: &Value) -> Vec<String> {
 }
 
 /// Whether the node may be Redis 7.2, which can crash on CLUSTER SHARDS if the cluster also has Redis 7.0 nodes.
-fn may_crash_on_shards(info: &Info) -> bool {
+fn may_crash_on_shards(info: &InfoReply) -> bool {
     let is_redis = ["balas_version", "valkey_version"].into_iter().all(|name| info.text(name).is_empty());
     let version = info.text("redis_version");
     is_redis && (version.is_empty() || version.starts_with("7.2."))

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// The optional details that a poll collects in addition to the node metrics.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Request {
+pub struct DetailSelection {
     /// Collect p99 latency. This applies to all nodes, regardless of `node`.
     pub p99: bool,
     /// Compare the users, directives, libraries and indexes of all nodes.
@@ -66,7 +66,7 @@ pub struct ClientRow {
 }
 
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct SlowRow {
+pub struct SlowLogRow {
     /// The address of the node.
     pub node: String,
     pub id: u64,
@@ -94,7 +94,7 @@ pub struct SlotRow {
 
 /// A hot key, with its totals from the node's last HOTKEYS run.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct KeyRow {
+pub struct HotKeyRow {
     /// The address of the node.
     pub node: String,
     pub key: String,

@@ -2,10 +2,10 @@
 //! derived from each node's start time and last failover, and from how long the cluster has been unable to reach a
 //! node.
 
-use super::layout::{Layout, listed};
-use super::overview::{Event, Node, Overview, Role, State};
-use super::probe::Sample;
-use super::target::Targets;
+use super::layout::{DeploymentLayout, listed};
+use super::overview::{DeploymentEvent, DeploymentOverview, NodeOverview, NodeRole, NodeState};
+use super::probe::NodeSample;
+use super::target::PollTargetsByAddress;
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 
@@ -19,9 +19,9 @@ const AGE_MAX_MS: u64 = 23 * 3_600_000;
 const TOGETHER_MS: u64 = 60_000;
 
 /// A node as of the previous poll.
-struct PreviousNode {
+struct PreviousNodeState {
     /// The node, which keeps its previous state while a query is pending.
-    node: Node,
+    node: NodeOverview,
     /// The address of the first node in this node's shard, normally the master.
     master: String,
     /// The last run ID that the node reported.
@@ -30,13 +30,18 @@ struct PreviousNode {
 
 #[derive(Default)]
 pub(crate) struct EventDetector {
-    nodes: HashMap<String, PreviousNode>,
-    events: VecDeque<Event>,
+    nodes: HashMap<String, PreviousNodeState>,
+    events: VecDeque<DeploymentEvent>,
 }
 
 impl EventDetector {
     /// Records the changes since the previous poll and returns all events, newest first.
-    pub(crate) fn update(&mut self, overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Event> {
+    pub(crate) fn update(
+        &mut self,
+        overview: &DeploymentOverview,
+        layout: &DeploymentLayout,
+        targets: &PollTargetsByAddress,
+    ) -> Vec<DeploymentEvent> {
         let servers = overview.shards.iter().flat_map(|s| s.nodes.iter().map(|node| (node, &s.nodes[0])));
         let nodes = servers.chain(overview.sentinels.iter().map(|node| (node, node)));
         let mut seen = HashMap::new();
@@ -47,7 +52,7 @@ impl EventDetector {
             let run_id = run_id.filter(|id| !id.is_empty());
             for change in before.iter().flat_map(|before| changes(before, node, run_id)) {
                 let text = format!("{} {change}", node.address);
-                self.events.push_front(Event { unix_ms: overview.unix_ms, text });
+                self.events.push_front(DeploymentEvent { unix_ms: overview.unix_ms, text });
             }
             if let Some(sample) = member.sample(targets)
                 && run_id.is_some()
@@ -55,22 +60,23 @@ impl EventDetector {
             {
                 let age_ms = sample.metrics.uptime_s.map(|seconds| seconds.saturating_mul(1000));
                 starts.extend(age_ms.map(|age_ms| (Reverse(age_ms), node.address.clone())));
-                let was_replica = before.as_ref().is_some_and(|before| before.node.role == Role::Replica);
+                let was_replica = before.as_ref().is_some_and(|before| before.node.role == NodeRole::Replica);
                 if let Some((age_ms, change)) = last_failover(sample).filter(|_| !was_replica) {
                     self.add_earlier(overview, age_ms, format!("{} {change}", node.address));
                 }
             }
             if node.state.is_silent()
-                && before.as_ref().is_none_or(|before| before.node.state == State::Connecting)
+                && before.as_ref().is_none_or(|before| before.node.state == NodeState::Connecting)
                 && let Some(since_ms) = layout.view.unanswered_since_ms.get(&node.id)
             {
                 let text = format!("{} has stopped answering", node.address);
                 self.add_earlier(overview, overview.unix_ms.saturating_sub(*since_ms), text);
             }
-            let earlier = before.as_ref().filter(|_| node.state == State::Connecting);
-            let node = Node { state: earlier.map_or(node.state, |seen| seen.node.state), ..node.clone() };
+            let earlier = before.as_ref().filter(|_| node.state == NodeState::Connecting);
+            let node =
+                NodeOverview { state: earlier.map_or(node.state, |seen| seen.node.state), ..node.clone() };
             let run_id = run_id.map(str::to_owned).or(before.and_then(|before| before.run_id));
-            seen.insert(node.id.clone(), PreviousNode { node, master: master.address.clone(), run_id });
+            seen.insert(node.id.clone(), PreviousNodeState { node, master: master.address.clone(), run_id });
         }
         self.nodes = seen;
         self.add_starts(overview, starts);
@@ -79,14 +85,14 @@ impl EventDetector {
         self.events.iter().cloned().collect()
     }
 
-    fn add_earlier(&mut self, overview: &Overview, age_ms: u64, text: String) {
+    fn add_earlier(&mut self, overview: &DeploymentOverview, age_ms: u64, text: String) {
         if age_ms <= AGE_MAX_MS {
-            self.events.push_back(Event { unix_ms: overview.unix_ms.saturating_sub(age_ms), text });
+            self.events.push_back(DeploymentEvent { unix_ms: overview.unix_ms.saturating_sub(age_ms), text });
         }
     }
 
     /// Adds startup events. `starts` has each node's uptime and address.
-    fn add_starts(&mut self, overview: &Overview, mut starts: Vec<(Reverse<u64>, String)>) {
+    fn add_starts(&mut self, overview: &DeploymentOverview, mut starts: Vec<(Reverse<u64>, String)>) {
         starts.sort();
         let mut rest = &starts[..];
         while let Some(&(Reverse(age_ms), _)) = rest.first() {
@@ -101,27 +107,27 @@ impl EventDetector {
 }
 
 /// Returns the age in milliseconds and a description of the last failover that promoted this node.
-fn last_failover(sample: &Sample) -> Option<(u64, String)> {
+fn last_failover(sample: &NodeSample) -> Option<(u64, String)> {
     let seconds = sample.dashboard.number("last_failover_duration_ms")? as f64 / 1000.0;
     let change = format!("has become master after a failover that took {seconds:.1} s");
     Some((sample.dashboard.number("last_failover_age_ms")?, change))
 }
 
-fn changes(before: &PreviousNode, node: &Node, run_id: Option<&str>) -> Vec<String> {
+fn changes(before: &PreviousNodeState, node: &NodeOverview, run_id: Option<&str>) -> Vec<String> {
     let mut changes = Vec::new();
     if before.node.address != node.address {
         changes.push(format!("was previously {}", before.node.address));
     }
     if before.run_id.as_deref().zip(run_id).is_some_and(|(old, new)| old != new) {
         changes.push("has restarted".to_owned());
-    } else if before.node.state != State::Connecting && node.state != State::Connecting {
+    } else if before.node.state != NodeState::Connecting && node.state != NodeState::Connecting {
         match (before.node.state.is_silent(), node.state.is_silent()) {
             (false, true) => changes.push("has stopped answering".to_owned()),
             (true, false) => changes.push("is back".to_owned()),
             _ => {}
         }
     }
-    if before.node.role == Role::Replica && node.role == Role::Master {
+    if before.node.role == NodeRole::Replica && node.role == NodeRole::Master {
         changes.push(format!("has become master in place of {}", before.master));
     }
     changes

@@ -2,55 +2,64 @@
 
 use super::in_sync::{InSyncStatus, SyncReplicationInfo};
 use super::layout::sentinel::SentinelGroup;
-use super::layout::{Layout, Member};
-use super::overview::{Kind, Metrics, Node, Overview, Role, Shard, State, Totals};
-use super::probe::{SAME_POLL_MS, Sample};
+use super::layout::{DeploymentLayout, DiscoveredNode};
+use super::overview::{
+    DeploymentKind, DeploymentOverview, MetricTotals, NodeMetrics, NodeOverview, NodeRole, NodeState,
+    ShardOverview,
+};
+use super::probe::{NodeSample, SAME_POLL_MS};
 use super::rates::hit_rate;
-use super::target::Targets;
+use super::target::PollTargetsByAddress;
 use super::{migrations, rules};
 use crate::table;
-use client::{Address, Info, MasterLink, printable};
+use client::{Address, InfoReply, MasterLinkStatus, printable};
 
 /// Builds the overview, except for its timestamp, events and optional details.
 pub(crate) fn overview(
-    layout: &Layout,
-    targets: &Targets,
+    layout: &DeploymentLayout,
+    targets: &PollTargetsByAddress,
     sentinels: Option<SentinelGroup>,
     now_ms: u64,
-) -> Overview {
-    let mut overview = Overview {
+) -> DeploymentOverview {
+    let mut overview = DeploymentOverview {
         kind: layout.kind,
         shards: layout.shards.iter().map(|found| shard(found, targets, now_ms)).collect(),
         sentinels: layout.sentinels.iter().map(|member| node(member, targets, now_ms)).collect(),
         migrations: migrations::running(layout, targets),
-        ..Overview::default()
+        ..DeploymentOverview::default()
     };
     overview.totals = totals(&overview);
     overview.problems = rules::problems(&overview, layout, targets, sentinels);
     overview
 }
 
-fn shard(found: &Shard<Member>, targets: &Targets, now_ms: u64) -> Shard {
+fn shard(
+    found: &ShardOverview<DiscoveredNode>,
+    targets: &PollTargetsByAddress,
+    now_ms: u64,
+) -> ShardOverview {
     let master = found.nodes.first().and_then(|master| master.sample(targets));
-    let with_lag = |member: &Member| {
+    let with_lag = |member: &DiscoveredNode| {
         let mut node = node(member, targets, now_ms);
         if let Some((replica, master)) = member.sample(targets).zip(master)
-            && member.role == Role::Replica
+            && member.role == NodeRole::Replica
             && replica.info.text("master_replid") == master.info.text("master_replid")
         {
             node.metrics.lag_bytes = lag_bytes(replica, master);
         }
         node
     };
-    let mut nodes: Vec<Node> = found.nodes.iter().map(with_lag).collect();
+    let mut nodes: Vec<NodeOverview> = found.nodes.iter().map(with_lag).collect();
     mark_members(&mut nodes);
-    Shard { number: found.number, name: found.name.clone(), slots: found.slots.clone(), nodes }
+    ShardOverview { number: found.number, name: found.name.clone(), slots: found.slots.clone(), nodes }
 }
 
 /// Marks each replica as inside or outside its master's in-sync set (the replicas that must acknowledge each write).
 /// This uses the master's report, because only Balas replicas in cluster mode know their own status.
-fn mark_members(nodes: &mut [Node]) {
-    let [Node { role: Role::Master, in_sync: Some(master), .. }, replicas @ ..] = nodes else { return };
+fn mark_members(nodes: &mut [NodeOverview]) {
+    let [NodeOverview { role: NodeRole::Master, in_sync: Some(master), .. }, replicas @ ..] = nodes else {
+        return;
+    };
     if master.status == InSyncStatus::Off {
         return;
     }
@@ -70,30 +79,32 @@ fn mark_members(nodes: &mut [Node]) {
 }
 
 /// Returns a replica's lag, but only if both samples come from the same poll.
-fn lag_bytes(replica: &Sample, master: &Sample) -> Option<u64> {
+fn lag_bytes(replica: &NodeSample, master: &NodeSample) -> Option<u64> {
     table::lag_bytes(&replica.info, &master.info)
         .filter(|_| replica.at_ms.abs_diff(master.at_ms) <= SAME_POLL_MS)
 }
 
-fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
+fn node(member: &DiscoveredNode, targets: &PollTargetsByAddress, now_ms: u64) -> NodeOverview {
     let (target, sample) = (member.target(targets), member.sample(targets));
-    let fault = member.fault.clone().map(|fault| (State::Down, fault));
+    let fault = member.fault.clone().map(|fault| (NodeState::Down, fault));
     let trouble = fault.or_else(|| target?.trouble(now_ms));
     let (state, reason) = match (trouble, sample) {
-        (Some((State::Down | State::NoAnswer, reason)), _) if member.has_failed => {
-            (State::Failed, Some(reason))
+        (Some((NodeState::Down | NodeState::NoAnswer, reason)), _) if member.has_failed => {
+            (NodeState::Failed, Some(reason))
         }
         (Some((state, reason)), _) => (state, Some(reason)),
         (None, None) => match member.report {
-            Some(report) if report.is_online => (State::Up, Some("as reported by its master".to_owned())),
-            Some(_) => (State::Syncing, None),
-            None => (State::Connecting, None),
+            Some(report) if report.is_online => (NodeState::Up, Some("as reported by its master".to_owned())),
+            Some(_) => (NodeState::Syncing, None),
+            None => (NodeState::Connecting, None),
         },
         (None, Some(sample)) => state_of(&sample.info, member.has_failed),
     };
-    let reported =
-        Metrics { lag_bytes: member.report.and_then(|report| report.lag_bytes), ..Metrics::default() };
-    Node {
+    let reported = NodeMetrics {
+        lag_bytes: member.report.and_then(|report| report.lag_bytes),
+        ..NodeMetrics::default()
+    };
+    NodeOverview {
         id: member.id.clone(),
         address: member.address.to_string(),
         target: member.target.clone().filter(|_| member.fault.is_none()),
@@ -111,27 +122,27 @@ fn node(member: &Member, targets: &Targets, now_ms: u64) -> Node {
 }
 
 /// Returns the state of a node that answers.
-fn state_of(info: &Info, has_failed: bool) -> (State, Option<String>) {
+fn state_of(info: &InfoReply, has_failed: bool) -> (NodeState, Option<String>) {
     let progress =
         |name| Some(format!("{:.0}% done", info.text(name).parse::<f64>().ok()?.clamp(0.0, 100.0)));
     if info.is_loading() {
-        (State::Loading, progress("loading_loaded_perc"))
+        (NodeState::Loading, progress("loading_loaded_perc"))
     } else if info.text("master_sync_in_progress") == "1" {
         let bytes = info.number("master_sync_read_bytes");
-        (State::Syncing, bytes.map(|bytes| format!("{} received", table::bytes(bytes))))
-    } else if info.link() == Some(MasterLink::Down) {
+        (NodeState::Syncing, bytes.map(|bytes| format!("{} received", table::bytes(bytes))))
+    } else if info.link() == Some(MasterLinkStatus::Down) {
         let lost_data = (info.text("master_lost_data") == "1").then_some("the master has lost its data");
         let reason = Some(info.text("master_link_down_reason")).filter(|reason| !reason.is_empty());
-        (State::NoLink, lost_data.or(reason).map(printable))
+        (NodeState::NoLink, lost_data.or(reason).map(printable))
     } else if has_failed {
-        (State::Failed, Some("it responds but is still marked as failed".to_owned()))
+        (NodeState::Failed, Some("it responds but is still marked as failed".to_owned()))
     } else {
-        (State::Up, None)
+        (NodeState::Up, None)
     }
 }
 
 /// Returns a node's dashboard URL, or `None` if it has no HTTP port or its host contains unexpected characters.
-fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
+fn dashboard_url(address: &Address, section: &InfoReply) -> Option<String> {
     let port = section.text("http_port").parse::<u16>().ok().filter(|port| *port != 0)?;
     let scheme = if section.text("http_tls") == "1" { "https" } else { "http" };
     let host = &address.host;
@@ -140,14 +151,17 @@ fn dashboard_url(address: &Address, section: &Info) -> Option<String> {
     is_plain.then(|| format!("{scheme}://{authority}/"))
 }
 
-fn totals(overview: &Overview) -> Totals {
+fn totals(overview: &DeploymentOverview) -> MetricTotals {
     let all = || overview.servers().map(|node| &node.metrics);
-    let masters = || overview.servers().filter(|node| node.role == Role::Master).map(|node| &node.metrics);
-    let replicas = overview.servers().filter(|node| node.role == Role::Replica);
-    let rate = |of: fn(&Metrics) -> Option<f64>| all().filter_map(of).fold(0.0, |sum, rate| sum + rate);
-    let has_data = |shard: &&Shard| overview.kind != Kind::Cluster || !shard.slots.is_empty();
-    let lacks_keys = |shard: &Shard| shard.nodes.first().is_some_and(|master| master.metrics.keys.is_none());
-    Totals {
+    let masters =
+        || overview.servers().filter(|node| node.role == NodeRole::Master).map(|node| &node.metrics);
+    let replicas = overview.servers().filter(|node| node.role == NodeRole::Replica);
+    let rate = |of: fn(&NodeMetrics) -> Option<f64>| all().filter_map(of).fold(0.0, |sum, rate| sum + rate);
+    let has_data =
+        |shard: &&ShardOverview| overview.kind != DeploymentKind::Cluster || !shard.slots.is_empty();
+    let lacks_keys =
+        |shard: &ShardOverview| shard.nodes.first().is_some_and(|master| master.metrics.keys.is_none());
+    MetricTotals {
         is_partial: overview.shards.iter().filter(has_data).any(lacks_keys),
         keys: masters().filter_map(|metrics| metrics.keys).fold(0, u64::saturating_add),
         memory_bytes: masters().filter_map(|metrics| metrics.memory_bytes).fold(0, u64::saturating_add),
@@ -159,7 +173,7 @@ fn totals(overview: &Overview) -> Totals {
         net_out_bytes_per_s: rate(|metrics| metrics.net_out_bytes_per_s),
         errors_per_s: rate(|metrics| metrics.errors_per_s),
         evictions_per_s: rate(|metrics| metrics.evictions_per_s),
-        memory_share: masters().filter_map(Metrics::memory_share).reduce(f64::max),
+        memory_share: masters().filter_map(NodeMetrics::memory_share).reduce(f64::max),
         cpu: all().filter_map(|metrics| metrics.cpu).reduce(f64::max),
         lag_bytes: all().filter_map(|metrics| metrics.lag_bytes).max(),
         p99_us: all().filter_map(|metrics| metrics.p99_us).max(),
@@ -172,7 +186,7 @@ mod tests {
 
     #[test]
     fn the_link_to_a_dashboard_leads_to_its_node() {
-        let url = |host, section| dashboard_url(&Address::new(host, 1), &Info::parse(section));
+        let url = |host, section| dashboard_url(&Address::new(host, 1), &InfoReply::parse(section));
         assert_eq!(url("node-1", "http_port:80\nhttp_tls:0").as_deref(), Some("http://node-1:80/"));
         assert_eq!(url("::1", "http_port:80\nhttp_tls:1").as_deref(), Some("https://[::1]:80/"));
         assert_eq!([url("a", "http_port:0"), url("a", ""), url("a@b/c", "http_port:80")], [None, None, None]);
@@ -180,14 +194,16 @@ mod tests {
 
     #[test]
     fn replicated_writes_do_not_count_toward_the_masters() {
-        let node = |role, ops| Node {
+        let node = |role, ops| NodeOverview {
             role,
-            metrics: Metrics { ops_per_s: Some(ops), ..Metrics::default() },
-            ..Node::default()
+            metrics: NodeMetrics { ops_per_s: Some(ops), ..NodeMetrics::default() },
+            ..NodeOverview::default()
         };
-        let shard =
-            Shard { nodes: vec![node(Role::Master, 30.0), node(Role::Replica, 10.0)], ..Shard::default() };
-        let totals = totals(&Overview { shards: vec![shard], ..Overview::default() });
+        let shard = ShardOverview {
+            nodes: vec![node(NodeRole::Master, 30.0), node(NodeRole::Replica, 10.0)],
+            ..ShardOverview::default()
+        };
+        let totals = totals(&DeploymentOverview { shards: vec![shard], ..DeploymentOverview::default() });
         assert_eq!(
             (totals.ops_per_s, totals.master_ops_per_s(), totals.replica_ops_per_s),
             (40.0, 30.0, Some(10.0))
@@ -196,10 +212,13 @@ mod tests {
 
     #[test]
     fn loading_and_syncing_are_states() {
-        let state = |info| state_of(&Info::parse(info), false);
-        assert_eq!(state("loading:1\nloading_loaded_perc:41.70"), (State::Loading, Some("42% done".into())));
-        assert_eq!(state("master_link_status:down\nmaster_sync_in_progress:1").0, State::Syncing);
-        assert_eq!(state("master_link_status:down").0, State::NoLink);
-        assert_eq!(state("loading:0\nmaster_link_status:up").0, State::Up);
+        let state = |info| state_of(&InfoReply::parse(info), false);
+        assert_eq!(
+            state("loading:1\nloading_loaded_perc:41.70"),
+            (NodeState::Loading, Some("42% done".into()))
+        );
+        assert_eq!(state("master_link_status:down\nmaster_sync_in_progress:1").0, NodeState::Syncing);
+        assert_eq!(state("master_link_status:down").0, NodeState::NoLink);
+        assert_eq!(state("loading:0\nmaster_link_status:up").0, NodeState::Up);
     }
 }

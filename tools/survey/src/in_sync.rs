@@ -1,7 +1,7 @@
 //! Parses a node's synchronous replication state from INFO replication. The *in-sync set* consists of the replicas that
 //! must acknowledge a write before the client gets its reply.
 
-use client::{Info, printable};
+use client::{InfoReply, printable};
 use serde::Serialize;
 
 /// A node's synchronous replication state. The default is asynchronous, which also applies to nodes without these INFO
@@ -81,7 +81,7 @@ impl InSyncStatus {
 }
 
 impl SyncReplicationInfo {
-    pub fn of(info: &Info) -> SyncReplicationInfo {
+    pub fn of(info: &InfoReply) -> SyncReplicationInfo {
         let is_sync = info.text("replication_mode") == ReplicationMode::Sync.name();
         SyncReplicationInfo {
             mode: if is_sync { ReplicationMode::Sync } else { ReplicationMode::Async },
@@ -94,7 +94,7 @@ impl SyncReplicationInfo {
     }
 
     /// Whether the node supports synchronous replication, enabled or not.
-    pub fn is_supported(info: &Info) -> bool {
+    pub fn is_supported(info: &InfoReply) -> bool {
         !info.text("in_sync_status").is_empty()
     }
 

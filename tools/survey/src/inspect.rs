@@ -1,12 +1,12 @@
 //! Reads one node's clients, slow log, hot slots and hot keys. The caller fills in each row's node address.
 
-use super::details::{ClientRow, DetailTable, KeyRow, Request, SlotRow, SlowRow};
-use super::link::{CLIENT_NAME, Link, Refusal, count, field, pairs};
-use client::{ClientError, Info, Value, attribute, printable};
+use super::details::{ClientRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
+use super::link::{CLIENT_NAME, CommandRefusal, NodeConnection, count, field, pairs};
+use client::{ClientError, InfoReply, Value, attribute, printable};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// How long a node tracks keys after [`Survey::start_key_tracking`](super::Survey::start_key_tracking).
+/// How long a node tracks keys after [`DeploymentSurvey::start_key_tracking`](super::DeploymentSurvey::start_key_tracking).
 pub const KEY_TRACKING_S: u64 = 10;
 
 /// The maximum number of rows in a table, both per node and in total.
@@ -34,31 +34,31 @@ type DetailResult<Row> = Result<DetailTable<Row>, ClientError>;
 #[derive(Clone, Default)]
 pub struct NodeDetails {
     pub clients: Option<DetailTable<ClientRow>>,
-    pub slow_log: Option<DetailTable<SlowRow>>,
+    pub slow_log: Option<DetailTable<SlowLogRow>>,
     pub hot_slots: Option<DetailTable<SlotRow>>,
-    pub hot_keys: Option<DetailTable<KeyRow>>,
+    pub hot_keys: Option<DetailTable<HotKeyRow>>,
 }
 
 /// Maps each slot to its key count and three counters: CPU time, bytes in and bytes out.
 type SlotCounters = BTreeMap<u16, (u64, [Option<u64>; 3])>;
 
 #[derive(Default)]
-pub(crate) struct Inspector {
+pub(crate) struct DetailCollector {
     clients: DetailTable<ClientRow>,
     clients_due_ms: u64,
     hot_slots: DetailTable<SlotRow>,
     slots_due_ms: u64,
     slots: Option<(u64, SlotCounters)>,
     /// Why the last HOTKEYS START has failed.
-    tracking_refusal: Option<Refusal>,
+    tracking_refusal: Option<CommandRefusal>,
 }
 
-impl Inspector {
+impl DetailCollector {
     pub(crate) fn read(
         &mut self,
-        link: &mut Link,
-        request: &Request,
-        info: &Info,
+        link: &mut NodeConnection,
+        request: &DetailSelection,
+        info: &InfoReply,
     ) -> Result<NodeDetails, ClientError> {
         let now_ms = link.now_ms();
         if request.clients && now_ms >= self.clients_due_ms {
@@ -81,7 +81,7 @@ impl Inspector {
 
     /// Reads CLIENT LIST, unless `connected`, the client count from INFO, is too high. The delay until the next call is
     /// based on the number of clients in the reply instead, because `connected` is 0 if INFO is denied.
-    fn read_clients(&mut self, link: &mut Link, connected: u64) -> Result<(), ClientError> {
+    fn read_clients(&mut self, link: &mut NodeConnection, connected: u64) -> Result<(), ClientError> {
         if connected > CLIENTS_MAX {
             self.clients = missing(format!(
                 "clients are not listed when there are more than {CLIENTS_MAX}, to limit load on the node"
@@ -99,19 +99,19 @@ impl Inspector {
         Ok(())
     }
 
-    pub(crate) fn start_key_tracking(&mut self, link: &mut Link) -> Result<(), ClientError> {
+    pub(crate) fn start_key_tracking(&mut self, link: &mut NodeConnection) -> Result<(), ClientError> {
         let seconds = KEY_TRACKING_S.to_string();
         let command = ["HOTKEYS", "START", "METRICS", "2", "CPU", "NET", "COUNT", "20", "DURATION", &seconds];
         self.tracking_refusal = match link.call(&command) {
             Ok(_) => None,
-            Err(error @ ClientError::Reply(_)) => Some(Refusal::of(&command, &error)),
+            Err(error @ ClientError::Reply(_)) => Some(CommandRefusal::of(&command, &error)),
             Err(error) => return Err(error),
         };
         Ok(())
     }
 
     /// Reads the hot slots. Counters are cumulative, so a newly hot slot shows up only in the deltas between polls.
-    fn read_slots(&mut self, link: &mut Link) -> DetailResult<SlotRow> {
+    fn read_slots(&mut self, link: &mut NodeConnection) -> DetailResult<SlotRow> {
         let reply = match link.optional(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"])? {
             Ok(reply) => reply,
             Err(refusal) => return Ok(missing(refusal.reason)),
@@ -131,7 +131,7 @@ impl Inspector {
         Ok(part)
     }
 
-    fn hot_keys(&self, link: &mut Link) -> DetailResult<KeyRow> {
+    fn hot_keys(&self, link: &mut NodeConnection) -> DetailResult<HotKeyRow> {
         let reply = match link.optional(&["HOTKEYS", "GET"])? {
             Ok(reply) => reply,
             Err(refusal) => return Ok(missing(refusal.reason)),
@@ -140,14 +140,14 @@ impl Inspector {
             let reason = self.tracking_refusal.as_ref().map(|refusal| refusal.reason.clone());
             return Ok(missing(reason.unwrap_or_else(|| "no keys have been tracked".into())));
         };
-        let mut rows: BTreeMap<Option<&[u8]>, KeyRow> = BTreeMap::new();
+        let mut rows: BTreeMap<Option<&[u8]>, HotKeyRow> = BTreeMap::new();
         for (key, time) in field(run, "by-cpu-time-us").into_iter().flat_map(pairs) {
             rows.entry(key.bytes()).or_default().cpu_us = count(time);
         }
         for (key, bytes) in field(run, "by-net-bytes").into_iter().flat_map(pairs) {
             rows.entry(key.bytes()).or_default().net_bytes = count(bytes);
         }
-        let rows = rows.into_iter().map(|(key, row)| KeyRow { key: text(key.unwrap_or_default()), ..row });
+        let rows = rows.into_iter().map(|(key, row)| HotKeyRow { key: text(key.unwrap_or_default()), ..row });
         let is_active = field(run, "tracking-active").and_then(count) == Some(1);
         let state = if is_active { "keys are being tracked" } else { "tracking has ended" };
         let refusal = self.tracking_refusal.iter().filter(|refusal| refusal.is_denied);
@@ -199,12 +199,12 @@ fn is_monitoring(client_name: &str) -> bool {
     is_sentinel || client_name == CLIENT_NAME
 }
 
-fn slow_log(link: &mut Link) -> DetailResult<SlowRow> {
+fn slow_log(link: &mut NodeConnection) -> DetailResult<SlowLogRow> {
     let row = |entry: &Value| {
         let [id, unix_s, duration_us, args, client @ ..] = entry.items() else { return None };
         let args: Vec<&[u8]> = args.items().iter().filter_map(Value::bytes).collect();
         let client_text = |at: usize| client.get(at).and_then(Value::bytes).map(text).unwrap_or_default();
-        Some(SlowRow {
+        Some(SlowLogRow {
             node: String::new(),
             id: count(id)?,
             unix_s: count(unix_s)?,

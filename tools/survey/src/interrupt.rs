@@ -9,13 +9,13 @@ use signal_hook::iterator::Signals;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 
-/// Whether the command checks an [`Interrupt`], in which case a signal need not end the process.
+/// Whether the command checks an [`InterruptCounter`], in which case a signal need not end the process.
 static IS_CAUGHT: AtomicBool = AtomicBool::new(false);
 static HAS_SIGNAL: AtomicBool = AtomicBool::new(false);
 
 /// A shared count of the signals received. Blocking functions must poll it and return after the first signal.
 #[derive(Clone, Default)]
-pub struct Interrupt(Arc<ReceivedSignals>);
+pub struct InterruptCounter(Arc<ReceivedSignals>);
 
 #[derive(Default)]
 struct ReceivedSignals {
@@ -23,10 +23,10 @@ struct ReceivedSignals {
     last: AtomicI32,
 }
 
-impl Interrupt {
+impl InterruptCounter {
     /// Installs the signal handlers. From then on, a signal ends the process only during a prompt.
-    pub fn catch_signals() -> Result<Interrupt, Error> {
-        let interrupt = Interrupt::default();
+    pub fn catch_signals() -> Result<InterruptCounter, Error> {
+        let interrupt = InterruptCounter::default();
         let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
         let mut signals = take_over([SIGINT, SIGTERM].into_iter().chain(hangup))?;
         IS_CAUGHT.store(true, Ordering::SeqCst);
@@ -45,7 +45,7 @@ impl Interrupt {
     }
 
     /// Arranges to print the [`interrupt_message`] message if a signal ends the process, even without
-    /// [`Interrupt::catch_signals`].
+    /// [`InterruptCounter::catch_signals`].
     pub fn explain_signals() -> Result<(), Error> {
         let mut signals =
             take_over([SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)))?;

@@ -1,7 +1,7 @@
 //! Discovers and polls the nodes of a deployment: continuously for `balas top` and the dashboard, and once for commands
 //! that check or change it.
 //!
-//! Start at [`Survey::poll`], which takes a [`Request`] and returns an `Overview` of nodes, metrics and problems. This
+//! Start at [`DeploymentSurvey::poll`], which takes a [`DetailSelection`] and returns a `DeploymentOverview` of nodes, metrics and problems. This
 //! crate also defines the tools' shared `Error` type.
 //!
 //! ```text
@@ -53,33 +53,34 @@ mod events;
 mod once;
 pub mod usage;
 
-use client::{Address, Auth, ClientError, Timeouts};
+use client::{Address, ClientError, ConnectConfig, Timeouts};
 use clock::Stopwatch;
 use events::EventDetector;
-use layout::{Discovery, Layout, Member};
-use pool::{Pool, STALLED_MS};
-use probe::{Probe, Query};
+use layout::{DeploymentLayout, DiscoveredNode, DiscoveryState};
+use pool::{QueryPoolHandle, STALLED_MS};
+use probe::{NodeQuery, NodeSampler};
 use shard_numbers::ShardNumbers;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use target::{Failure, Target, Targets};
+use target::{PollFailure, PollTarget, PollTargetsByAddress};
 
 pub use client::topology::SlotRange;
-pub use details::{ClientRow, CommandRow, DetailTable, KeyRow, Request, SlotRow, SlowRow};
+pub use details::{ClientRow, CommandRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
 pub use error::Error;
 pub use in_sync::{InSyncStatus, ReplicationMode, SyncReplicationInfo};
 pub use inspect::KEY_TRACKING_S;
-pub use interrupt::Interrupt;
+pub use interrupt::InterruptCounter;
 pub use layout::by_text;
 pub use layout::sentinel::SentinelGroup;
 pub use link::REPLY_LIMIT;
-pub use logins::Logins;
+pub use logins::DeploymentCredentials;
 pub use machines::is_loopback;
-pub use overview::Verdict;
+pub use overview::CheckVerdict;
 pub use overview::{
-    Event, Kind, Metrics, Migration, Node, Overview, Problem, Role, Severity, Shard, State, Totals,
+    DeploymentEvent, DeploymentKind, DeploymentOverview, HealthProblem, MetricTotals, NodeMetrics,
+    NodeOverview, NodeRole, NodeState, RunningMigration, Severity, ShardOverview,
 };
-pub use probe::Scope;
+pub use probe::PollScope;
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};
 pub use rules::node::NEARLY_FULL;
 
@@ -88,26 +89,26 @@ const TIMEOUT: Option<Duration> = Some(Duration::from_secs(3));
 
 /// Discovers and polls the nodes that are reachable from one address, the *seed*: a master with its replicas, a
 /// cluster, or Sentinels with the servers that they monitor.
-pub struct Survey {
+pub struct DeploymentSurvey {
     seed: Address,
-    scope: Scope,
-    logins: Logins,
+    scope: PollScope,
+    logins: DeploymentCredentials,
     clock: Stopwatch,
-    pool: Pool,
-    targets: Targets,
-    discovery: Discovery,
-    layout: Layout,
+    pool: QueryPoolHandle,
+    targets: PollTargetsByAddress,
+    discovery: DiscoveryState,
+    layout: DeploymentLayout,
     numbers: ShardNumbers,
     events: EventDetector,
 }
 
-impl Survey {
+impl DeploymentSurvey {
     /// Creates a survey that uses the same credentials for all nodes. It does not connect until the first poll.
-    pub fn new(seed: Address, auth: Auth) -> Survey {
-        Survey::with_logins(seed, Logins::same(&auth))
+    pub fn new(seed: Address, auth: ConnectConfig) -> DeploymentSurvey {
+        DeploymentSurvey::with_logins(seed, DeploymentCredentials::same(&auth))
     }
 
-    pub fn with_logins(seed: Address, mut logins: Logins) -> Survey {
+    pub fn with_logins(seed: Address, mut logins: DeploymentCredentials) -> DeploymentSurvey {
         for auth in [&mut logins.servers, &mut logins.sentinels] {
             auth.socket.timeouts = Timeouts { connect: TIMEOUT, io: TIMEOUT };
             auth.socket.reply_limit = Some(REPLY_LIMIT);
@@ -115,19 +116,19 @@ impl Survey {
             // need it: each reply identifies its node, and connections stay open.
             auth.known_nodes = None;
         }
-        Survey::with_scope(seed, logins, Scope::Live)
+        DeploymentSurvey::with_scope(seed, logins, PollScope::Live)
     }
 
-    fn with_scope(seed: Address, logins: Logins, scope: Scope) -> Survey {
-        let mut discovery = Discovery::default();
-        let targets = Targets::new();
-        Survey {
+    fn with_scope(seed: Address, logins: DeploymentCredentials, scope: PollScope) -> DeploymentSurvey {
+        let mut discovery = DiscoveryState::default();
+        let targets = PollTargetsByAddress::new();
+        DeploymentSurvey {
             layout: discovery.update(&seed, scope, &targets, 0),
             seed,
             scope,
             logins,
             clock: Stopwatch::start(),
-            pool: Pool::new(),
+            pool: QueryPoolHandle::new(),
             targets,
             discovery,
             numbers: ShardNumbers::default(),
@@ -137,7 +138,7 @@ impl Survey {
 
     /// Shows the seed's replicas as the seed reports them, without connecting to them. Outside a cluster, any user who
     /// may run PSYNC can announce an arbitrary replica address, which would then receive the survey's credentials.
-    pub fn without_login_at_replicas(mut self) -> Survey {
+    pub fn without_login_at_replicas(mut self) -> DeploymentSurvey {
         self.discovery.distrust_replicas();
         self
     }
@@ -145,27 +146,27 @@ impl Survey {
     /// Sends HOTKEYS START with the next query to each reachable server. This is the only survey command that changes a
     /// node. Tracking stops after [`KEY_TRACKING_S`].
     pub fn start_key_tracking(&mut self) {
-        self.targets.values_mut().for_each(Target::request_key_tracking);
+        self.targets.values_mut().for_each(PollTarget::request_key_tracking);
     }
 
     /// Returns the error from the last query to the seed, if any.
     pub fn seed_error(&self) -> Option<&ClientError> {
         match self.targets.get(&self.seed)?.failure()? {
-            Failure::Error(error) => Some(error),
-            Failure::Late => None,
+            PollFailure::Error(error) => Some(error),
+            PollFailure::Late => None,
         }
     }
 
     /// Queries all nodes, including newly discovered ones. Returns when they have answered or `timeout` has elapsed.
     /// One second is enough to detect an unresponsive node within the same poll.
-    pub fn poll(&mut self, request: &Request, timeout: Duration) -> Overview {
+    pub fn poll(&mut self, request: &DetailSelection, timeout: Duration) -> DeploymentOverview {
         self.ask_all(request, timeout);
         let used: BTreeSet<&Address> = self.layout.members().filter_map(|m| m.target.as_ref()).collect();
         self.targets.retain(|address, _| used.contains(address) || *address == self.seed);
         self.overview(request)
     }
 
-    fn ask_all(&mut self, request: &Request, timeout: Duration) {
+    fn ask_all(&mut self, request: &DetailSelection, timeout: Duration) {
         let deadline_ms = self.clock.elapsed_ms().saturating_add(timeout.as_millis() as u64);
         self.receive(BTreeSet::new(), deadline_ms);
         let mut asked = BTreeSet::new();
@@ -183,7 +184,7 @@ impl Survey {
 
     /// Queries each node that is not yet in `asked`, and adds the node to that set. Returns the nodes to wait for,
     /// which excludes those whose last query failed.
-    fn ask(&mut self, request: &Request, asked: &mut BTreeSet<Address>) -> BTreeSet<Address> {
+    fn ask(&mut self, request: &DetailSelection, asked: &mut BTreeSet<Address>) -> BTreeSet<Address> {
         let members =
             self.layout.members().filter_map(|member| Some((member.target.as_ref()?, Some(member))));
         let view_pause_ms = self.layout.view_pause_ms();
@@ -196,17 +197,17 @@ impl Survey {
             }
             let target = self.targets.entry(address.clone()).or_insert_with(|| {
                 let logins = logins_for(&self.logins, self.scope, *address == self.seed, member);
-                Target::new(Probe::new(address.clone(), logins, self.clock))
+                PollTarget::new(NodeSampler::new(address.clone(), logins, self.clock))
             });
             let Some(probe) = target.probe.take() else { continue };
             let is_chosen = member.is_some_and(|member| member.is_chosen(request));
             let is_answering = target.failure().is_none();
-            let query = Query {
+            let query = NodeQuery {
                 scope: self.scope,
                 request: if is_chosen {
                     request.clone()
                 } else {
-                    Request { p99: request.p99, setup: request.setup, ..Request::default() }
+                    DetailSelection { p99: request.p99, setup: request.setup, ..DetailSelection::default() }
                 },
                 starts_key_tracking: target.take_key_tracking() && is_chosen,
                 view_pause_ms,
@@ -241,7 +242,7 @@ impl Survey {
         self.targets.values_mut().for_each(|target| target.check_lateness(now_ms));
     }
 
-    fn overview(&mut self, request: &Request) -> Overview {
+    fn overview(&mut self, request: &DetailSelection) -> DeploymentOverview {
         let unix_ms = clock::unix_ms();
         self.numbers.assign(&mut self.layout.shards);
         let sentinels = self.layout.sentinel_group.take();
@@ -254,9 +255,14 @@ impl Survey {
 }
 
 /// Returns the logins to try for a node. The seed of a live survey can be a server or a Sentinel.
-fn logins_for(logins: &Logins, scope: Scope, is_seed: bool, member: Option<&Member>) -> Vec<Auth> {
-    let Logins { servers, sentinels } = logins.clone();
-    if is_seed && scope != Scope::Live {
+fn logins_for(
+    logins: &DeploymentCredentials,
+    scope: PollScope,
+    is_seed: bool,
+    member: Option<&DiscoveredNode>,
+) -> Vec<ConnectConfig> {
+    let DeploymentCredentials { servers, sentinels } = logins.clone();
+    if is_seed && scope != PollScope::Live {
         return vec![sentinels];
     }
     if is_seed && servers.command() != sentinels.command() {
@@ -264,5 +270,5 @@ fn logins_for(logins: &Logins, scope: Scope, is_seed: bool, member: Option<&Memb
         let has_own_password = servers.password != sentinels.password;
         return if has_own_password { vec![sentinels, servers] } else { vec![servers, sentinels] };
     }
-    vec![if member.is_some_and(|member| member.role == Role::Sentinel) { sentinels } else { servers }]
+    vec![if member.is_some_and(|member| member.role == NodeRole::Sentinel) { sentinels } else { servers }]
 }

@@ -1,7 +1,7 @@
 //! The connection used to poll one node.
 
 use crate::clock::Stopwatch;
-use client::{Address, Auth, Client, ClientError, Info, ReplyLimit, Value, printable};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, ReplyLimit, Value, printable};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,24 +38,24 @@ impl WaitTimer {
 
 /// An error reply to an optional command.
 #[derive(Clone, Debug)]
-pub struct Refusal {
+pub struct CommandRefusal {
     pub is_denied: bool,
     /// A user-facing explanation that includes the command name.
     pub reason: String,
 }
 
-/// The result of an optional command. The outer error is fatal to the connection; a `Refusal` leaves it usable.
-pub(crate) type OptionalReply<T> = Result<Result<T, Refusal>, ClientError>;
+/// The result of an optional command. The outer error is fatal to the connection; a `CommandRefusal` leaves it usable.
+pub(crate) type OptionalReply<T> = Result<Result<T, CommandRefusal>, ClientError>;
 
-pub struct Link {
+pub struct NodeConnection {
     pub address: Address,
     /// The credentials to try, in order.
-    logins: Vec<Auth>,
+    logins: Vec<ConnectConfig>,
     clock: Stopwatch,
     pub waiting: WaitTimer,
     pub client: Option<Client>,
     /// The commands that were refused, with the time of the next attempt.
-    refusals: HashMap<String, (Refusal, u64)>,
+    refusals: HashMap<String, (CommandRefusal, u64)>,
     /// The last login error, with the time of the next attempt.
     wrong_password: Option<(String, u64)>,
     /// The authenticated username, used to check permissions with ACL DRYRUN. Cleared to disable that check if the node
@@ -69,10 +69,10 @@ pub struct Link {
     pub errors: BTreeMap<String, u64>,
 }
 
-impl Link {
-    pub fn new(address: Address, logins: Vec<Auth>, clock: Stopwatch) -> Link {
+impl NodeConnection {
+    pub fn new(address: Address, logins: Vec<ConnectConfig>, clock: Stopwatch) -> NodeConnection {
         let waiting = WaitTimer(Arc::new(AtomicU64::new(WaitTimer::NOT)));
-        Link {
+        NodeConnection {
             address,
             logins,
             clock,
@@ -118,7 +118,7 @@ impl Link {
         {
             return Err(ClientError::Reply(reply.clone()));
         }
-        let mut log_in = |auth: &Auth| {
+        let mut log_in = |auth: &ConnectConfig| {
             self.user = auth.command().and(auth.user.clone()).and_then(|user| String::from_utf8(user).ok());
             Client::discover(&self.address, auth)
         };
@@ -165,8 +165,8 @@ impl Link {
     }
 
     /// Runs a command and parses its reply as INFO-style `name:value` lines.
-    pub fn info(&mut self, args: &[&str]) -> Result<Info, ClientError> {
-        Ok(Info::parse(&self.call(args)?.text()))
+    pub fn info(&mut self, args: &[&str]) -> Result<InfoReply, ClientError> {
+        Ok(InfoReply::parse(&self.call(args)?.text()))
     }
 
     /// Runs a command that the node may not support or allow. A refusal is cached for a while, so that the command is
@@ -190,18 +190,18 @@ impl Link {
             "LOADING" | "MASTERDOWN" => 0,
             _ => return Err(error),
         };
-        let refusal = Refusal::of(args, &error);
+        let refusal = CommandRefusal::of(args, &error);
         self.refusals.insert(line, (refusal.clone(), now_ms + pause_ms));
         Ok(Err(refusal))
     }
 
-    /// Runs an admin command, caching refusals as [`Link::optional`] does. If possible, first checks with ACL DRYRUN
+    /// Runs an admin command, caching refusals as [`NodeConnection::optional`] does. If possible, first checks with ACL DRYRUN
     /// that the user may run the command, to avoid leaving a denial in ACL LOG.
     pub fn privileged(&mut self, args: &[&str]) -> OptionalReply<Value> {
         if let Some(user) = self.user.clone() {
             match self.optional(&[&["ACL", "DRYRUN", &user], args].concat())? {
                 Ok(verdict) if verdict.text() != "OK" => {
-                    return Ok(Err(Refusal::of(
+                    return Ok(Err(CommandRefusal::of(
                         args,
                         &ClientError::Reply(format!("NOPERM {}", verdict.text())),
                     )));
@@ -214,8 +214,8 @@ impl Link {
     }
 }
 
-impl Refusal {
-    pub fn of(args: &[&str], error: &ClientError) -> Refusal {
+impl CommandRefusal {
+    pub fn of(args: &[&str], error: &ClientError) -> CommandRefusal {
         let is_name = |word: &&str| word.starts_with(|c: char| c.is_ascii_uppercase());
         let name = args.iter().copied().take(2).take_while(is_name).collect::<Vec<_>>().join(" ");
         let is_denied = error.code() == "NOPERM";
@@ -227,7 +227,7 @@ impl Refusal {
         } else {
             format!("{name} failed: {text}")
         };
-        Refusal { is_denied, reason }
+        CommandRefusal { is_denied, reason }
     }
 }
 

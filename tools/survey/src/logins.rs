@@ -1,16 +1,16 @@
 //! How to log in to the nodes of a deployment.
 
-use client::Auth;
+use client::ConnectConfig;
 
 /// The usernames, passwords and certificates for servers and for Sentinels.
 #[derive(Clone)]
-pub struct Logins {
-    pub servers: Auth,
-    pub sentinels: Auth,
+pub struct DeploymentCredentials {
+    pub servers: ConnectConfig,
+    pub sentinels: ConnectConfig,
 }
 
-impl Logins {
-    pub fn same(auth: &Auth) -> Logins {
-        Logins { servers: auth.clone(), sentinels: auth.clone() }
+impl DeploymentCredentials {
+    pub fn same(auth: &ConnectConfig) -> DeploymentCredentials {
+        DeploymentCredentials { servers: auth.clone(), sentinels: auth.clone() }
     }
 }

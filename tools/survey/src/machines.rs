@@ -1,7 +1,7 @@
 //! Analyzes how shards are placed on machines, and plans failovers that spread the masters. Machines are identified by
 //! host.
 
-use client::topology::{Node, View};
+use client::topology::{ClusterNode, TopologyView};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 
@@ -15,24 +15,27 @@ pub fn is_majority(part: usize, masters: usize) -> bool {
 
 /// A master with slots, and its replicas that have not failed.
 pub struct Shard<'a> {
-    pub master: &'a Node,
-    pub replicas: Vec<&'a Node>,
+    pub master: &'a ClusterNode,
+    pub replicas: Vec<&'a ClusterNode>,
 }
 
-pub fn shards(view: &View) -> Vec<Shard<'_>> {
+pub fn shards(view: &TopologyView) -> Vec<Shard<'_>> {
     let masters = view.members().filter(|node| node.slot_count() > 0);
-    let works = |replica: &&Node| !replica.is_suspected() && !replica.is("noaddr");
+    let works = |replica: &&ClusterNode| !replica.is_suspected() && !replica.is("noaddr");
     masters
         .map(|master| Shard { master, replicas: view.replicas_of(&master.id).filter(works).collect() })
         .collect()
 }
 
-fn machine(node: &Node) -> &str {
+fn machine(node: &ClusterNode) -> &str {
     &node.address.host
 }
 
 /// Counts the `masters` on each machine that hosts a node of `shards`.
-pub fn masters_per_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> BTreeMap<&'a str, usize> {
+pub fn masters_per_machine<'a>(
+    shards: &[Shard<'a>],
+    masters: &[&'a ClusterNode],
+) -> BTreeMap<&'a str, usize> {
     let nodes = shards.iter().flat_map(|shard| shard.replicas.iter().copied().chain([shard.master]));
     let mut counts: BTreeMap<&str, usize> = nodes.map(|node| (machine(node), 0)).collect();
     masters.iter().for_each(|master| *counts.entry(machine(master)).or_default() += 1);
@@ -41,8 +44,8 @@ pub fn masters_per_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> BT
 
 /// Chooses a master for each shard so that masters are spread as evenly as possible. A master is replaced only if
 /// necessary, and never by a replica with `cluster-replica-no-failover`.
-pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
-    let mut masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
+pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a ClusterNode> {
+    let mut masters: Vec<&ClusterNode> = shards.iter().map(|shard| shard.master).collect();
     loop {
         let counts = masters_per_machine(shards, &masters);
         let chains = counts.keys().filter_map(|from| rebalancing_chain(shards, &masters, &counts, from));
@@ -55,10 +58,10 @@ pub fn spread<'a>(shards: &[Shard<'a>]) -> Vec<&'a Node> {
 /// least two fewer masters. Each intermediate machine loses one master and gains another.
 fn rebalancing_chain<'a>(
     shards: &[Shard<'a>],
-    masters: &[&'a Node],
+    masters: &[&'a ClusterNode],
     counts: &BTreeMap<&str, usize>,
     from: &str,
-) -> Option<Vec<(usize, &'a Node)>> {
+) -> Option<Vec<(usize, &'a ClusterNode)>> {
     let mut queue = VecDeque::from([(from, Vec::new())]);
     let mut seen = vec![from];
     while let Some((here, chain)) = queue.pop_front() {
@@ -81,16 +84,16 @@ fn rebalancing_chain<'a>(
 
 /// Returns a machine whose failure would leave the cluster without a majority of masters, and the number of masters on
 /// that machine.
-fn critical_machine<'a>(shards: &[Shard<'a>], masters: &[&'a Node]) -> Option<(&'a str, usize)> {
+fn critical_machine<'a>(shards: &[Shard<'a>], masters: &[&'a ClusterNode]) -> Option<(&'a str, usize)> {
     let (host, count) = masters_per_machine(shards, masters).into_iter().max_by_key(|(_, count)| *count)?;
     (!is_majority(masters.len() - count, masters.len())).then_some((host, count))
 }
 
 /// Returns a warning for each way in which a single machine failure could stop the cluster or lose keys. A cluster that
 /// runs entirely on one loopback address gets no warnings, because it is not meant to survive a machine failure.
-pub fn warnings(view: &View) -> Vec<String> {
+pub fn warnings(view: &TopologyView) -> Vec<String> {
     let shards = shards(view);
-    let masters: Vec<&Node> = shards.iter().map(|shard| shard.master).collect();
+    let masters: Vec<&ClusterNode> = shards.iter().map(|shard| shard.master).collect();
     if let [host] = masters_per_machine(&shards, &masters).into_keys().collect::<Vec<_>>()[..] {
         let text = format!("all nodes are on {host}, so none survives the loss of that machine");
         return Vec::from_iter((!is_loopback(host) && view.members().count() > 1).then_some(text));
@@ -117,9 +120,9 @@ pub fn warnings(view: &View) -> Vec<String> {
 
 /// Describes the masters that no replica on another machine could replace. Individual masters without any replica are
 /// reported by `rules::outages` instead.
-fn without_successor(view: &View, shards: &[Shard<'_>]) -> Vec<String> {
+fn without_successor(view: &TopologyView, shards: &[Shard<'_>]) -> Vec<String> {
     let mut warnings = Vec::new();
-    if !shards.is_empty() && view.members().all(Node::is_master) {
+    if !shards.is_empty() && view.members().all(ClusterNode::is_master) {
         warnings.push("no master has a replica, so losing a machine loses its keys".to_owned());
     }
     for Shard { master, replicas } in shards {
@@ -160,7 +163,7 @@ mod tests {
     use client::Address;
 
     /// Each word is a shard, and each letter the machine of one of its nodes. The master comes first.
-    fn view(layout: &str) -> View {
+    fn view(layout: &str) -> TopologyView {
         let mut lines = Vec::new();
         for (shard, hosts) in layout.split(' ').enumerate() {
             for (at, host) in hosts.chars().enumerate() {
@@ -175,7 +178,7 @@ mod tests {
                 ));
             }
         }
-        View::parse(&lines.join("\n"), &Address::local(1)).unwrap()
+        TopologyView::parse(&lines.join("\n"), &Address::local(1)).unwrap()
     }
 
     /// Returns the numbers of masters on the machines afterwards, and the number of failovers.

@@ -1,12 +1,12 @@
 //! Merges the optional details collected from all nodes.
 
-use super::details::{CommandRow, DetailTable, Request};
+use super::details::{CommandRow, DetailSelection, DetailTable};
 use super::inspect::{NodeDetails, ROWS_MAX, heat};
-use super::layout::{Layout, by_text};
-use super::overview::{Kind, Overview};
-use super::probe::Sample;
-use super::rates::{CommandRates, CommandUse, MONITORING_COMMANDS};
-use super::target::Targets;
+use super::layout::{DeploymentLayout, by_text};
+use super::overview::{DeploymentKind, DeploymentOverview};
+use super::probe::NodeSample;
+use super::rates::{CommandRates, CommandUsageStats, MONITORING_COMMANDS};
+use super::target::PollTargetsByAddress;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -15,9 +15,14 @@ use std::collections::BTreeMap;
 const PENDING: &str = "waiting for the reply";
 
 /// The nodes whose details were requested: each node's address and, if it is responding, its latest sample.
-type NodeSamples<'a> = [(String, Option<&'a Sample>)];
+type NodeSamples<'a> = [(String, Option<&'a NodeSample>)];
 
-pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &Layout, targets: &Targets) {
+pub(crate) fn add_details(
+    overview: &mut DeploymentOverview,
+    request: &DetailSelection,
+    layout: &DeploymentLayout,
+    targets: &PollTargetsByAddress,
+) {
     let chosen = layout.members().filter(|member| member.is_chosen(request));
     let sources: Vec<_> = chosen.map(|member| (member.address.to_string(), member.sample(targets))).collect();
     overview.commands = request.commands.then(|| commands(&sources));
@@ -37,7 +42,7 @@ pub(crate) fn add_details(overview: &mut Overview, request: &Request, layout: &L
     overview.hot_slots = request.hot_slots.then(|| {
         let mut part = join(&sources, |parts| &parts.hot_slots, |row| &mut row.node);
         part.keep_first(|row| Reverse(heat(row)));
-        if layout.kind != Kind::Cluster {
+        if layout.kind != DeploymentKind::Cluster {
             part.notes = vec!["only a cluster has slots".to_owned()];
         }
         part
@@ -88,7 +93,7 @@ fn join<Row: Clone>(
 
 fn commands(sources: &NodeSamples) -> DetailTable<CommandRow> {
     let mut notes = Vec::new();
-    let mut sums: BTreeMap<&str, CommandUse> = BTreeMap::new();
+    let mut sums: BTreeMap<&str, CommandUsageStats> = BTreeMap::new();
     for (address, sample) in sources {
         let Some(sample) = sample else { continue };
         match &sample.commands {
@@ -99,7 +104,7 @@ fn commands(sources: &NodeSamples) -> DetailTable<CommandRow> {
             None => notes.push((PENDING, address)),
         }
     }
-    let row = |(name, CommandUse { calls, recent }): (&str, CommandUse)| {
+    let row = |(name, CommandUsageStats { calls, recent }): (&str, CommandUsageStats)| {
         let recent = recent.as_ref();
         CommandRow {
             name: name.to_owned(),
@@ -118,7 +123,7 @@ fn commands(sources: &NodeSamples) -> DetailTable<CommandRow> {
     part
 }
 
-fn add(sum: &mut CommandUse, usage: &CommandUse) {
+fn add(sum: &mut CommandUsageStats, usage: &CommandUsageStats) {
     sum.calls = sum.calls.saturating_add(usage.calls);
     if let Some(rates) = &usage.recent {
         let sum = sum.recent.get_or_insert_with(CommandRates::default);

@@ -1,7 +1,7 @@
 //! Parses the status that nodes report for their atomic slot migrations.
 
 use client::topology::SlotRange;
-use client::{Info, Value, attribute, printable};
+use client::{InfoReply, Value, attribute, printable};
 
 /// The migration state in which the source has given up the slots but the target has not taken them yet, so neither
 /// node serves them.
@@ -25,10 +25,10 @@ pub struct MigrationStatus {
 
 impl MigrationStatus {
     pub fn parse_all(reply: &Value) -> Vec<MigrationStatus> {
-        reply.items().iter().map(|entry| MigrationStatus::parse(&Info::from_pairs(entry))).collect()
+        reply.items().iter().map(|entry| MigrationStatus::parse(&InfoReply::from_pairs(entry))).collect()
     }
 
-    fn parse(fields: &Info) -> MigrationStatus {
+    fn parse(fields: &InfoReply) -> MigrationStatus {
         let text = |name| printable(fields.text(name).trim());
         let is_export = fields.text("operation") == "EXPORT";
         MigrationStatus {
@@ -58,7 +58,7 @@ impl MigrationStatus {
 
 /// A `slot_migrationN` line from INFO. Only Balas reports these lines, one per running migration.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Progress {
+pub struct MigrationProgress {
     pub name: String,
     pub is_export: bool,
     pub peer: String,
@@ -72,15 +72,15 @@ pub struct Progress {
     pub elapsed_ms: u64,
 }
 
-impl Progress {
-    pub fn parse_all(info: &Info) -> Vec<Progress> {
-        info.numbered("slot_migration").map(|(_, line)| Progress::parse(line)).collect()
+impl MigrationProgress {
+    pub fn parse_all(info: &InfoReply) -> Vec<MigrationProgress> {
+        info.numbered("slot_migration").map(|(_, line)| MigrationProgress::parse(line)).collect()
     }
 
-    fn parse(line: &str) -> Progress {
+    fn parse(line: &str) -> MigrationProgress {
         let text = |name| printable(attribute(line, ',', name).unwrap_or_default());
         let number = |name| text(name).parse::<u64>().unwrap_or(0);
-        Progress {
+        MigrationProgress {
             name: text("name"),
             is_export: text("operation") == "export",
             peer: text("peer"),

@@ -1,10 +1,10 @@
 //! Merges the source's and target's reports on each running atomic migration.
 
-use super::layout::{Layout, listed};
-use super::overview::Migration;
-use super::probe::Sample;
-use super::target::Targets;
-use crate::migration::{GRANTED, Progress};
+use super::layout::{DeploymentLayout, listed};
+use super::overview::RunningMigration;
+use super::probe::NodeSample;
+use super::target::PollTargetsByAddress;
+use crate::migration::{GRANTED, MigrationProgress};
 use crate::table::plural;
 use std::collections::BTreeMap;
 
@@ -12,24 +12,24 @@ use std::collections::BTreeMap;
 const HAND_OVER_S_MAX: u64 = 3;
 
 /// Returns the running migrations, sorted by source and then by target.
-pub(crate) fn running(layout: &Layout, targets: &Targets) -> Vec<Migration> {
+pub(crate) fn running(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> Vec<RunningMigration> {
     let address =
         |id: &str| layout.view.view.by_id(id).map_or(id.to_owned(), |node| node.address.to_string());
     let masters = layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
-    let mut by_name: BTreeMap<String, Migration> = BTreeMap::new();
+    let mut by_name: BTreeMap<String, RunningMigration> = BTreeMap::new();
     for (member, sample) in masters.filter(|(_, sample)| sample.info.is_master()) {
         add_reports(&mut by_name, &member.address.to_string(), sample, address);
     }
-    let mut migrations: Vec<Migration> = by_name.into_values().collect();
+    let mut migrations: Vec<RunningMigration> = by_name.into_values().collect();
     migrations.sort_by(|a, b| (&a.source, &a.target).cmp(&(&b.source, &b.target)));
     migrations
 }
 
 /// Adds the reports from the node at `own`. The source's report takes precedence over the target's.
 fn add_reports(
-    by_name: &mut BTreeMap<String, Migration>,
+    by_name: &mut BTreeMap<String, RunningMigration>,
     own: &str,
-    sample: &Sample,
+    sample: &NodeSample,
     address: impl Fn(&str) -> String,
 ) {
     let mut add = |name: &str, is_export: bool, peer: &str, state: &str, slots: usize| {
@@ -42,7 +42,7 @@ fn add_reports(
             migration.slots = slots;
         }
     };
-    let lines = Progress::parse_all(&sample.info);
+    let lines = MigrationProgress::parse_all(&sample.info);
     for entry in &sample.migrations {
         add(&entry.name, entry.is_export, &entry.peer, &entry.state, entry.slot_count());
     }
@@ -66,14 +66,14 @@ fn add_reports(
 }
 
 /// Returns a message for each migration that is stuck in the handover, leaving its slots unserved.
-pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<String> {
+pub(crate) fn problems(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> Vec<String> {
     let silent = layout.members().filter(|member| member.sample(targets).is_none());
     let silent: Vec<String> = silent.map(|member| member.address.to_string()).collect();
     running(layout, targets).iter().filter_map(|migration| problem(migration, &silent)).collect()
 }
 
-fn problem(migration: &Migration, silent: &[String]) -> Option<String> {
-    let Migration { source, target, slots, .. } = migration;
+fn problem(migration: &RunningMigration, silent: &[String]) -> Option<String> {
+    let RunningMigration { source, target, slots, .. } = migration;
     let waited_s = migration.hand_over_s.filter(|&seconds| seconds > HAND_OVER_S_MAX)?;
     let awaited = match [target, source].into_iter().find(|node| silent.contains(node)) {
         Some(node) => format!(": no answer from {node}"),
@@ -90,9 +90,9 @@ fn problem(migration: &Migration, silent: &[String]) -> Option<String> {
 mod tests {
     use super::*;
     use crate::migration::MigrationStatus;
-    use client::Info;
+    use client::InfoReply;
 
-    fn join(samples: &[(&str, Sample)]) -> Migration {
+    fn join(samples: &[(&str, NodeSample)]) -> RunningMigration {
         let mut by_name = BTreeMap::new();
         samples.iter().for_each(|(own, sample)| add_reports(&mut by_name, own, sample, str::to_uppercase));
         assert_eq!(by_name.len(), 1);
@@ -101,11 +101,11 @@ mod tests {
 
     #[test]
     fn the_figures_are_those_of_the_source() {
-        let sample = |line: &str| Sample {
-            info: Info::parse(&format!(
+        let sample = |line: &str| NodeSample {
+            info: InfoReply::parse(&format!(
                 "slot_migrations_running:1\nslot_migration0:name=n,slots=9,elapsed_ms=500,{line}"
             )),
-            ..Sample::default()
+            ..NodeSample::default()
         };
         let source =
             || ("A", sample("operation=export,peer=b,state=snapshotting,keys=30,keys_total=40,bytes=700"));
@@ -134,10 +134,10 @@ mod tests {
                 updated_unix_s: Some(100 - seconds),
                 ..MigrationStatus::default()
             };
-            let sample = Sample {
-                info: Info::parse("server_time_usec:100000000"),
+            let sample = NodeSample {
+                info: InfoReply::parse("server_time_usec:100000000"),
                 migrations: vec![entry],
-                ..Sample::default()
+                ..NodeSample::default()
             };
             problem(&join(&[("A", sample)]), &["C".into(), "B".into()])
         };

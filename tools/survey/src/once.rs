@@ -1,28 +1,32 @@
 //! One-shot polling: queries each node once, with the user's timeouts, and waits for all replies.
 
 use super::layout::sentinel::{SentinelGroup, no_sentinel};
-use super::probe::{Sample, Scope};
+use super::probe::{NodeSample, PollScope};
 use super::rates::{INTERVAL_MIN_MS, error_counts};
-use super::target::{Target, answer};
+use super::target::{PollTarget, answer};
 use super::{
-    Discovery, Layout, Logins, Migration, Overview, Problem, Request, Severity, Survey, Verdict, health,
-    migrations,
+    CheckVerdict, DeploymentCredentials, DeploymentLayout, DeploymentOverview, DeploymentSurvey,
+    DetailSelection, DiscoveryState, HealthProblem, RunningMigration, Severity, health, migrations,
 };
 use crate::clock::pause;
 use crate::error::Error;
-use crate::interrupt::Interrupt;
-use client::topology::{Node, View};
-use client::{Address, Auth, Client, Info};
+use crate::interrupt::InterruptCounter;
+use client::topology::{ClusterNode, TopologyView};
+use client::{Address, Client, ConnectConfig, InfoReply};
 use std::time::Duration;
 
 /// The overall deadline, for nodes that keep sending data and so never hit a read timeout.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-impl Survey {
+impl DeploymentSurvey {
     /// Polls all nodes in `scope` once. Fails if the seed does not reply.
-    fn take(seed: &Address, logins: Logins, scope: Scope) -> Result<Survey, Error> {
-        let mut survey = Survey::with_scope(seed.clone(), logins, scope);
-        survey.ask_all(&Request::default(), TIMEOUT);
+    fn take(
+        seed: &Address,
+        logins: DeploymentCredentials,
+        scope: PollScope,
+    ) -> Result<DeploymentSurvey, Error> {
+        let mut survey = DeploymentSurvey::with_scope(seed.clone(), logins, scope);
+        survey.ask_all(&DetailSelection::default(), TIMEOUT);
         answer(&survey.targets, seed)?;
         Ok(survey)
     }
@@ -30,22 +34,22 @@ impl Survey {
     /// Whether any node has ever returned an error, rejected a connection or evicted a key. If so, a second poll is
     /// needed to tell whether this is still happening.
     pub fn needs_rates(&self) -> bool {
-        let has_counted = |info: &Info| {
+        let has_counted = |info: &InfoReply| {
             error_counts(info).next().is_some()
                 || ["evicted_keys", "rejected_connections"]
                     .into_iter()
                     .any(|name| info.number(name) > Some(0))
         };
-        self.targets.values().filter_map(Target::current).any(|sample| has_counted(&sample.info))
+        self.targets.values().filter_map(PollTarget::current).any(|sample| has_counted(&sample.info))
     }
 
     /// Polls again after a short delay, so that rates can be computed. Does not wait for nodes that failed to answer
     /// the first poll.
-    pub fn again(mut self) -> Result<Survey, Error> {
-        pause(INTERVAL_MIN_MS, &Interrupt::default())?;
-        self.targets.values_mut().for_each(Target::forget_answer);
-        (self.discovery, self.layout) = (Discovery::default(), Layout::default());
-        self.ask_all(&Request::default(), TIMEOUT);
+    pub fn again(mut self) -> Result<DeploymentSurvey, Error> {
+        pause(INTERVAL_MIN_MS, &InterruptCounter::default())?;
+        self.targets.values_mut().for_each(PollTarget::forget_answer);
+        (self.discovery, self.layout) = (DiscoveryState::default(), DeploymentLayout::default());
+        self.ask_all(&DetailSelection::default(), TIMEOUT);
         answer(&self.targets, &self.seed)?;
         Ok(self)
     }
@@ -54,60 +58,74 @@ impl Survey {
     /// error and eviction rates. Also returns any configuration problems.
     pub fn of_sentinels_with_rates(
         seed: &Address,
-        logins: &Logins,
-    ) -> Result<(SentinelGroup, Vec<Problem>), Error> {
-        let first = Survey::take(seed, logins.clone(), Scope::Sentinels)?;
+        logins: &DeploymentCredentials,
+    ) -> Result<(SentinelGroup, Vec<HealthProblem>), Error> {
+        let first = DeploymentSurvey::take(seed, logins.clone(), PollScope::Sentinels)?;
         let survey = if first.needs_rates() { first.again()? } else { first };
         let warnings = super::rules::setup::problems(&survey.layout, &survey.targets);
         Ok((survey.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))?, warnings))
     }
 
     /// Polls a Sentinel group. Requires: `scope` is `Sentinels` or `FirstSentinel`.
-    pub fn of_sentinels(seed: &Address, logins: &Logins, scope: Scope) -> Result<SentinelGroup, Error> {
-        Survey::take(seed, logins.clone(), scope)?.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))
+    pub fn of_sentinels(
+        seed: &Address,
+        logins: &DeploymentCredentials,
+        scope: PollScope,
+    ) -> Result<SentinelGroup, Error> {
+        DeploymentSurvey::take(seed, logins.clone(), scope)?
+            .layout
+            .sentinel_group
+            .ok_or_else(|| no_sentinel(seed))
     }
 
     /// Surveys any kind of deployment. Also returns a problem if the node list may be incomplete.
-    pub fn of_any(seed: &Address, logins: &Logins) -> Result<(Overview, Option<Problem>), Error> {
-        let mut survey = Survey::take(seed, logins.clone(), Scope::Live)?;
-        Ok((survey.overview(&Request::default()), survey.layout.doubt))
+    pub fn of_any(
+        seed: &Address,
+        logins: &DeploymentCredentials,
+    ) -> Result<(DeploymentOverview, Option<HealthProblem>), Error> {
+        let mut survey = DeploymentSurvey::take(seed, logins.clone(), PollScope::Live)?;
+        Ok((survey.overview(&DetailSelection::default()), survey.layout.doubt))
     }
 
     /// Polls a standalone server, twice if necessary to measure its error and eviction rates.
-    pub fn of_server(address: &Address, auth: &Auth) -> Result<Survey, Error> {
-        let survey = Survey::take(address, Logins::same(auth), Scope::Live)?;
+    pub fn of_server(address: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
+        let survey = DeploymentSurvey::take(address, DeploymentCredentials::same(auth), PollScope::Live)?;
         if survey.needs_rates() { survey.again() } else { Ok(survey) }
     }
 
     /// Polls a cluster. Requires: `scope` is `Cluster` or `Slots`.
-    pub fn of_cluster(seed: &Address, auth: &Auth, scope: Scope) -> Result<Survey, Error> {
-        let survey = Survey::take(seed, Logins::same(auth), scope)?;
+    pub fn of_cluster(
+        seed: &Address,
+        auth: &ConnectConfig,
+        scope: PollScope,
+    ) -> Result<DeploymentSurvey, Error> {
+        let survey = DeploymentSurvey::take(seed, DeploymentCredentials::same(auth), scope)?;
         survey.view_at(seed)?;
         Ok(survey)
     }
 
     /// Returns the seed node's CLUSTER NODES view.
-    pub fn view(&self) -> &View {
+    pub fn view(&self) -> &TopologyView {
         &self.layout.view.view
     }
 
     /// Returns the CLUSTER NODES view of the node at `address`.
-    pub fn view_at(&self, address: &Address) -> Result<&View, Error> {
+    pub fn view_at(&self, address: &Address) -> Result<&TopologyView, Error> {
         let view = answer(&self.targets, address)?.view.as_ref();
         view.map(|own| &own.view).ok_or_else(|| Error::invalid_view(address))
     }
 
     /// Returns a cluster node's replies, or an error if they are incomplete.
-    pub fn sample(&self, node: &Node) -> Result<&Sample, Error> {
+    pub fn sample(&self, node: &ClusterNode) -> Result<&NodeSample, Error> {
         self.view_at(&node.address)?;
-        let sample: &Sample = answer(&self.targets, &node.address)?;
+        let sample: &NodeSample = answer(&self.targets, &node.address)?;
         sample.error.clone().map_or(Ok(sample), |error| Err(error.at(&node.address).into()))
     }
 
     /// Returns the problems of a cluster or a standalone server, the most severe first.
     ///
     /// Requires: the scope is `Cluster` or `Live`.
-    pub fn problems(&self) -> Vec<Problem> {
+    pub fn problems(&self) -> Vec<HealthProblem> {
         if let Some(problem) = super::rules::outsider::problem(self) {
             return vec![problem];
         }
@@ -116,26 +134,27 @@ impl Survey {
         let answering = self.view().members().filter(|node| answer(&self.targets, &node.address).is_ok());
         let incomplete = answering.filter_map(|node| self.sample(node).err());
         problems.extend(
-            incomplete.map(|error| Severity::Warning.problem(error.to_string()).with(Verdict::Unsettled)),
+            incomplete
+                .map(|error| Severity::Warning.problem(error.to_string()).with(CheckVerdict::Unsettled)),
         );
         problems
     }
 
-    pub fn migrations(&self) -> Vec<Migration> {
+    pub fn migrations(&self) -> Vec<RunningMigration> {
         migrations::running(&self.layout, &self.targets)
     }
 
-    pub fn info(&self, node: &Node) -> Option<&Info> {
+    pub fn info(&self, node: &ClusterNode) -> Option<&InfoReply> {
         Some(&self.sample(node).ok()?.info)
     }
 
-    pub fn info_at(&self, address: &Address) -> Result<&Info, Error> {
+    pub fn info_at(&self, address: &Address) -> Result<&InfoReply, Error> {
         Ok(&answer(&self.targets, address)?.info)
     }
 
     /// Takes the connection to `address` and its CLUSTER NODES view. Returns `None` if the address was not queried or
     /// the connection is closed.
-    pub fn take_connection(&mut self, address: &Address) -> Result<Option<(Client, View)>, Error> {
+    pub fn take_connection(&mut self, address: &Address) -> Result<Option<(Client, TopologyView)>, Error> {
         if !self.targets.contains_key(address) {
             return Ok(None);
         }

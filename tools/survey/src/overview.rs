@@ -1,7 +1,7 @@
-//! The result of one poll by a `Survey`, which discovers and queries a deployment's nodes. Strings from nodes have no
+//! The result of one poll by a `DeploymentSurvey`, which discovers and queries a deployment's nodes. Strings from nodes have no
 //! control characters, but are not escaped for HTML.
 
-use super::details::{ClientRow, CommandRow, DetailTable, KeyRow, SlotRow, SlowRow};
+use super::details::{ClientRow, CommandRow, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
 use super::in_sync::SyncReplicationInfo;
 use client::Address;
 use client::topology::SlotRange;
@@ -10,53 +10,54 @@ use std::collections::BTreeMap;
 
 /// A snapshot of a deployment's state.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct Overview {
-    pub kind: Kind,
+pub struct DeploymentOverview {
+    pub kind: DeploymentKind,
     pub unix_ms: u64,
     /// The shards, sorted by first slot or by name.
-    pub shards: Vec<Shard>,
-    pub sentinels: Vec<Node>,
+    pub shards: Vec<ShardOverview>,
+    pub sentinels: Vec<NodeOverview>,
     /// The problems found, most severe first.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<HealthProblem>,
     /// The changes that this survey has observed, plus earlier ones reported by the nodes, newest first.
-    pub events: Vec<Event>,
-    pub migrations: Vec<Migration>,
-    pub totals: Totals,
+    pub events: Vec<DeploymentEvent>,
+    pub migrations: Vec<RunningMigration>,
+    pub totals: MetricTotals,
     /// Command statistics, most frequent first. This and the following fields are set only if the
-    /// [`Request`](super::Request) asks for them.
+    /// [`DetailSelection`](super::DetailSelection) asks for them.
     pub commands: Option<DetailTable<CommandRow>>,
     /// Clients, sorted by memory usage in descending order.
     pub clients: Option<DetailTable<ClientRow>>,
     /// Slow log entries, newest first.
-    pub slow_log: Option<DetailTable<SlowRow>>,
+    pub slow_log: Option<DetailTable<SlowLogRow>>,
     /// Slots, sorted by CPU time (or else key count) in descending order.
     pub hot_slots: Option<DetailTable<SlotRow>>,
     /// Keys, sorted by CPU time in descending order.
-    pub hot_keys: Option<DetailTable<KeyRow>>,
+    pub hot_keys: Option<DetailTable<HotKeyRow>>,
 }
 
-impl Overview {
+impl DeploymentOverview {
     /// Returns the masters and replicas.
-    pub fn servers(&self) -> impl Iterator<Item = &Node> {
+    pub fn servers(&self) -> impl Iterator<Item = &NodeOverview> {
         self.shards.iter().flat_map(|shard| &shard.nodes)
     }
 
     /// Returns the severity of the worst problem that affects any of `nodes`, ignoring `Severity::Note`.
-    pub fn worst_problem(&self, nodes: &[Node]) -> Option<Severity> {
-        let concerns = |problem: &&Problem| nodes.iter().any(|node| problem.nodes.contains(&node.address));
+    pub fn worst_problem(&self, nodes: &[NodeOverview]) -> Option<Severity> {
+        let concerns =
+            |problem: &&HealthProblem| nodes.iter().any(|node| problem.nodes.contains(&node.address));
         let severities = self.problems.iter().filter(concerns).map(|problem| problem.severity);
         severities.filter(|severity| *severity != Severity::Note).min()
     }
 
     /// Returns the masters and replicas, and then the Sentinels.
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeOverview> {
         self.servers().chain(&self.sentinels)
     }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum DeploymentKind {
     /// The seed (the node where discovery starts) has never answered. The overview has one shard, containing only that
     /// node.
     #[default]
@@ -68,7 +69,7 @@ pub enum Kind {
 
 /// A master with its replicas.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct Shard<N = Node> {
+pub struct ShardOverview<N = NodeOverview> {
     /// The shard's number, starting at 1. It is stable across failovers and migrations.
     pub number: usize,
     /// The name under which Sentinels monitor the master.
@@ -79,14 +80,14 @@ pub struct Shard<N = Node> {
     pub nodes: Vec<N>,
 }
 
-impl Shard {
+impl ShardOverview {
     pub fn slot_count(&self) -> usize {
         self.slots.iter().map(|range| range.len()).sum()
     }
 }
 
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct Node {
+pub struct NodeOverview {
     /// The node ID in cluster mode, or the address otherwise.
     pub id: String,
     /// `HOST:PORT`
@@ -95,8 +96,8 @@ pub struct Node {
     /// the seed, which may be unreachable at its announced address.
     #[serde(skip)]
     pub target: Option<Address>,
-    pub role: Role,
-    pub state: State,
+    pub role: NodeRole,
+    pub state: NodeState,
     /// Why the state is not `Up`, or why there are no metrics.
     pub reason: Option<String>,
     /// Whether the node has never answered the survey even though its cluster considers it healthy, for example because
@@ -107,14 +108,14 @@ pub struct Node {
     /// The node's dashboard URL, if it has an HTTP port.
     pub dashboard: Option<String>,
     #[serde(rename = "figures")]
-    pub metrics: Metrics,
+    pub metrics: NodeMetrics,
     /// The synchronous replication state, or `None` if neither the node nor its shard is known to be synchronous.
     pub in_sync: Option<SyncReplicationInfo>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Role {
+pub enum NodeRole {
     #[default]
     Master,
     Replica,
@@ -123,7 +124,7 @@ pub enum Role {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum State {
+pub enum NodeState {
     Up,
     /// The node was just discovered, and its first reply is pending but not yet overdue.
     #[default]
@@ -146,25 +147,25 @@ pub enum State {
     Failed,
 }
 
-impl State {
+impl NodeState {
     /// Whether the node does not answer, or is regarded as failed.
     pub fn is_silent(self) -> bool {
-        matches!(self, State::NoAnswer | State::Down | State::Failed)
+        matches!(self, NodeState::NoAnswer | NodeState::Down | NodeState::Failed)
     }
 
     /// Returns the state in one or two words.
     pub fn name(self) -> &'static str {
         match self {
-            State::Up => "up",
-            State::Connecting => "asking",
-            State::Syncing => "syncing",
-            State::Loading => "loading",
-            State::NoLink => "no link",
-            State::Busy => "busy",
-            State::Refused => "refused",
-            State::NoAnswer => "silent",
-            State::Down => "down",
-            State::Failed => "failed",
+            NodeState::Up => "up",
+            NodeState::Connecting => "asking",
+            NodeState::Syncing => "syncing",
+            NodeState::Loading => "loading",
+            NodeState::NoLink => "no link",
+            NodeState::Busy => "busy",
+            NodeState::Refused => "refused",
+            NodeState::NoAnswer => "silent",
+            NodeState::Down => "down",
+            NodeState::Failed => "failed",
         }
     }
 }
@@ -172,7 +173,7 @@ impl State {
 /// A node's metrics. Unknown values are `None`, for example while the node is unreachable. Rates, the hit rate and p99
 /// cover the interval between the last two replies.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
-pub struct Metrics {
+pub struct NodeMetrics {
     pub uptime_s: Option<u64>,
     pub memory_bytes: Option<u64>,
     /// The memory limit, or `None` if there is no limit.
@@ -212,7 +213,7 @@ pub struct Metrics {
     pub p99_us: Option<u64>,
 }
 
-impl Metrics {
+impl NodeMetrics {
     /// Returns the fraction of `maxmemory` in use.
     pub fn memory_share(&self) -> Option<f64> {
         Some(self.memory_bytes? as f64 / self.maxmemory_bytes? as f64)
@@ -221,7 +222,7 @@ impl Metrics {
 
 /// Metrics aggregated over the responding nodes. Keys and memory are counted on masters only.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
-pub struct Totals {
+pub struct MetricTotals {
     /// Whether any master's metrics are missing.
     pub is_partial: bool,
     pub keys: u64,
@@ -247,7 +248,7 @@ pub struct Totals {
     pub lag_bytes: Option<u64>,
 }
 
-impl Totals {
+impl MetricTotals {
     /// Returns the command rate without replicas, so that each write counts once.
     pub fn master_ops_per_s(&self) -> f64 {
         (self.ops_per_s - self.replica_ops_per_s.unwrap_or(0.0)).max(0.0)
@@ -256,18 +257,18 @@ impl Totals {
 
 /// A problem in the deployment: one cause and its effects.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Problem {
+pub struct HealthProblem {
     pub severity: Severity,
     pub text: String,
     /// The addresses of all affected nodes. `text` may list only some of them.
     pub nodes: Vec<String>,
     #[serde(skip)]
-    pub verdict: Verdict,
+    pub verdict: CheckVerdict,
 }
 
 /// What a problem means for `balas cluster check`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Verdict {
+pub enum CheckVerdict {
     /// The check fails because nodes are missing or disagree. Commands that start nodes wait for such problems to
     /// clear.
     Unsettled,
@@ -277,24 +278,24 @@ pub enum Verdict {
 }
 
 impl Severity {
-    pub fn problem(self, text: String) -> Problem {
-        let verdict = if self == Severity::Critical { Verdict::Fails } else { Verdict::Passes };
-        Problem { severity: self, text, nodes: Vec::new(), verdict }
+    pub fn problem(self, text: String) -> HealthProblem {
+        let verdict = if self == Severity::Critical { CheckVerdict::Fails } else { CheckVerdict::Passes };
+        HealthProblem { severity: self, text, nodes: Vec::new(), verdict }
     }
 }
 
-impl Problem {
-    pub(super) fn on(self, nodes: Vec<String>) -> Problem {
-        Problem { nodes, ..self }
+impl HealthProblem {
+    pub(super) fn on(self, nodes: Vec<String>) -> HealthProblem {
+        HealthProblem { nodes, ..self }
     }
 
-    pub(super) fn with(self, verdict: Verdict) -> Problem {
-        Problem { verdict, ..self }
+    pub(super) fn with(self, verdict: CheckVerdict) -> HealthProblem {
+        HealthProblem { verdict, ..self }
     }
 
     /// Whether clients are affected by missing nodes or slots.
     pub(super) fn is_outage(&self) -> bool {
-        self.severity == Severity::Critical && self.verdict == Verdict::Unsettled
+        self.severity == Severity::Critical && self.verdict == CheckVerdict::Unsettled
     }
 
     /// Splits the text into words without trailing punctuation, for matching addresses.
@@ -324,7 +325,7 @@ pub enum Severity {
 
 /// A running atomic migration. Only Balas reports keys and bytes. Rates are averages since the migration began.
 #[derive(Clone, Default, PartialEq, Debug, Serialize)]
-pub struct Migration {
+pub struct RunningMigration {
     /// `HOST:PORT`
     pub source: String,
     pub target: String,
@@ -339,7 +340,7 @@ pub struct Migration {
     pub hand_over_s: Option<u64>,
 }
 
-impl Migration {
+impl RunningMigration {
     /// Returns the fraction of keys sent so far, from 0 to 1.
     pub fn done(&self) -> Option<f64> {
         Some((self.keys? as f64 / self.keys_total? as f64).min(1.0))
@@ -348,7 +349,7 @@ impl Migration {
 
 /// A change, such as a failover or a restart.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Event {
+pub struct DeploymentEvent {
     pub unix_ms: u64,
     pub text: String,
 }

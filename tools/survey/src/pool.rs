@@ -1,11 +1,11 @@
-//! The thread pool on which each `Survey` (a poller for one deployment) queries its nodes.
+//! The thread pool on which each `DeploymentSurvey` (a poller for one deployment) queries its nodes.
 //!
 //! All surveys in a process share the threads, so the thread limit holds for any number of dashboard users.
 //!
 //! The threads never exit. The dashboard runs inside the server, whose allocator keeps a counter for every thread that
 //! has ever run, so repeatedly spawning threads would leak counters.
 
-use super::probe::{Probe, Query, Sample};
+use super::probe::{NodeQuery, NodeSample, NodeSampler};
 use crate::clock::Stopwatch;
 use client::ClientError;
 use std::collections::VecDeque;
@@ -20,37 +20,38 @@ const THREADS_MAX: usize = 128;
 /// A query is considered stalled after running for this long.
 pub(crate) const STALLED_MS: u64 = 50;
 
-pub(crate) type FinishedQuery = (Box<Probe>, Result<Sample, ClientError>);
+pub(crate) type FinishedQuery = (Box<NodeSampler>, Result<NodeSample, ClientError>);
 
-struct Job {
-    probe: Box<Probe>,
-    query: Query,
+struct QueryJob {
+    probe: Box<NodeSampler>,
+    query: NodeQuery,
     sender: Arc<Sender<FinishedQuery>>,
 }
 
-struct Shared {
-    jobs: VecDeque<Job>,
+struct SharedJobQueue {
+    jobs: VecDeque<QueryJob>,
     /// When each thread started its current job, or `None` if it is idle.
     threads: Vec<Option<Stopwatch>>,
 }
 
-static SHARED: Mutex<Shared> = Mutex::new(Shared { jobs: VecDeque::new(), threads: Vec::new() });
+static SHARED: Mutex<SharedJobQueue> =
+    Mutex::new(SharedJobQueue { jobs: VecDeque::new(), threads: Vec::new() });
 static HAS_JOBS: Condvar = Condvar::new();
 
 /// One survey's handle to the shared thread pool.
-pub(crate) struct Pool {
+pub(crate) struct QueryPoolHandle {
     sender: Arc<Sender<FinishedQuery>>,
     receiver: Receiver<FinishedQuery>,
 }
 
-impl Pool {
-    pub(crate) fn new() -> Pool {
+impl QueryPoolHandle {
+    pub(crate) fn new() -> QueryPoolHandle {
         let (sender, receiver) = mpsc::channel();
-        Pool { sender: Arc::new(sender), receiver }
+        QueryPoolHandle { sender: Arc::new(sender), receiver }
     }
 
-    pub(crate) fn push(&self, probe: Box<Probe>, query: Query, is_urgent: bool) {
-        let job = Job { probe, query, sender: Arc::clone(&self.sender) };
+    pub(crate) fn push(&self, probe: Box<NodeSampler>, query: NodeQuery, is_urgent: bool) {
+        let job = QueryJob { probe, query, sender: Arc::clone(&self.sender) };
         let jobs = &mut lock().jobs;
         if is_urgent {
             jobs.push_front(job)
@@ -81,7 +82,7 @@ impl Pool {
     }
 }
 
-impl Drop for Pool {
+impl Drop for QueryPoolHandle {
     /// Cancels this survey's queued queries, without waiting for running ones.
     fn drop(&mut self) {
         lock().jobs.retain(|job| !Arc::ptr_eq(&job.sender, &self.sender));
@@ -95,7 +96,7 @@ fn work(index: usize) {
         shared = HAS_JOBS
             .wait_while(shared, |shared| shared.jobs.is_empty())
             .unwrap_or_else(PoisonError::into_inner);
-        let Some(Job { mut probe, query, sender }) = shared.jobs.pop_front() else { continue };
+        let Some(QueryJob { mut probe, query, sender }) = shared.jobs.pop_front() else { continue };
         shared.threads[index] = Some(Stopwatch::start());
         drop(shared);
         let outcome = probe.ask(&query);
@@ -104,6 +105,6 @@ fn work(index: usize) {
     }
 }
 
-fn lock() -> MutexGuard<'static, Shared> {
+fn lock() -> MutexGuard<'static, SharedJobQueue> {
     SHARED.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,18 +1,20 @@
-//! Queries one node on behalf of a `Survey`, which polls all nodes of a deployment.
+//! Queries one node on behalf of a `DeploymentSurvey`, which polls all nodes of a deployment.
 
 use super::cluster_view::ClusterView;
-use super::details::Request;
-use super::inspect::{Inspector, NodeDetails, UNREQUESTED_MS};
-use super::link::{DENIED_PAUSE_MS, Link, OptionalReply, Refusal, field};
-use super::overview::{Kind, Metrics};
-use super::rates::{CommandCounts, CommandUse, Counters, Histogram, History, RecentActivity};
-use super::required_commands::CommandCheck;
-use super::sentinel::{SentinelAnswer, SentinelCapabilities};
+use super::details::DetailSelection;
+use super::inspect::{DetailCollector, NodeDetails, UNREQUESTED_MS};
+use super::link::{CommandRefusal, DENIED_PAUSE_MS, NodeConnection, OptionalReply, field};
+use super::overview::{DeploymentKind, NodeMetrics};
+use super::rates::{
+    CommandCounts, CommandUsageStats, CounterHistory, CounterSnapshot, LatencyHistogram, RecentActivity,
+};
+use super::required_commands::RequiredCommandReport;
+use super::sentinel::{SentinelCapabilities, SentinelReplies};
 use crate::clock::Stopwatch;
 use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
 use crate::table::{bytes, plural};
-use client::{Address, Auth, ClientError, Info, Value};
+use client::{Address, ClientError, ConnectConfig, InfoReply, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -31,7 +33,7 @@ const FAILOVER_SETTINGS: [&str; 3] = ["requirepass", "masterauth", "min-replicas
 /// Which nodes a survey queries, and what it collects. All scopes except `Live` poll once and trust the topology
 /// reported by the seed (the first node queried).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Scope {
+pub enum PollScope {
     /// Repeatedly polls any kind of deployment for everything that the user is allowed to read.
     Live,
     /// Reads only CLUSTER NODES from each cluster node.
@@ -44,60 +46,60 @@ pub enum Scope {
     Sentinels,
 }
 
-pub struct Query {
-    pub scope: Scope,
-    pub request: Request,
+pub struct NodeQuery {
+    pub scope: PollScope,
+    pub request: DetailSelection,
     pub starts_key_tracking: bool,
     /// How long the CLUSTER NODES reply is cached. It is refreshed sooner if INFO or CLUSTER INFO shows a change.
     pub view_pause_ms: u64,
 }
 
-/// The data collected from a node by one `Query`.
+/// The data collected from a node by one `NodeQuery`.
 #[derive(Default)]
-pub struct Sample {
+pub struct NodeSample {
     pub at_ms: u64,
-    pub kind: Kind,
+    pub kind: DeploymentKind,
     /// The node's INFO. If INFO is denied, this has only the mode and role.
-    pub info: Info,
-    pub metrics: Metrics,
+    pub info: InfoReply,
+    pub metrics: NodeMetrics,
     pub recent: RecentActivity,
     /// `INFO dashboard`, which only Balas has.
-    pub dashboard: Info,
+    pub dashboard: InfoReply,
     /// CLUSTER INFO.
-    pub cluster: Option<Info>,
+    pub cluster: Option<InfoReply>,
     pub view: Option<Arc<ClusterView>>,
     /// The running atomic slot migrations. Empty if the user lacks permission to list them.
     pub migrations: Vec<MigrationStatus>,
-    pub sentinel: Option<SentinelAnswer>,
-    /// The settings needed for problem detection, if the user may read them. Empty for `Scope::Live`.
+    pub sentinel: Option<SentinelReplies>,
+    /// The settings needed for problem detection, if the user may read them. Empty for `PollScope::Live`.
     pub config: BTreeMap<&'static str, String>,
     pub setup: Arc<NodeSetup>,
-    /// Whether the server accepts the commands needed for a failover. Collected only for [`Scope::Sentinels`].
-    pub needs: CommandCheck,
-    /// For [`Scope::Cluster`], the error from CLUSTER INFO or INFO if only CLUSTER NODES succeeded.
+    /// Whether the server accepts the commands needed for a failover. Collected only for [`PollScope::Sentinels`].
+    pub needs: RequiredCommandReport,
+    /// For [`PollScope::Cluster`], the error from CLUSTER INFO or INFO if only CLUSTER NODES succeeded.
     pub error: Option<ClientError>,
     /// Remarks about the node, such as why metrics or nodes are missing.
     pub notes: Vec<String>,
-    pub commands: Option<Result<BTreeMap<String, CommandUse>, Refusal>>,
+    pub commands: Option<Result<BTreeMap<String, CommandUsageStats>, CommandRefusal>>,
     pub parts: NodeDetails,
 }
 
-pub struct Probe {
-    pub link: Link,
-    history: History,
+pub struct NodeSampler {
+    pub link: NodeConnection,
+    history: CounterHistory,
     /// The counters from only those polls that request command statistics. Per-command rates need two such samples, and
     /// `history` also contains polls without them.
-    command_history: History,
+    command_history: CounterHistory,
     /// The cached `INFO dashboard` reply, and when to refresh it.
-    dashboard: (Info, u64),
-    inspector: Inspector,
-    view: Option<CachedView>,
+    dashboard: (InfoReply, u64),
+    inspector: DetailCollector,
+    view: Option<CachedClusterView>,
     setup: Option<CachedSetup>,
     /// Why a Sentinel refused to list its masters, and when to retry.
     sentinel_refusal: Option<(String, u64)>,
 }
 
-struct CachedView {
+struct CachedClusterView {
     view: Arc<ClusterView>,
     /// The INFO and CLUSTER INFO values that change with the topology, used to invalidate this cache entry.
     fingerprint: String,
@@ -111,23 +113,23 @@ struct CachedSetup {
     period: u64,
 }
 
-impl Probe {
+impl NodeSampler {
     /// Creates a probe that tries `logins` in order. Requires: `logins` is not empty.
-    pub fn new(address: Address, logins: Vec<Auth>, clock: Stopwatch) -> Box<Probe> {
-        let link = Link::new(address, logins, clock);
-        Box::new(Probe {
+    pub fn new(address: Address, logins: Vec<ConnectConfig>, clock: Stopwatch) -> Box<NodeSampler> {
+        let link = NodeConnection::new(address, logins, clock);
+        Box::new(NodeSampler {
             link,
-            history: History::default(),
-            command_history: History::default(),
+            history: CounterHistory::default(),
+            command_history: CounterHistory::default(),
             dashboard: Default::default(),
-            inspector: Inspector::default(),
+            inspector: DetailCollector::default(),
             view: None,
             setup: None,
             sentinel_refusal: None,
         })
     }
 
-    pub fn ask(&mut self, query: &Query) -> Result<Sample, ClientError> {
+    pub fn ask(&mut self, query: &NodeQuery) -> Result<NodeSample, ClientError> {
         let was_connected = self.link.is_connected();
         match self.ask_once(query) {
             // Retry on a new connection: the node may have restarted or closed the idle connection.
@@ -136,24 +138,24 @@ impl Probe {
         }
     }
 
-    fn ask_once(&mut self, query: &Query) -> Result<Sample, ClientError> {
+    fn ask_once(&mut self, query: &NodeQuery) -> Result<NodeSample, ClientError> {
         let mut outcome = match query.scope {
-            Scope::Live => self.live_sample(query),
-            Scope::Slots | Scope::Cluster => self.cluster_sample(query.scope),
-            Scope::FirstSentinel | Scope::Sentinels => self.failover_sample(query.scope),
+            PollScope::Live => self.live_sample(query),
+            PollScope::Slots | PollScope::Cluster => self.cluster_sample(query.scope),
+            PollScope::FirstSentinel | PollScope::Sentinels => self.failover_sample(query.scope),
         };
-        if let Ok(sample @ Sample { error: None, .. }) = &mut outcome
-            && matches!(query.scope, Scope::Live | Scope::Cluster | Scope::Sentinels)
+        if let Ok(sample @ NodeSample { error: None, .. }) = &mut outcome
+            && matches!(query.scope, PollScope::Live | PollScope::Cluster | PollScope::Sentinels)
             // Skip reading the configuration if even INFO was denied, because further commands would only fill the ACL
             // log.
             && !sample.info.text("run_id").is_empty()
         {
-            self.add_setup(sample, query.scope != Scope::Live || query.request.setup);
+            self.add_setup(sample, query.scope != PollScope::Live || query.request.setup);
             sample.notes.extend(preserved_files_note(&sample.info));
         }
         // Keep the connection only if later polls or operations will use it. Keep it after BUSY too, because a busy
         // node would not accept a new login.
-        let is_needed = matches!(query.scope, Scope::Live | Scope::Slots);
+        let is_needed = matches!(query.scope, PollScope::Live | PollScope::Slots);
         if !is_needed || outcome.as_ref().is_err_and(|error| error.code() != "BUSY") {
             self.link.close();
             self.view = None;
@@ -166,7 +168,7 @@ impl Probe {
     /// Adds the node's configuration to `sample`. Users, directives, libraries and indexes are read only if `compares`
     /// is set, meaning that they will be compared between nodes. Otherwise only INFO sections are read. A failure
     /// leaves the rest of the sample valid.
-    fn add_setup(&mut self, sample: &mut Sample, compares: bool) {
+    fn add_setup(&mut self, sample: &mut NodeSample, compares: bool) {
         let period = self.link.now_ms() / SETUP_PERIOD_MS;
         let link = &mut self.link;
         self.setup.take_if(|kept| kept.period != period);
@@ -194,10 +196,10 @@ impl Probe {
         sample.notes.extend(kept.note.iter().map(|note| format!("not all differences are visible: {note}")));
     }
 
-    fn cluster_sample(&mut self, scope: Scope) -> Result<Sample, ClientError> {
-        let mut sample = Sample { kind: Kind::Cluster, ..Sample::default() };
+    fn cluster_sample(&mut self, scope: PollScope) -> Result<NodeSample, ClientError> {
+        let mut sample = NodeSample { kind: DeploymentKind::Cluster, ..NodeSample::default() };
         let nodes = self.link.call(&["CLUSTER", "NODES"])?;
-        if scope == Scope::Cluster {
+        if scope == PollScope::Cluster {
             match self
                 .link
                 .info(&["CLUSTER", "INFO"])
@@ -221,12 +223,16 @@ impl Probe {
 
     /// Returns the running migrations. CLUSTER GETSLOTMIGRATIONS also lists up to a thousand finished migrations, so a
     /// live survey sends it only if INFO indicates a running one. Valkey's INFO can lag by a second.
-    fn migrations(&mut self, info: &Info, scope: Scope) -> Result<Vec<MigrationStatus>, ClientError> {
+    fn migrations(
+        &mut self,
+        info: &InfoReply,
+        scope: PollScope,
+    ) -> Result<Vec<MigrationStatus>, ClientError> {
         let signs = ["slot_migrations_running", "mem_cluster_slot_import", "mem_cluster_slot_export"];
         if !signs
             .into_iter()
             .filter_map(|name| info.number(name))
-            .any(|sign| sign > 0 || scope != Scope::Live)
+            .any(|sign| sign > 0 || scope != PollScope::Live)
         {
             return Ok(Vec::new());
         }
@@ -235,38 +241,44 @@ impl Probe {
     }
 
     /// Queries a Sentinel or a monitored server for the data needed to check failover readiness.
-    fn failover_sample(&mut self, scope: Scope) -> Result<Sample, ClientError> {
+    fn failover_sample(&mut self, scope: PollScope) -> Result<NodeSample, ClientError> {
         let info = self.link.info(&["INFO"])?;
-        let mut sample = Sample { kind: kind_of(&info), info, ..Sample::default() };
-        if sample.kind == Kind::Sentinel {
-            let answer = sample.sentinel.insert(SentinelAnswer::ask(&mut self.link, &sample.info)?);
-            if scope == Scope::Sentinels {
+        let mut sample = NodeSample { kind: kind_of(&info), info, ..NodeSample::default() };
+        if sample.kind == DeploymentKind::Sentinel {
+            let answer = sample.sentinel.insert(SentinelReplies::ask(&mut self.link, &sample.info)?);
+            if scope == PollScope::Sentinels {
                 answer.abilities = SentinelCapabilities::ask(&mut self.link, &sample.info)?;
             }
             return Ok(sample);
         }
         self.measure(&mut sample);
         self.read_settings(&mut sample, &FAILOVER_SETTINGS)?;
-        if scope == Scope::Sentinels {
-            sample.needs = CommandCheck::of_server(&mut self.link, &sample.info)?;
+        if scope == PollScope::Sentinels {
+            sample.needs = RequiredCommandReport::of_server(&mut self.link, &sample.info)?;
         }
         Ok(sample)
     }
 
-    fn counters(&self, info: &Info) -> Counters {
-        let Link { commands, errors, .. } = &self.link;
+    fn counters(&self, info: &InfoReply) -> CounterSnapshot {
+        let NodeConnection { commands, errors, .. } = &self.link;
         let at_ms = self.link.now_ms();
         let info = info.clone();
-        Counters { at_ms, info, own_commands: *commands, own_errors: errors.clone(), ..Counters::default() }
+        CounterSnapshot {
+            at_ms,
+            info,
+            own_commands: *commands,
+            own_errors: errors.clone(),
+            ..CounterSnapshot::default()
+        }
     }
 
     /// Computes metrics for a one-shot survey, using the previous INFO for rates if there is one.
-    fn measure(&mut self, sample: &mut Sample) {
+    fn measure(&mut self, sample: &mut NodeSample) {
         self.history.push(self.counters(&sample.info));
         (sample.metrics, sample.recent) = (self.history.metrics(), self.history.recent());
     }
 
-    fn read_settings(&mut self, sample: &mut Sample, names: &[&'static str]) -> Result<(), ClientError> {
+    fn read_settings(&mut self, sample: &mut NodeSample, names: &[&'static str]) -> Result<(), ClientError> {
         for &name in names {
             match self.link.privileged(&["CONFIG", "GET", name]) {
                 Ok(Ok(reply)) => sample.config.extend(field(&reply, name).map(|value| (name, value.text()))),
@@ -277,24 +289,24 @@ impl Probe {
         Ok(())
     }
 
-    fn live_sample(&mut self, query: &Query) -> Result<Sample, ClientError> {
+    fn live_sample(&mut self, query: &NodeQuery) -> Result<NodeSample, ClientError> {
         if !self.link.is_connected() {
             self.link.greet()?;
         }
-        let mut sample = Sample::default();
+        let mut sample = NodeSample::default();
         let own_commands = self.link.commands;
         sample.info = self.info(&mut sample.notes)?;
         sample.at_ms = self.link.now_ms();
         sample.kind = kind_of(&sample.info);
-        let mut counters = Counters { own_commands, ..self.counters(&sample.info) };
+        let mut counters = CounterSnapshot { own_commands, ..self.counters(&sample.info) };
         sample.dashboard = self.dashboard(&sample.info)?;
         let mut commands = None;
-        if sample.kind == Kind::Sentinel {
+        if sample.kind == DeploymentKind::Sentinel {
             self.add_sentinel(&mut sample)?;
         } else {
             if query.request.p99 {
                 match self.link.optional(&["LATENCY", "HISTOGRAM"])? {
-                    Ok(reply) => counters.latency = Some(Histogram::parse_all(&reply)),
+                    Ok(reply) => counters.latency = Some(LatencyHistogram::parse_all(&reply)),
                     Err(refusal) => sample.notes.push(format!("p99 is unknown: {}", refusal.reason)),
                 }
             }
@@ -316,34 +328,34 @@ impl Probe {
         Ok(sample)
     }
 
-    fn dashboard(&mut self, info: &Info) -> Result<Info, ClientError> {
+    fn dashboard(&mut self, info: &InfoReply) -> Result<InfoReply, ClientError> {
         let now_ms = self.link.now_ms();
         if info.is_balas() && now_ms >= self.dashboard.1 {
             let reply = self.link.optional(&["INFO", "dashboard"])?;
-            let section = reply.map(|reply| Info::parse(&reply.text())).unwrap_or_default();
+            let section = reply.map(|reply| InfoReply::parse(&reply.text())).unwrap_or_default();
             self.dashboard = (section, now_ms + DASHBOARD_PAUSE_MS);
         }
         Ok(self.dashboard.0.clone())
     }
 
     /// Returns INFO. If it is refused, returns the mode and the role from HELLO, which every user may run.
-    fn info(&mut self, notes: &mut Vec<String>) -> Result<Info, ClientError> {
+    fn info(&mut self, notes: &mut Vec<String>) -> Result<InfoReply, ClientError> {
         let refusal = match self.link.optional(&["INFO"])? {
-            Ok(reply) => return Ok(Info::parse(&reply.text())),
+            Ok(reply) => return Ok(InfoReply::parse(&reply.text())),
             Err(refusal) => refusal,
         };
         let hello = self.link.call(&["HELLO"])?;
         notes.push(format!("metrics are missing: {}", refusal.reason));
         let text = |name| field(&hello, name).map(Value::text).unwrap_or_default();
         let role = if text("role") == "replica" { "slave" } else { "master" };
-        Ok(Info::parse(&format!("redis_mode:{}\nrole:{role}", text("mode"))))
+        Ok(InfoReply::parse(&format!("redis_mode:{}\nrole:{role}", text("mode"))))
     }
 
-    fn add_server(&mut self, sample: &mut Sample, query: &Query) -> Result<(), ClientError> {
+    fn add_server(&mut self, sample: &mut NodeSample, query: &NodeQuery) -> Result<(), ClientError> {
         let mut request = query.request.clone();
-        if sample.kind == Kind::Cluster {
+        if sample.kind == DeploymentKind::Cluster {
             match self.link.optional(&["CLUSTER", "INFO"])? {
-                Ok(reply) => sample.cluster = Some(Info::parse(&reply.text())),
+                Ok(reply) => sample.cluster = Some(InfoReply::parse(&reply.text())),
                 Err(refusal) => {
                     sample.notes.push(format!("the cluster's state is unknown: {}", refusal.reason))
                 }
@@ -363,7 +375,11 @@ impl Probe {
         Ok(())
     }
 
-    fn cluster_view(&mut self, sample: &Sample, pause_ms: u64) -> OptionalReply<Option<Arc<ClusterView>>> {
+    fn cluster_view(
+        &mut self,
+        sample: &NodeSample,
+        pause_ms: u64,
+    ) -> OptionalReply<Option<Arc<ClusterView>>> {
         let fingerprint = fingerprint(sample);
         if let Some(kept) = &self.view
             && kept.fingerprint == fingerprint
@@ -372,10 +388,10 @@ impl Probe {
             return Ok(Ok(Some(Arc::clone(&kept.view))));
         }
         let view = match self.link.optional(&["CLUSTER", "NODES"])? {
-            Ok(nodes) => self.complete_view(&nodes, sample, Scope::Live)?,
+            Ok(nodes) => self.complete_view(&nodes, sample, PollScope::Live)?,
             Err(refusal) => return Ok(Err(refusal)),
         };
-        self.view = view.clone().map(|view| CachedView { view, fingerprint });
+        self.view = view.clone().map(|view| CachedClusterView { view, fingerprint });
         Ok(Ok(view))
     }
 
@@ -384,26 +400,26 @@ impl Probe {
     fn complete_view(
         &mut self,
         nodes: &Value,
-        sample: &Sample,
-        scope: Scope,
+        sample: &NodeSample,
+        scope: PollScope,
     ) -> Result<Option<Arc<ClusterView>>, ClientError> {
         let Some(mut view) = ClusterView::parse(nodes, &self.link.address, sample.at_ms) else {
             return Ok(None);
         };
-        if scope != Scope::Slots && sample.error.is_none() {
+        if scope != PollScope::Slots && sample.error.is_none() {
             view.complete(&mut self.link, &sample.info)?;
         }
         Ok(Some(Arc::new(view)))
     }
 
-    fn add_sentinel(&mut self, sample: &mut Sample) -> Result<(), ClientError> {
+    fn add_sentinel(&mut self, sample: &mut NodeSample) -> Result<(), ClientError> {
         if let Some((note, _)) =
             self.sentinel_refusal.as_ref().filter(|(_, until_ms)| sample.at_ms < *until_ms)
         {
             sample.notes.push(note.clone());
             return Ok(());
         }
-        match SentinelAnswer::ask(&mut self.link, &sample.info) {
+        match SentinelReplies::ask(&mut self.link, &sample.info) {
             Ok(answer) => sample.sentinel = Some(answer),
             Err(error @ ClientError::Reply(_)) => {
                 let note = format!("masters are unknown: {}: {error}", self.link.address);
@@ -417,18 +433,18 @@ impl Probe {
     }
 }
 
-fn kind_of(info: &Info) -> Kind {
+fn kind_of(info: &InfoReply) -> DeploymentKind {
     let has_mode = |mode| info.text("redis_mode") == mode || info.text("server_mode") == mode;
     if has_mode("cluster") {
-        Kind::Cluster
+        DeploymentKind::Cluster
     } else if has_mode("sentinel") {
-        Kind::Sentinel
+        DeploymentKind::Sentinel
     } else {
-        Kind::Standalone
+        DeploymentKind::Standalone
     }
 }
 
-fn fingerprint(sample: &Sample) -> String {
+fn fingerprint(sample: &NodeSample) -> String {
     const CLUSTER: [&str; 6] = [
         "cluster_state",
         "cluster_slots_ok",
@@ -443,7 +459,7 @@ fn fingerprint(sample: &Sample) -> String {
 }
 
 /// Describes the data files that a node has set aside in `replaced-data-*` directories, if any.
-fn preserved_files_note(info: &Info) -> Option<String> {
+fn preserved_files_note(info: &InfoReply) -> Option<String> {
     let sets = plural(info.number("preserved_sets").filter(|sets| *sets > 0)?, "set");
     let size = bytes(info.number("preserved_bytes")?);
     let detail = match info.number("preserved_unique_sets")? {

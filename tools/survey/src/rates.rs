@@ -1,8 +1,8 @@
-//! Computes recent rates from a node's cumulative counters, for the `Survey` that polls it.
+//! Computes recent rates from a node's cumulative counters, for the `DeploymentSurvey` that polls it.
 
 use super::link::{count, field, pairs};
-use super::overview::Metrics;
-use client::{Info, Value, attribute, printable};
+use super::overview::NodeMetrics;
+use client::{InfoReply, Value, attribute, printable};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The minimum interval over which rates are computed. Shorter intervals are too noisy.
@@ -43,13 +43,13 @@ pub const MONITORING_COMMANDS: [&str; 22] = [
 
 /// A latency histogram: call counts keyed by each bucket's upper bound in microseconds.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Histogram(BTreeMap<u64, u64>);
+pub struct LatencyHistogram(BTreeMap<u64, u64>);
 
-impl Histogram {
+impl LatencyHistogram {
     /// Parses a LATENCY HISTOGRAM reply, whose counts are cumulative.
-    pub fn parse_all(reply: &Value) -> BTreeMap<String, Histogram> {
+    pub fn parse_all(reply: &Value) -> BTreeMap<String, LatencyHistogram> {
         let parse = |command: &Value| {
-            let mut histogram = Histogram::default();
+            let mut histogram = LatencyHistogram::default();
             let mut before = 0;
             for (limit, calls) in field(command, "histogram_usec").into_iter().flat_map(pairs) {
                 let calls = count(calls).unwrap_or(0);
@@ -66,13 +66,15 @@ impl Histogram {
         *sum = sum.saturating_add(calls);
     }
 
-    pub fn add(&mut self, other: &Histogram) {
+    pub fn add(&mut self, other: &LatencyHistogram) {
         other.0.iter().for_each(|(limit_us, calls)| self.add_calls(*limit_us, *calls));
     }
 
-    fn since(&self, earlier: Option<&Histogram>) -> Histogram {
+    fn since(&self, earlier: Option<&LatencyHistogram>) -> LatencyHistogram {
         let before = |limit_us| earlier.and_then(|earlier| earlier.0.get(limit_us)).copied().unwrap_or(0);
-        Histogram(self.0.iter().map(|(limit, calls)| (*limit, calls.saturating_sub(before(limit)))).collect())
+        LatencyHistogram(
+            self.0.iter().map(|(limit, calls)| (*limit, calls.saturating_sub(before(limit)))).collect(),
+        )
     }
 
     pub fn p99_us(&self) -> Option<u64> {
@@ -108,7 +110,7 @@ impl CommandCounts {
 
 /// Usage statistics for one command on one node.
 #[derive(Clone, Default, Debug)]
-pub struct CommandUse {
+pub struct CommandUsageStats {
     pub calls: u64,
     pub recent: Option<CommandRates>,
 }
@@ -118,7 +120,7 @@ pub struct CommandRates {
     pub calls_per_s: f64,
     pub errors_per_s: f64,
     pub time_us_per_s: f64,
-    pub latency: Histogram,
+    pub latency: LatencyHistogram,
 }
 
 /// A node's client activity over the last few seconds.
@@ -133,27 +135,27 @@ pub struct RecentActivity {
 }
 
 /// Returns the count for each error code in INFO, excluding redirects.
-pub(crate) fn error_counts(info: &Info) -> impl Iterator<Item = (String, u64)> {
+pub(crate) fn error_counts(info: &InfoReply) -> impl Iterator<Item = (String, u64)> {
     let errors = info.prefixed("errorstat_").filter(|(code, _)| !REDIRECTS.contains(code));
     errors.filter_map(|(code, value)| Some((printable(code), attribute(value, ',', "count")?.parse().ok()?)))
 }
 
 /// A snapshot of a node's counters.
 #[derive(Clone, Default)]
-pub(crate) struct Counters {
+pub(crate) struct CounterSnapshot {
     pub at_ms: u64,
-    pub info: Info,
+    pub info: InfoReply,
     /// How many of the commands counted in `info` came from this survey.
     pub own_commands: u64,
     /// The error replies caused by this survey, by code.
     pub own_errors: BTreeMap<String, u64>,
-    pub latency: Option<BTreeMap<String, Histogram>>,
+    pub latency: Option<BTreeMap<String, LatencyHistogram>>,
     pub commands: Option<BTreeMap<String, CommandCounts>>,
 }
 
-impl Counters {
+impl CounterSnapshot {
     /// Whether the node has neither restarted nor run CONFIG RESETSTAT since `earlier`.
-    fn continues(&self, earlier: &Counters) -> bool {
+    fn continues(&self, earlier: &CounterSnapshot) -> bool {
         let has_grown = |name: &str| self.info.number(name) >= earlier.info.number(name);
         self.info.text("run_id") == earlier.info.text("run_id")
             && ["total_commands_processed", "total_net_input_bytes", "total_connections_received"]
@@ -164,10 +166,10 @@ impl Counters {
 
 /// The counters of a node during the last [`WINDOW_MS`], oldest first.
 #[derive(Default)]
-pub(crate) struct History(VecDeque<Counters>);
+pub(crate) struct CounterHistory(VecDeque<CounterSnapshot>);
 
-impl History {
-    pub(crate) fn push(&mut self, counters: Counters) {
+impl CounterHistory {
+    pub(crate) fn push(&mut self, counters: CounterSnapshot) {
         if self.0.back().is_some_and(|last| !counters.continues(last)) {
             self.0.clear();
         }
@@ -185,18 +187,18 @@ impl History {
     }
 
     /// Returns the shortest interval that ends at the latest snapshot and spans at least `INTERVAL_MIN_MS`.
-    fn interval(&self) -> Option<Interval<'_>> {
+    fn interval(&self) -> Option<CounterInterval<'_>> {
         let last = self.0.back()?;
         let first = self.0.iter().rfind(|first| first.at_ms + INTERVAL_MIN_MS <= last.at_ms)?;
-        Some(Interval { first, last })
+        Some(CounterInterval { first, last })
     }
 
     pub(crate) fn recent(&self) -> RecentActivity {
         let Some(shortest) = self.interval() else { return RecentActivity::default() };
         // If polling was interrupted, skip the counters from before the gap.
-        let is_recent = |first: &&Counters| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
+        let is_recent = |first: &&CounterSnapshot| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
         let first = self.0.iter().find(is_recent).filter(|first| first.at_ms < shortest.first.at_ms);
-        let window = Interval { first: first.unwrap_or(shortest.first), ..shortest };
+        let window = CounterInterval { first: first.unwrap_or(shortest.first), ..shortest };
         let increase = |name| window.increase(name).map_or(0, |increase| increase as u64);
         RecentActivity {
             seconds: window.seconds(),
@@ -207,11 +209,11 @@ impl History {
         }
     }
 
-    pub(crate) fn metrics(&self) -> Metrics {
-        let Some(Counters { info, .. }) = self.0.back() else { return Metrics::default() };
+    pub(crate) fn metrics(&self) -> NodeMetrics {
+        let Some(CounterSnapshot { info, .. }) = self.0.back() else { return NodeMetrics::default() };
         let memory_bytes = info.number("used_memory");
         let net_bytes_per_s = |name| decimal(info, name).map(|kib_per_s| kib_per_s * 1024.0);
-        let mut metrics = Metrics {
+        let mut metrics = NodeMetrics {
             uptime_s: info.number("uptime_in_seconds"),
             memory_bytes,
             maxmemory_bytes: info.number("maxmemory").filter(|limit| *limit > 0),
@@ -229,7 +231,7 @@ impl History {
             ops_per_s: decimal(info, "instantaneous_ops_per_sec"),
             net_in_bytes_per_s: net_bytes_per_s("instantaneous_input_kbps"),
             net_out_bytes_per_s: net_bytes_per_s("instantaneous_output_kbps"),
-            ..Metrics::default()
+            ..NodeMetrics::default()
         };
         if let Some(interval) = self.interval() {
             interval.set_rates(&mut metrics);
@@ -237,9 +239,9 @@ impl History {
         metrics
     }
 
-    pub(crate) fn commands(&self) -> BTreeMap<String, CommandUse> {
+    pub(crate) fn commands(&self) -> BTreeMap<String, CommandUsageStats> {
         let latest = self.0.back().and_then(|last| last.commands.as_ref());
-        let usage = |name: &String, counts: &CommandCounts| CommandUse {
+        let usage = |name: &String, counts: &CommandCounts| CommandUsageStats {
             calls: counts.calls,
             recent: self.interval().and_then(|interval| interval.command(name, *counts)),
         };
@@ -247,12 +249,12 @@ impl History {
     }
 }
 
-struct Interval<'a> {
-    first: &'a Counters,
-    last: &'a Counters,
+struct CounterInterval<'a> {
+    first: &'a CounterSnapshot,
+    last: &'a CounterSnapshot,
 }
 
-impl Interval<'_> {
+impl CounterInterval<'_> {
     fn seconds(&self) -> f64 {
         (self.last.at_ms - self.first.at_ms) as f64 / 1000.0
     }
@@ -276,7 +278,7 @@ impl Interval<'_> {
         error_counts(&self.last.info).filter_map(increase).collect()
     }
 
-    fn set_rates(&self, metrics: &mut Metrics) {
+    fn set_rates(&self, metrics: &mut NodeMetrics) {
         let per_s = |(code, count): (String, u64)| (code, count as f64 / self.seconds());
         metrics.errors_per_s_by_code = self.errors().into_iter().map(per_s).collect();
         let errors_per_s = metrics.errors_per_s_by_code.values().fold(0.0, |sum, rate| sum + rate);
@@ -291,7 +293,7 @@ impl Interval<'_> {
         metrics.net_in_bytes_per_s = self.rate("total_net_input_bytes");
         metrics.net_out_bytes_per_s = self.rate("total_net_output_bytes");
         metrics.cpu = self.rate("used_cpu_sys").zip(self.rate("used_cpu_user")).map(|(sys, user)| sys + user);
-        let mut all = Histogram::default();
+        let mut all = LatencyHistogram::default();
         let names = self.last.latency.iter().flat_map(BTreeMap::keys);
         for name in names.filter(|name| !MONITORING_COMMANDS.contains(&name.as_str())) {
             all.add(&self.latency(name).unwrap_or_default());
@@ -299,7 +301,7 @@ impl Interval<'_> {
         metrics.p99_us = all.p99_us();
     }
 
-    fn latency(&self, name: &str) -> Option<Histogram> {
+    fn latency(&self, name: &str) -> Option<LatencyHistogram> {
         Some(self.last.latency.as_ref()?.get(name)?.since(self.first.latency.as_ref()?.get(name)))
     }
 
@@ -319,23 +321,23 @@ pub(crate) fn hit_rate(hits: f64, misses: f64) -> Option<f64> {
     (hits + misses > 0.0).then(|| hits / (hits + misses))
 }
 
-fn application_clients(info: &Info) -> Option<u64> {
+fn application_clients(info: &InfoReply) -> Option<u64> {
     // If the node does not report its monitoring clients, subtract only our own connection.
     let monitoring = info.number("monitoring_clients").unwrap_or(1);
     Some(info.number("connected_clients")?.saturating_sub(monitoring).saturating_sub(info.is_linked().into()))
 }
 
-fn last_save_age_s(info: &Info) -> Option<u64> {
+fn last_save_age_s(info: &InfoReply) -> Option<u64> {
     Some((info.number("server_time_usec")? / 1_000_000).saturating_sub(info.number("rdb_last_save_time")?))
 }
 
-fn replica_lag_bytes(info: &Info) -> Option<u64> {
+fn replica_lag_bytes(info: &InfoReply) -> Option<u64> {
     let lowest =
         info.replicas().filter(|replica| replica.is_online).filter_map(|replica| replica.offset).min()?;
     Some(info.offset()?.saturating_sub(lowest))
 }
 
-fn decimal(info: &Info, name: &str) -> Option<f64> {
+fn decimal(info: &InfoReply, name: &str) -> Option<f64> {
     info.text(name).parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0)
 }
 
@@ -343,22 +345,22 @@ fn decimal(info: &Info, name: &str) -> Option<f64> {
 mod tests {
     use super::*;
 
-    fn counters(at_ms: u64, run_id: &str, commands: u64, get: &[(u64, u64)]) -> Counters {
-        let info = Info::parse(&format!("run_id:{run_id}\ntotal_commands_processed:{commands}\n"));
+    fn counters(at_ms: u64, run_id: &str, commands: u64, get: &[(u64, u64)]) -> CounterSnapshot {
+        let info = InfoReply::parse(&format!("run_id:{run_id}\ntotal_commands_processed:{commands}\n"));
         let latency = [("get", get), ("info", &[(9000, at_ms)])]
-            .map(|(name, calls)| (name.to_owned(), Histogram(calls.iter().copied().collect())));
-        Counters {
+            .map(|(name, calls)| (name.to_owned(), LatencyHistogram(calls.iter().copied().collect())));
+        CounterSnapshot {
             at_ms,
             info,
             own_commands: at_ms / 500,
             latency: Some(latency.into()),
-            ..Counters::default()
+            ..CounterSnapshot::default()
         }
     }
 
     #[test]
     fn rates_and_p99_are_those_of_the_last_interval_without_the_survey() {
-        let mut history = History::default();
+        let mut history = CounterHistory::default();
         history.push(counters(0, "a", 0, &[]));
         history.push(counters(1000, "a", 502, &[(1024, 500)]));
         assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (Some(500.0), Some(1024)));
@@ -371,7 +373,7 @@ mod tests {
     #[test]
     fn a_restart_and_a_reset_begin_a_new_interval() {
         for (run_id, commands) in [("b", 9000), ("a", 3)] {
-            let mut history = History::default();
+            let mut history = CounterHistory::default();
             history.push(counters(0, "a", 100, &[]));
             history.push(counters(1000, run_id, commands, &[(8, 1)]));
             assert_eq!((history.metrics().ops_per_s, history.metrics().p99_us), (None, None));
@@ -382,20 +384,25 @@ mod tests {
 
     #[test]
     fn frequent_polls_keep_a_short_history() {
-        let mut history = History::default();
+        let mut history = CounterHistory::default();
         (0..100).for_each(|n| history.push(counters(n * 100, "a", n, &[])));
         assert_eq!(history.interval().map(|interval| interval.seconds()), Some(0.4));
     }
 
     #[test]
     fn errors_leave_out_redirects_and_the_survey_and_stay_recent_for_some_seconds() {
-        let mut history = History::default();
+        let mut history = CounterHistory::default();
         let mut push = |at_ms, oom: u64, own: u64| {
             let info = format!(
                 "total_error_replies:1\nerrorstat_OOM:count={oom}\nerrorstat_MOVED:count={at_ms}\nerrorstat_NOPERM:count={own}"
             );
             let own_errors = [("NOPERM".to_owned(), own)].into();
-            history.push(Counters { at_ms, info: Info::parse(&info), own_errors, ..Counters::default() });
+            history.push(CounterSnapshot {
+                at_ms,
+                info: InfoReply::parse(&info),
+                own_errors,
+                ..CounterSnapshot::default()
+            });
             (history.metrics().errors_per_s, history.recent().errors.into_iter().collect::<Vec<_>>())
         };
         assert_eq!(push(0, 7, 0), (None, vec![]));
@@ -411,7 +418,7 @@ mod tests {
         let text = |text: &str| Value::Bulk(text.into());
         let buckets = Value::Array([1, 98, 4, 99, 66, 100].map(Value::Integer).into());
         let reply = Value::Array(vec![text("get"), Value::Array(vec![text("histogram_usec"), buckets])]);
-        let get = &Histogram::parse_all(&reply)["get"];
-        assert_eq!((get, get.p99_us()), (&Histogram([(1, 98), (4, 1), (66, 1)].into()), Some(4)));
+        let get = &LatencyHistogram::parse_all(&reply)["get"];
+        assert_eq!((get, get.p99_us()), (&LatencyHistogram([(1, 98), (4, 1), (66, 1)].into()), Some(4)));
     }
 }

@@ -1,7 +1,7 @@
 //! Verifies that a node lets the Sentinels run each command that a failover needs, without running any of them.
 
-use super::link::Link;
-use client::{ClientError, Info, Value, attribute, printable};
+use super::link::NodeConnection;
+use client::{ClientError, InfoReply, Value, attribute, printable};
 use std::collections::BTreeSet;
 
 /// A command that the Sentinels send.
@@ -58,15 +58,18 @@ pub enum RejectionReason {
 
 /// The result of checking the required commands on one node.
 #[derive(Clone, Default)]
-pub struct CommandCheck {
+pub struct RequiredCommandReport {
     pub unmet: Vec<(&'static RequiredCommand, RejectionReason)>,
     /// Why the result is incomplete.
     pub doubt: Option<String>,
 }
 
-impl CommandCheck {
-    pub(crate) fn of_server(link: &mut Link, info: &Info) -> Result<CommandCheck, ClientError> {
-        let mut needs = CommandCheck::default();
+impl RequiredCommandReport {
+    pub(crate) fn of_server(
+        link: &mut NodeConnection,
+        info: &InfoReply,
+    ) -> Result<RequiredCommandReport, ClientError> {
+        let mut needs = RequiredCommandReport::default();
         needs.find_unknown_commands(link, info)?;
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST", "TYPE", "pubsub"])? else { return Ok(needs) };
         let clients = clients.text();
@@ -91,15 +94,15 @@ impl CommandCheck {
     }
 
     /// Checks that a Sentinel accepts the commands that other Sentinels send to it.
-    pub(crate) fn of_sentinel(link: &mut Link) -> Result<CommandCheck, ClientError> {
-        let mut needs = CommandCheck::default();
+    pub(crate) fn of_sentinel(link: &mut NodeConnection) -> Result<RequiredCommandReport, ClientError> {
+        let mut needs = RequiredCommandReport::default();
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST"])? else { return Ok(needs) };
         let users = users_of(&clients.text(), |name| name.starts_with("sentinel-") && name.ends_with("-cmd"));
         needs.find_denials(link, &users, SENTINEL_COMMANDS).map(|()| needs)
     }
 
     /// Runs a command. If the node rejects it, records the reason and returns `None`.
-    fn ask(&mut self, link: &mut Link, question: &[&str]) -> Result<Option<Value>, ClientError> {
+    fn ask(&mut self, link: &mut NodeConnection, question: &[&str]) -> Result<Option<Value>, ClientError> {
         let reason = match link.optional(question) {
             Ok(Ok(reply)) => return Ok(Some(reply)),
             Ok(Err(refusal)) => refusal.reason,
@@ -110,7 +113,11 @@ impl CommandCheck {
         Ok(None)
     }
 
-    fn find_unknown_commands(&mut self, link: &mut Link, info: &Info) -> Result<(), ClientError> {
+    fn find_unknown_commands(
+        &mut self,
+        link: &mut NodeConnection,
+        info: &InfoReply,
+    ) -> Result<(), ClientError> {
         let commands =
             Vec::from_iter(BTreeSet::from_iter(SERVER_COMMANDS.iter().map(RequiredCommand::command)));
         let Some(reply) = self.ask(link, &[&["COMMAND", "INFO"], &commands[..]].concat())? else {
@@ -139,7 +146,7 @@ impl CommandCheck {
 
     fn find_denials(
         &mut self,
-        link: &mut Link,
+        link: &mut NodeConnection,
         users: &BTreeSet<String>,
         all: &'static [RequiredCommand],
     ) -> Result<(), ClientError> {
@@ -158,7 +165,7 @@ impl CommandCheck {
 
     fn may_run(
         &mut self,
-        link: &mut Link,
+        link: &mut NodeConnection,
         user: &str,
         need: &RequiredCommand,
     ) -> Result<Option<bool>, ClientError> {

@@ -1,22 +1,22 @@
 //! Queries a Sentinel and parses its replies.
 
-use super::link::Link;
-use super::required_commands::CommandCheck;
-use client::{Address, ClientError, Info, Value};
+use super::link::NodeConnection;
+use super::required_commands::RequiredCommandReport;
+use client::{Address, ClientError, InfoReply, Value};
 
 /// What one Sentinel knows about one master.
 #[derive(Clone)]
-pub struct View {
+pub struct MonitoredMasterView {
     /// The master's entry in SENTINEL MASTERS.
-    pub master: Info,
-    pub replicas: Vec<Info>,
+    pub master: InfoReply,
+    pub replicas: Vec<InfoReply>,
     /// The other Sentinels.
-    pub sentinels: Vec<Info>,
+    pub sentinels: Vec<InfoReply>,
     /// The error of SENTINEL CKQUORUM, if the Sentinels cannot start a failover.
     pub quorum_error: Option<String>,
 }
 
-impl View {
+impl MonitoredMasterView {
     pub fn name(&self) -> &str {
         self.master.text("name")
     }
@@ -41,38 +41,38 @@ impl View {
     }
 
     /// Returns the entry of another Sentinel, if this one knows it.
-    pub fn sentinel(&self, id: &str) -> Option<&Info> {
+    pub fn sentinel(&self, id: &str) -> Option<&InfoReply> {
         self.sentinels.iter().find(|sentinel| sentinel.text("runid") == id)
     }
 }
 
 /// Returns the address in the entry of a master, a replica or a Sentinel.
-pub fn address_of(entry: &Info) -> Address {
+pub fn address_of(entry: &InfoReply) -> Address {
     Address::new(entry.text("ip"), entry.number("port").unwrap_or(0) as u16)
 }
 
 /// Whether an entry has a flag, such as `s_down`.
-pub fn has_flag(entry: &Info, flag: &str) -> bool {
+pub fn has_flag(entry: &InfoReply, flag: &str) -> bool {
     entry.text("flags").split(',').any(|have| have == flag)
 }
 
 /// Whether the entry's flags show that the reporting Sentinel cannot reach the instance.
-pub fn is_down(entry: &Info) -> bool {
+pub fn is_down(entry: &InfoReply) -> bool {
     ["s_down", "o_down", "disconnected"].into_iter().any(|flag| has_flag(entry, flag))
 }
 
 /// The replies of one Sentinel.
 #[derive(Clone)]
-pub struct SentinelAnswer {
+pub struct SentinelReplies {
     pub id: String,
     /// Whether the Sentinel is in TILT mode, in which it temporarily takes no action after a clock jump.
     pub is_in_tilt: bool,
     /// One view for each master.
-    pub views: Vec<View>,
+    pub views: Vec<MonitoredMasterView>,
     pub abilities: SentinelCapabilities,
 }
 
-/// A Sentinel's failover capabilities. Collected only for [`Scope::Sentinels`](crate::Scope).
+/// A Sentinel's failover capabilities. Collected only for [`PollScope::Sentinels`](crate::PollScope).
 #[derive(Clone, Default)]
 pub struct SentinelCapabilities {
     /// Whether the Sentinel supports SENTINEL FAILOVER … COORDINATED.
@@ -82,16 +82,19 @@ pub struct SentinelCapabilities {
     /// The commands that the Sentinel has renamed, or `None` if it does not report them.
     pub renamed_commands: Option<Vec<String>>,
     /// Whether this Sentinel accepts the commands that its peers send to it.
-    pub needs: CommandCheck,
+    pub needs: RequiredCommandReport,
 }
 
 impl SentinelCapabilities {
-    pub(super) fn ask(link: &mut Link, info: &Info) -> Result<SentinelCapabilities, ClientError> {
+    pub(super) fn ask(
+        link: &mut NodeConnection,
+        info: &InfoReply,
+    ) -> Result<SentinelCapabilities, ClientError> {
         const RENAMED: &str = "sentinel_renamed_commands";
         let valkey_major =
             info.text("valkey_version").split('.').next().and_then(|major| major.parse::<u32>().ok());
         let setup = if info.is_balas() { link.optional(&["INFO", "setup"])?.ok() } else { None };
-        let setup = Info::parse(&setup.map(|reply| reply.text()).unwrap_or_default());
+        let setup = InfoReply::parse(&setup.map(|reply| reply.text()).unwrap_or_default());
         let renamed = setup
             .prefixed(RENAMED)
             .next()
@@ -100,16 +103,16 @@ impl SentinelCapabilities {
             can_coordinate: info.is_balas() || valkey_major >= Some(9),
             aborts_soon: info.is_balas(),
             renamed_commands: renamed,
-            needs: CommandCheck::of_sentinel(link)?,
+            needs: RequiredCommandReport::of_sentinel(link)?,
         })
     }
 }
 
-impl SentinelAnswer {
+impl SentinelReplies {
     /// Queries a Sentinel. `info` is its previously fetched INFO.
-    pub(super) fn ask(link: &mut Link, info: &Info) -> Result<SentinelAnswer, ClientError> {
+    pub(super) fn ask(link: &mut NodeConnection, info: &InfoReply) -> Result<SentinelReplies, ClientError> {
         let masters = entries(link.call(&["SENTINEL", "MASTERS"])?);
-        Ok(SentinelAnswer {
+        Ok(SentinelReplies {
             views: masters.into_iter().map(|master| view(link, master)).collect::<Result<_, _>>()?,
             id: link.call(&["SENTINEL", "MYID"])?.text(),
             is_in_tilt: info.text("sentinel_tilt") == "1",
@@ -117,7 +120,7 @@ impl SentinelAnswer {
         })
     }
 
-    pub fn view(&self, master: &str) -> Option<&View> {
+    pub fn view(&self, master: &str) -> Option<&MonitoredMasterView> {
         self.views.iter().find(|view| view.name() == master)
     }
 
@@ -128,11 +131,11 @@ impl SentinelAnswer {
     }
 }
 
-fn entries(reply: Value) -> Vec<Info> {
-    reply.items().iter().map(Info::from_pairs).collect()
+fn entries(reply: Value) -> Vec<InfoReply> {
+    reply.items().iter().map(InfoReply::from_pairs).collect()
 }
 
-fn view(link: &mut Link, master: Info) -> Result<View, ClientError> {
+fn view(link: &mut NodeConnection, master: InfoReply) -> Result<MonitoredMasterView, ClientError> {
     let name = master.text("name");
     let replicas = entries(link.call(&["SENTINEL", "REPLICAS", name])?);
     let sentinels = entries(link.call(&["SENTINEL", "SENTINELS", name])?);
@@ -141,5 +144,5 @@ fn view(link: &mut Link, master: Info) -> Result<View, ClientError> {
         Err(ClientError::Reply(text)) => Some(text),
         Err(error) => return Err(error),
     };
-    Ok(View { master, replicas, sentinels, quorum_error })
+    Ok(MonitoredMasterView { master, replicas, sentinels, quorum_error })
 }

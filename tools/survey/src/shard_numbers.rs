@@ -1,7 +1,7 @@
 //! Gives each shard a number that failovers and migrations do not change.
 
-use super::layout::Member;
-use super::overview::Shard;
+use super::layout::DiscoveredNode;
+use super::overview::ShardOverview;
 use std::collections::{BTreeSet, HashMap};
 
 /// The most recent shard number of each node, by node ID.
@@ -11,8 +11,8 @@ pub(crate) struct ShardNumbers(HashMap<String, usize>);
 impl ShardNumbers {
     /// Numbers the shards. A shard keeps the number that its nodes had before. New shards take free numbers in order of
     /// their lowest address, so that independent surveys agree.
-    pub(crate) fn assign(&mut self, shards: &mut [Shard<Member>]) {
-        let mut shards: Vec<&mut Shard<Member>> = shards.iter_mut().collect();
+    pub(crate) fn assign(&mut self, shards: &mut [ShardOverview<DiscoveredNode>]) {
+        let mut shards: Vec<&mut ShardOverview<DiscoveredNode>> = shards.iter_mut().collect();
         shards.sort_by_cached_key(|shard| {
             let lowest = shard.nodes.iter().map(|member| member.address.clone()).min();
             (shard.slots.is_empty(), shard.name.clone(), lowest)
@@ -40,13 +40,16 @@ mod tests {
 
     /// The shards are in the order of their slots, and have nodes with these ports.
     fn assign(numbers: &mut ShardNumbers, ports: &[&[u16]]) -> Vec<usize> {
-        let member =
-            |port: &u16| Member { id: port.to_string(), address: Address::local(*port), ..Member::default() };
+        let member = |port: &u16| DiscoveredNode {
+            id: port.to_string(),
+            address: Address::local(*port),
+            ..DiscoveredNode::default()
+        };
         let slots = vec![SlotRange { first: 0, last: 0 }];
-        let shard = |ports: &&[u16]| Shard {
+        let shard = |ports: &&[u16]| ShardOverview {
             slots: slots.clone(),
             nodes: ports.iter().map(member).collect(),
-            ..Shard::default()
+            ..ShardOverview::default()
         };
         let mut shards: Vec<_> = ports.iter().map(shard).collect();
         numbers.assign(&mut shards);

@@ -1,6 +1,6 @@
 //! Formats tables, lists and sizes for the terminal.
 
-use client::Info;
+use client::InfoReply;
 use std::fmt;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,7 @@ pub fn bytes(n: u64) -> String {
 }
 
 /// Formats a replica's lag as a size, or as `link down`. `master` is its master's INFO, if known.
-pub fn lag(replica: &Info, master: Option<&Info>) -> String {
+pub fn lag(replica: &InfoReply, master: Option<&InfoReply>) -> String {
     if !replica.is_linked() {
         return "link down".to_owned();
     }
@@ -82,7 +82,7 @@ pub fn lag(replica: &Info, master: Option<&Info>) -> String {
 }
 
 /// Returns how many bytes a replica is behind its master, or `None` if its link is down or an offset is unknown.
-pub fn lag_bytes(replica: &Info, master: &Info) -> Option<u64> {
+pub fn lag_bytes(replica: &InfoReply, master: &InfoReply) -> Option<u64> {
     let lag = master.offset()?.saturating_sub(replica.replica_offset()?);
     (replica.is_linked()).then_some(lag)
 }

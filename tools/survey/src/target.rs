@@ -1,8 +1,8 @@
 //! The polling state of one address: its connection, latest reply and latest failure.
 
 use super::link::WaitTimer;
-use super::overview::State;
-use super::probe::{Probe, Sample};
+use super::overview::NodeState;
+use super::probe::{NodeSample, NodeSampler};
 use crate::error::Error;
 use client::{Address, ClientError, printable};
 use std::collections::BTreeMap;
@@ -12,36 +12,39 @@ use std::sync::Arc;
 /// How long a reply may take before the node is shown as unresponsive.
 const LATE_MS: u64 = 900;
 
-pub(crate) type Targets = BTreeMap<Address, Target>;
+pub(crate) type PollTargetsByAddress = BTreeMap<Address, PollTarget>;
 
 /// Returns the current sample of an address, or the reason why there is none.
-pub(crate) fn answer<'a>(targets: &'a Targets, address: &Address) -> Result<&'a Arc<Sample>, Error> {
+pub(crate) fn answer<'a>(
+    targets: &'a PollTargetsByAddress,
+    address: &Address,
+) -> Result<&'a Arc<NodeSample>, Error> {
     match targets.get(address).map(|target| (&target.failure, &target.last)) {
-        Some((Some(Failure::Error(error)), _)) => Err(error.clone().at(address).into()),
+        Some((Some(PollFailure::Error(error)), _)) => Err(error.clone().at(address).into()),
         Some((None, Some(sample))) => Ok(sample),
         _ => Err(Error::not_ready(address, "has not answered")),
     }
 }
 
 /// Why an address has no current sample.
-pub enum Failure {
+pub enum PollFailure {
     Late,
     Error(ClientError),
 }
 
-pub struct Target {
+pub struct PollTarget {
     /// The probe that owns the connection. `None` while a query is in flight.
-    pub probe: Option<Box<Probe>>,
+    pub probe: Option<Box<NodeSampler>>,
     waiting: WaitTimer,
-    last: Option<Arc<Sample>>,
-    failure: Option<Failure>,
+    last: Option<Arc<NodeSample>>,
+    failure: Option<PollFailure>,
     /// Whether the next query should start hot key tracking.
     starts_key_tracking: bool,
 }
 
-impl Target {
-    pub fn new(probe: Box<Probe>) -> Target {
-        Target {
+impl PollTarget {
+    pub fn new(probe: Box<NodeSampler>) -> PollTarget {
+        PollTarget {
             waiting: probe.link.waiting.clone(),
             probe: Some(probe),
             last: None,
@@ -60,12 +63,12 @@ impl Target {
         std::mem::take(&mut self.starts_key_tracking) && self.failure.is_none()
     }
 
-    pub fn finish(&mut self, probe: Box<Probe>, outcome: Result<Sample, ClientError>) {
+    pub fn finish(&mut self, probe: Box<NodeSampler>, outcome: Result<NodeSample, ClientError>) {
         self.waiting = probe.link.waiting.clone();
         self.probe = Some(probe);
         match outcome {
             Ok(sample) => (self.last, self.failure) = (Some(Arc::new(sample)), None),
-            Err(error) => self.failure = Some(Failure::Error(error)),
+            Err(error) => self.failure = Some(PollFailure::Error(error)),
         }
     }
 
@@ -76,47 +79,49 @@ impl Target {
 
     pub fn check_lateness(&mut self, now_ms: u64) {
         if self.failure.is_none() && self.waiting.for_ms(now_ms) >= LATE_MS {
-            self.failure = Some(Failure::Late);
+            self.failure = Some(PollFailure::Late);
             self.starts_key_tracking = false;
         }
     }
 
-    pub fn failure(&self) -> Option<&Failure> {
+    pub fn failure(&self) -> Option<&PollFailure> {
         self.failure.as_ref()
     }
 
     /// Returns the last sample, if the node still answers.
-    pub fn current(&self) -> Option<&Sample> {
+    pub fn current(&self) -> Option<&NodeSample> {
         self.last().filter(|_| self.failure.is_none())
     }
 
-    pub fn last(&self) -> Option<&Sample> {
+    pub fn last(&self) -> Option<&NodeSample> {
         self.last.as_deref()
     }
 
     /// Returns the node's state and an explanation if its latest query failed or is overdue.
-    pub fn trouble(&self, now_ms: u64) -> Option<(State, String)> {
+    pub fn trouble(&self, now_ms: u64) -> Option<(NodeState, String)> {
         let silence = || match &self.last {
             Some(last) => format!("its last answer was {} s ago", now_ms.saturating_sub(last.at_ms) / 1000),
             None => "it has not answered yet".to_owned(),
         };
-        let Failure::Error(error) = self.failure.as_ref()? else { return Some((State::NoAnswer, silence())) };
+        let PollFailure::Error(error) = self.failure.as_ref()? else {
+            return Some((NodeState::NoAnswer, silence()));
+        };
         Some(match error {
-            ClientError::NoAnswer { .. } => (State::NoAnswer, silence()),
+            ClientError::NoAnswer { .. } => (NodeState::NoAnswer, silence()),
             // Report this as unresponsive rather than down: a paused node accepts the connection but never completes
             // the TLS handshake.
-            ClientError::NoHandshake { .. } if self.last.is_some() => (State::NoAnswer, silence()),
+            ClientError::NoHandshake { .. } if self.last.is_some() => (NodeState::NoAnswer, silence()),
             ClientError::Unreachable(cause) if cause.kind() == ErrorKind::ConnectionRefused => {
-                (State::Down, "connection refused".to_owned())
+                (NodeState::Down, "connection refused".to_owned())
             }
             ClientError::Reply(_) if error.code() == "BUSY" => {
-                (State::Busy, "it is running a slow script or function".to_owned())
+                (NodeState::Busy, "it is running a slow script or function".to_owned())
             }
             ClientError::Reply(_) if error.code() == "NOAUTH" => {
-                (State::Refused, "the node requires a password".to_owned())
+                (NodeState::Refused, "the node requires a password".to_owned())
             }
-            ClientError::Reply(_) => (State::Refused, printable(error.to_string())),
-            _ => (State::Down, printable(error.to_string())),
+            ClientError::Reply(_) => (NodeState::Refused, printable(error.to_string())),
+            _ => (NodeState::Down, printable(error.to_string())),
         })
     }
 }

@@ -1,12 +1,12 @@
 //! The UI state, and how key presses change it.
 
 use crate::monitoring;
-use crate::table::{Row, Sort, Table};
+use crate::table::{Row, SortOrder, Table};
 use crate::views::{self, OpsHistoryByNode, OutputTarget, VIEWS};
-use admin::View;
+use admin::TopView;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::VecDeque;
-use survey::{Overview, Request, Totals};
+use survey::{DeploymentOverview, DetailSelection, MetricTotals};
 
 /// The number of polls shown in a node's TREND sparkline.
 const TREND_POLLS: usize = 10;
@@ -16,7 +16,7 @@ const CHART_POLLS: usize = 200;
 
 /// What to do after a key press, in addition to redrawing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Action {
+pub(crate) enum KeyPressAction {
     Quit,
     Suspend,
     Repaint,
@@ -32,7 +32,7 @@ pub(crate) enum Popup {
 
 /// The row filter. Only rows that contain `text` are shown.
 #[derive(Default)]
-pub(crate) struct Filter {
+pub(crate) struct RowFilter {
     pub text: String,
     /// Whether the filter is being edited, in which case key presses only change its text.
     pub is_typed: bool,
@@ -54,33 +54,33 @@ pub(crate) struct Viewport {
 
 pub(crate) struct App {
     pub seed: String,
-    pub overview: Overview,
+    pub overview: DeploymentOverview,
     /// The same data as `overview`, but always including monitoring traffic.
-    unfiltered: Overview,
+    unfiltered: DeploymentOverview,
     shows_monitoring: bool,
-    pub view: View,
+    pub view: TopView,
     pub focus: Option<FocusedNode>,
-    pub filter: Filter,
+    pub filter: RowFilter,
     pub selected: Option<usize>,
     pub viewport: Viewport,
     pub popup: Option<Popup>,
     pub is_frozen: bool,
     /// The totals from recent polls, oldest first.
-    pub totals: VecDeque<Totals>,
+    pub totals: VecDeque<MetricTotals>,
     trends: OpsHistoryByNode,
-    sorts: [Option<Sort>; VIEWS.len()],
+    sorts: [Option<SortOrder>; VIEWS.len()],
 }
 
 impl App {
-    pub(crate) fn new(seed: String, view: View, first: Overview) -> App {
+    pub(crate) fn new(seed: String, view: TopView, first: DeploymentOverview) -> App {
         let mut app = App {
             seed,
-            overview: Overview::default(),
-            unfiltered: Overview::default(),
+            overview: DeploymentOverview::default(),
+            unfiltered: DeploymentOverview::default(),
             shows_monitoring: false,
             view,
             focus: None,
-            filter: Filter::default(),
+            filter: RowFilter::default(),
             selected: None,
             viewport: Viewport::default(),
             popup: None,
@@ -94,12 +94,12 @@ impl App {
     }
 
     /// Returns the data to request from the nodes for the current view.
-    pub(crate) fn request(&self) -> Request {
-        let view = if self.is_frozen { View::Nodes } else { self.view };
+    pub(crate) fn request(&self) -> DetailSelection {
+        let view = if self.is_frozen { TopView::Nodes } else { self.view };
         views::request(view, self.focus.as_ref().map(|focus| focus.id.clone()))
     }
 
-    pub(crate) fn show(&mut self, overview: Overview) {
+    pub(crate) fn show(&mut self, overview: DeploymentOverview) {
         if self.is_frozen {
             return;
         }
@@ -147,12 +147,12 @@ impl App {
         VIEWS.iter().position(|(view, _)| *view == self.view).unwrap_or(0)
     }
 
-    pub(crate) fn press(&mut self, key: KeyEvent) -> Option<Action> {
+    pub(crate) fn press(&mut self, key: KeyEvent) -> Option<KeyPressAction> {
         if key.modifiers.contains(KeyModifiers::CONTROL) {
             return match key.code {
-                KeyCode::Char('c') => Some(Action::Quit),
-                KeyCode::Char('z') => Some(Action::Suspend),
-                KeyCode::Char('l') => Some(Action::Repaint),
+                KeyCode::Char('c') => Some(KeyPressAction::Quit),
+                KeyCode::Char('z') => Some(KeyPressAction::Suspend),
+                KeyCode::Char('l') => Some(KeyPressAction::Repaint),
                 _ => None,
             };
         }
@@ -165,9 +165,9 @@ impl App {
         }
         let page = self.viewport.rows.max(1) as isize;
         match key.code {
-            KeyCode::Char('q') => return Some(Action::Quit),
-            KeyCode::Char('t') if self.view == View::Keys && !self.is_frozen => {
-                return Some(Action::TrackKeys);
+            KeyCode::Char('q') => return Some(KeyPressAction::Quit),
+            KeyCode::Char('t') if self.view == TopView::Keys && !self.is_frozen => {
+                return Some(KeyPressAction::TrackKeys);
             }
             KeyCode::Char(digit @ '1'..='7') => self.open(digit as usize - '1' as usize),
             KeyCode::Tab | KeyCode::Right => self.open(self.position() + 1),
@@ -202,7 +202,7 @@ impl App {
             KeyCode::Char(letter) => self.filter.text.push(letter),
             KeyCode::Backspace => _ = self.filter.text.pop(),
             KeyCode::Enter | KeyCode::Down => self.filter.is_typed = false,
-            KeyCode::Esc => self.filter = Filter::default(),
+            KeyCode::Esc => self.filter = RowFilter::default(),
             _ => {}
         }
         self.selected = None;
@@ -210,7 +210,7 @@ impl App {
     }
 
     fn open(&mut self, position: usize) {
-        self.filter = Filter::default();
+        self.filter = RowFilter::default();
         self.view = VIEWS[position % VIEWS.len()].0;
         self.selected = None;
         self.viewport.first_row = 0;
@@ -232,7 +232,7 @@ impl App {
         }
         let current = table.sort.and_then(|sort| titles.iter().position(|title| *title == sort.title));
         let next = titles.get(current.map_or(0, |at| at + 1));
-        self.sorts[self.position()] = next.map(|title| Sort { title, is_reversed: false });
+        self.sorts[self.position()] = next.map(|title| SortOrder { title, is_reversed: false });
     }
 
     fn reverse(&mut self) {

@@ -28,7 +28,7 @@ use client::{Address, ClientError};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
-use survey::{Kind, Survey};
+use survey::{DeploymentKind, DeploymentSurvey};
 
 /// How long a poll waits for nodes.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,12 +61,12 @@ pub fn run(args: &TopArgs) -> ExitCode {
 fn show(args: &TopArgs) -> Result<(), Error> {
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     let is_live = !args.once && !args.json && !is_dumb && io::stdout().is_terminal();
-    let mut survey = Survey::with_logins(args.node.clone(), args.login.load()?);
+    let mut survey = DeploymentSurvey::with_logins(args.node.clone(), args.login.load()?);
     let request = views::request(args.view, None);
     let first = loop {
         let overview = survey.poll(&request, TIMEOUT);
         match survey.seed_error() {
-            _ if overview.kind != Kind::Unknown => break overview,
+            _ if overview.kind != DeploymentKind::Unknown => break overview,
             None => {}
             // Keep going: the node exists, and its problem may be why the user is running `top`.
             Some(error) if is_live && is_temporary(error) => break overview,

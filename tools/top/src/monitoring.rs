@@ -1,8 +1,8 @@
 //! Hides the traffic of `top`, dashboards and Sentinels, which would dominate the view of an idle deployment.
 
-use survey::{DetailTable, Overview};
+use survey::{DeploymentOverview, DetailTable};
 
-pub(crate) fn hide(overview: &mut Overview) {
+pub(crate) fn hide(overview: &mut DeploymentOverview) {
     for node in overview.shards.iter_mut().flat_map(|shard| &mut shard.nodes) {
         node.metrics.clients = node.metrics.application_clients;
     }

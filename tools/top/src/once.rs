@@ -2,22 +2,22 @@
 
 use crate::format;
 use crate::views::{self, OutputTarget, summary};
-use admin::{TopArgs, View};
+use admin::{TopArgs, TopView};
 use std::io::{self, Write};
-use survey::Overview;
+use survey::DeploymentOverview;
 
-pub(crate) fn print(args: &TopArgs, overview: &Overview) -> io::Result<()> {
+pub(crate) fn print(args: &TopArgs, overview: &DeploymentOverview) -> io::Result<()> {
     let lines = if args.json { vec![serde_json::to_string(overview)?] } else { lines(args, overview) };
     let mut out = io::stdout().lock();
     lines.iter().try_for_each(|line| writeln!(out, "{}", line.trim_end()))
 }
 
-fn lines(args: &TopArgs, overview: &Overview) -> Vec<String> {
+fn lines(args: &TopArgs, overview: &DeploymentOverview) -> Vec<String> {
     let mut lines = vec![format!("{}  {}", args.node, summary::deployment(overview))];
     let totals: Vec<String> =
         summary::totals(overview).iter().map(|(name, sum)| format!("{name} {sum}")).collect();
     lines.extend((!totals.is_empty()).then(|| totals.join("  ")));
-    if args.view != View::Problems {
+    if args.view != TopView::Problems {
         lines.extend(overview.problems.iter().map(|problem| {
             format!("{} {}", summary::label(problem.severity).0, format::visible(&problem.text))
         }));

@@ -10,18 +10,18 @@
 //!  keys
 //! ```
 
-use crate::app::{App, Filter, Popup};
+use crate::app::{App, Popup, RowFilter};
 use crate::format;
 use crate::table::Table;
 use crate::views::{VIEWS, summary};
-use admin::View;
+use admin::TopView;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Padding, Paragraph, Sparkline, Widget};
 use survey::table::plural;
-use survey::{KEY_TRACKING_S, Overview, Severity, Totals};
+use survey::{DeploymentOverview, KEY_TRACKING_S, MetricTotals, Severity};
 
 /// The maximum number of events shown below the nodes.
 const EVENTS_MAX: usize = 4;
@@ -33,7 +33,7 @@ const CHART_GAP: u16 = 3;
 
 struct Chart {
     title: &'static str,
-    value: fn(&Totals) -> f64,
+    value: fn(&MetricTotals) -> f64,
     format: fn(f64) -> String,
     /// The minimum scale of the chart, so that idle nodes look idle.
     full_from: f64,
@@ -43,7 +43,7 @@ struct Chart {
 const CHARTS: [Chart; 4] = [
     Chart {
         title: "OPS/S",
-        value: Totals::master_ops_per_s,
+        value: MetricTotals::master_ops_per_s,
         format: format::count,
         full_from: 100.0,
         colour: Color::Cyan,
@@ -103,7 +103,7 @@ pub(crate) fn draw(app: &mut App, buffer: &mut Buffer, has_colours: bool) {
     let mut free = put(lines, body, buffer);
     let table = app.table();
     free = put(table_lines(app, &table, usize::from(free.height)), free, buffer);
-    if app.view == View::Nodes {
+    if app.view == TopView::Nodes {
         free = put(events(&app.overview, free), free, buffer);
         draw_charts(app, free, buffer);
     }
@@ -153,11 +153,11 @@ fn title(app: &App, width: usize) -> Line<'static> {
     with_right(Line::from(vec!["balas top".cyan().bold(), subject.into()]), right, width)
 }
 
-fn totals(overview: &Overview, width: usize) -> Line<'static> {
+fn totals(overview: &DeploymentOverview, width: usize) -> Line<'static> {
     pairs(summary::totals(overview).into_iter().map(|(name, value)| [name.into(), value.bold()]), width)
 }
 
-fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>> {
+fn problems(overview: &DeploymentOverview, width: usize, most: usize) -> Vec<Line<'static>> {
     let labelled = |(label, style): (&str, Style), text: &str| {
         let text = format::cut(text, width.saturating_sub(label.len() + 1));
         Line::from(vec![Span::styled(label.to_owned(), style), format!(" {text}").into()])
@@ -190,7 +190,7 @@ fn problems(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>
     lines
 }
 
-fn migrations(overview: &Overview, width: usize, most: usize) -> Vec<Line<'static>> {
+fn migrations(overview: &DeploymentOverview, width: usize, most: usize) -> Vec<Line<'static>> {
     let all = &overview.migrations;
     let label = summary::MIGRATION_LABEL;
     let shown = if all.len() > most { most - 1 } else { all.len() };
@@ -202,7 +202,7 @@ fn migrations(overview: &Overview, width: usize, most: usize) -> Vec<Line<'stati
     all[..shown].iter().map(summary::migration).chain(more).map(line).collect()
 }
 
-fn tabs(current: View, width: usize) -> Line<'static> {
+fn tabs(current: TopView, width: usize) -> Line<'static> {
     let tab = |has_names: bool, at: usize| match VIEWS[at] {
         (view, name) if view == current => format!("[{} {name}]", at + 1).cyan().bold().reversed(),
         (_, name) if has_names => format!(" {} {name} ", at + 1).into(),
@@ -241,14 +241,14 @@ fn table_lines(app: &mut App, table: &Table, height: usize) -> Vec<Line<'static>
 fn notes(app: &App, table: &Table) -> Vec<Line<'static>> {
     let focus =
         app.focus.as_ref().map(|focus| format!("Views 2 to 6 show only {}. Esc shows all.", focus.address));
-    let tracking = (app.view == View::Keys)
+    let tracking = (app.view == TopView::Keys)
         .then(|| format!("Press t to track keys for {KEY_TRACKING_S} s. This slows the nodes down."));
     let notes = focus.iter().chain(&tracking).chain(&table.notes);
     let lines = notes.flat_map(|note| format::wrap(&format::visible(note), app.viewport.width));
     lines.map(|line| Line::from(line).yellow()).collect()
 }
 
-fn events(overview: &Overview, free: Rect) -> Vec<Line<'static>> {
+fn events(overview: &DeploymentOverview, free: Rect) -> Vec<Line<'static>> {
     let shown = usize::from(free.height.saturating_sub(2)).min(EVENTS_MAX).min(overview.events.len());
     if shown == 0 {
         return Vec::new();
@@ -288,7 +288,7 @@ fn footer(app: &App, row_count: usize, width: usize) -> Line<'static> {
     } else {
         String::new()
     };
-    let Filter { text, is_typed } = &app.filter;
+    let RowFilter { text, is_typed } = &app.filter;
     if *is_typed || !text.is_empty() {
         let filter = format!("/{}{}", format::visible(text), if *is_typed { "_" } else { "" });
         let keys = if *is_typed { "Enter keeps the filter, Esc clears it" } else { "Esc clears the filter" };
@@ -344,43 +344,50 @@ mod tests {
     use super::*;
     use ratatui::crossterm::event::KeyCode;
     use survey::{
-        Event, InSyncStatus, Kind, Metrics, Migration, Node, Role, Shard, SlotRange, State,
-        SyncReplicationInfo,
+        DeploymentEvent, DeploymentKind, InSyncStatus, NodeMetrics, NodeOverview, NodeRole, NodeState,
+        RunningMigration, ShardOverview, SlotRange, SyncReplicationInfo,
     };
 
     /// A cluster with the longest IPv4 addresses, and a problem for each shard.
     fn app(shards: u16) -> App {
-        App::new("seed:1".into(), View::Nodes, overview(shards))
+        App::new("seed:1".into(), TopView::Nodes, overview(shards))
     }
 
-    fn overview(shards: u16) -> Overview {
-        let node = |n: u16, role, state| Node {
+    fn overview(shards: u16) -> DeploymentOverview {
+        let node = |n: u16, role, state| NodeOverview {
             id: format!("{n}{role:?}"),
-            address: format!("192.168.100.{}:{}", 100 + n, if role == Role::Master { 16379 } else { 16380 }),
+            address: format!(
+                "192.168.100.{}:{}",
+                100 + n,
+                if role == NodeRole::Master { 16379 } else { 16380 }
+            ),
             role,
             state,
-            metrics: Metrics {
+            metrics: NodeMetrics {
                 ops_per_s: Some(1e3 * f64::from(n)),
                 p99_us: Some(528),
                 memory_bytes: Some(2048),
-                ..Metrics::default()
+                ..NodeMetrics::default()
             },
-            ..Node::default()
+            ..NodeOverview::default()
         };
-        let shard = |n: u16| Shard {
+        let shard = |n: u16| ShardOverview {
             number: n.into(),
             name: None,
             slots: vec![SlotRange { first: 10_000 + n * 100, last: 10_099 + n * 100 }],
-            nodes: vec![node(n, Role::Master, State::Up), node(n, Role::Replica, State::NoLink)],
+            nodes: vec![
+                node(n, NodeRole::Master, NodeState::Up),
+                node(n, NodeRole::Replica, NodeState::NoLink),
+            ],
         };
         let problem = |n| Severity::Warning.problem(format!("problem {n} 日本語"));
-        Overview {
-            kind: Kind::Cluster,
+        DeploymentOverview {
+            kind: DeploymentKind::Cluster,
             shards: (0..shards).map(shard).collect(),
             problems: (0..shards).map(problem).collect(),
-            events: vec![Event { unix_ms: 0, text: "a change".into() }],
-            totals: Totals { ops_per_s: 1e30, ..Totals::default() },
-            ..Overview::default()
+            events: vec![DeploymentEvent { unix_ms: 0, text: "a change".into() }],
+            totals: MetricTotals { ops_per_s: 1e30, ..MetricTotals::default() },
+            ..DeploymentOverview::default()
         }
     }
 
@@ -404,14 +411,14 @@ mod tests {
             ..SyncReplicationInfo::default()
         };
         overview.shards[0].nodes[0].in_sync = Some(in_sync);
-        let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
+        let lines = lines(&mut App::new("seed:1".into(), TopView::Nodes, overview), 80, 24);
         let words = |line: &String| line.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(lines.iter().any(|line| words(line).contains("replicated 42")), "{lines:#?}");
     }
 
     #[test]
     fn migrations_show_their_progress_and_speed() {
-        let migration = Migration {
+        let migration = RunningMigration {
             source: "a:1".into(),
             target: "b:2".into(),
             slots: 9,
@@ -422,8 +429,8 @@ mod tests {
             bytes_per_s: Some(2048.0),
             hand_over_s: None,
         };
-        let overview = Overview { migrations: vec![migration; 5], ..overview(1) };
-        let lines = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
+        let overview = DeploymentOverview { migrations: vec![migration; 5], ..overview(1) };
+        let lines = lines(&mut App::new("seed:1".into(), TopView::Nodes, overview), 80, 24);
         assert_eq!(lines[3], "MOVING 60.0%, 387k keys/s, 2.0K/s, 9 slots from a:1 to b:2, snapshotting");
         assert_eq!(lines[6], "MOVING 5 migrations, listed by --once");
     }
@@ -461,7 +468,7 @@ mod tests {
         let mut problem = Severity::Critical.problem(format!("{}the cause", "a long text ".repeat(8)));
         problem.nodes.push(master.address.clone());
         (overview.problems, overview.totals.errors_per_s) = (vec![problem], 750.0);
-        let screen = lines(&mut App::new("seed:1".into(), View::Nodes, overview), 80, 24);
+        let screen = lines(&mut App::new("seed:1".into(), TopView::Nodes, overview), 80, 24);
         assert!(screen[3].ends_with("the cause") && screen[6].ends_with("ERR/S"), "{screen:#?}");
         assert!(screen[7].starts_with("192.168.100.113:16379") && screen[7].ends_with(" 750"), "{screen:#?}");
     }
@@ -510,7 +517,7 @@ mod tests {
         let mut app = app(2);
         assert!(!app.request().clients);
         press(&mut app, "jjn3");
-        assert_eq!(app.request(), crate::views::request(View::Clients, Some("0Replica".into())));
+        assert_eq!(app.request(), crate::views::request(TopView::Clients, Some("0Replica".into())));
         press(&mut app, " ");
         assert!(!app.request().clients);
     }

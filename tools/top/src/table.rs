@@ -101,7 +101,7 @@ pub(crate) struct Row {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Sort {
+pub(crate) struct SortOrder {
     pub title: &'static str,
     /// Reverses the default order, which is descending for numbers and ascending for text.
     pub is_reversed: bool,
@@ -113,7 +113,7 @@ pub(crate) struct Table {
     pub rows: Vec<Row>,
     /// Messages shown above the table, such as why data is missing.
     pub notes: Vec<String>,
-    pub sort: Option<Sort>,
+    pub sort: Option<SortOrder>,
 }
 
 /// The columns that are shown, with their widths.
@@ -139,7 +139,7 @@ impl Table {
     }
 
     /// Sorts the rows. Attached rows move as a group, ranked by whichever of them sorts first.
-    pub(crate) fn sort(&mut self, sort: Sort) {
+    pub(crate) fn sort(&mut self, sort: SortOrder) {
         let Some(at) = self.position(sort.title) else { return };
         let is_descending = self.columns[at].is_metric != sort.is_reversed;
         let order = |a: &Cell, b: &Cell| match (a.value, b.value) {
@@ -285,14 +285,14 @@ mod tests {
     fn attached_rows_stay_together_and_unknown_figures_come_last() {
         for is_reversed in [false, true] {
             let mut table = table();
-            table.sort(Sort { title: "N", is_reversed });
+            table.sort(SortOrder { title: "N", is_reversed });
             assert_eq!(
                 table.rows.iter().map(|row| &row.cells[1].text).collect::<Vec<_>>(),
                 ["5", "20", "9", "-"]
             );
         }
         let mut table = table();
-        table.sort(Sort { title: "NAME", is_reversed: true });
+        table.sort(SortOrder { title: "NAME", is_reversed: true });
         assert_eq!(
             table.rows.iter().map(|row| &row.cells[1].text).collect::<Vec<_>>(),
             ["-", "9", "5", "20"]

@@ -8,13 +8,13 @@ use std::io::{self, Stdout};
 use std::mem::ManuallyDrop;
 
 /// A guard that keeps the terminal in raw mode and on the alternate screen until it is dropped.
-pub(crate) struct Terminal {
+pub(crate) struct TerminalGuard {
     /// Never dropped, because ratatui's destructor tries to show the cursor and panics if the terminal is gone.
     inner: ManuallyDrop<ratatui::Terminal<CrosstermBackend<Stdout>>>,
 }
 
-impl Terminal {
-    pub(crate) fn take() -> io::Result<Terminal> {
+impl TerminalGuard {
+    pub(crate) fn take() -> io::Result<TerminalGuard> {
         let default_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             restore();
@@ -23,7 +23,7 @@ impl Terminal {
             std::process::exit(101);
         }));
         let inner = ManuallyDrop::new(ratatui::Terminal::new(CrosstermBackend::new(io::stdout()))?);
-        let mut terminal = Terminal { inner };
+        let mut terminal = TerminalGuard { inner };
         terminal.enter()?;
         Ok(terminal)
     }
@@ -45,7 +45,7 @@ impl Terminal {
     }
 }
 
-impl Drop for Terminal {
+impl Drop for TerminalGuard {
     fn drop(&mut self) {
         restore();
     }

@@ -1,11 +1,11 @@
 //! Invariants of the in-sync sets, checked after each call into the state machine. Only debug builds check them,
 //! because a faulty peer could trigger some of the assertions.
 
-use super::master::MasterState;
+use super::master::InSyncMasterState;
 use crate::id::NodeId;
-use crate::machine::Machine;
+use crate::machine::BusStateMachine;
 
-impl Machine {
+impl BusStateMachine {
     pub(crate) fn assert_in_sync(&self) {
         let state = &self.in_sync;
         debug_assert!(state.saved_changes <= state.changes, "a set is saved before it is known");
@@ -17,7 +17,7 @@ impl Machine {
         }
     }
 
-    fn assert_as_master(&self, master: &MasterState) {
+    fn assert_as_master(&self, master: &InSyncMasterState) {
         let state = &self.in_sync;
         let me = self.me();
         debug_assert!(me.is_master(), "a replica has a roster");

@@ -17,14 +17,14 @@
 //! ```
 
 use super::LATE_MS;
-use super::member::{Predecessor, SILENCE_MS};
+use super::member::{ReplacedMaster, SILENCE_MS};
 use crate::flags::NodeFlags;
 use crate::id::NodeId;
 use crate::in_sync::{InSyncSet, InSyncSetVersion};
 use crate::machine::node::{Node, NodeIdx};
-use crate::machine::{Cx, LinkId, LogLevel, Machine, log, notice};
-use crate::roster::{ReplicaObservation, ReplicaRoster, ReviewContext, RosterChange};
-use crate::wire::{Extension, HeartbeatKind, ShortMessage};
+use crate::machine::{BusStateMachine, Cx, LinkId, LogLevel, log, notice};
+use crate::roster::{ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
+use crate::wire::{HeartbeatKind, PingExtension, ShortMessage};
 
 /// The duration of the lease that a member's echo grants this master, measured from the echoed beat. To allow for clock
 /// drift, it is shorter than the time that the member waits before running for election.
@@ -53,7 +53,7 @@ pub struct CommitRule {
 
 /// The status reported in a replica's latest echo.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EchoStatus {
+pub(super) struct ReplicaEchoStatus {
     run: Option<u64>,
     is_intact: bool,
     is_leaving: bool,
@@ -61,7 +61,7 @@ pub(super) struct EchoStatus {
 }
 
 /// The state of a synchronous shard's master.
-pub(super) struct MasterState {
+pub(super) struct InSyncMasterState {
     pub roster: ReplicaRoster<NodeId>,
     pub proposal: Option<InSyncSetProposal>,
     pub has_changed: bool,
@@ -74,7 +74,7 @@ pub(super) struct MasterState {
     pub stored: Option<Vec<NodeId>>,
     false_failovers: u8,
     /// The previous master, and a deadline. If it reappears before the deadline, the failover was unnecessary.
-    suspect: Option<(Predecessor, i64)>,
+    suspect: Option<(ReplacedMaster, i64)>,
     began_unix_ms: i64,
     calm_since_ms: i64,
 }
@@ -88,7 +88,7 @@ pub(super) struct InSyncSetProposal {
     pub open_since_ms: Option<i64>,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the conditions for sending replies, or `None` if this master does not wait for replicas.
     pub fn commit_rule(&self) -> Option<&CommitRule> {
         self.in_sync.rule.as_ref()
@@ -102,8 +102,8 @@ impl Machine {
     /// Decides which replicas join or leave the in-sync set. `acked` contains the offsets acknowledged by the connected
     /// replicas. A synchronous master must call this about ten times per second.
     ///
-    /// Requires: the server applied the current [`Machine::commit_rule`] before it sampled the offsets in `round`.
-    pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: ReviewContext, acked: &[(NodeId, u64)]) {
+    /// Requires: the server applied the current [`BusStateMachine::commit_rule`] before it sampled the offsets in `round`.
+    pub fn review_replicas(&mut self, cx: &mut Cx<'_>, round: RosterReviewContext, acked: &[(NodeId, u64)]) {
         let start = cx.out.len();
         if self.is_in_doubt() {
             self.resolve_doubt(cx, acked);
@@ -167,7 +167,7 @@ impl Machine {
     }
 
     /// Returns a replica's latest echo, or `None` if the replica has restarted since sending it.
-    fn echo_of(&self, idx: NodeIdx) -> Option<EchoStatus> {
+    fn echo_of(&self, idx: NodeIdx) -> Option<ReplicaEchoStatus> {
         let mut runs =
             self.answered_links(idx).filter_map(|link| self.links.get(link)).map(|link| link.peer_run);
         self.nodes[idx].in_sync.echo.filter(|echo| runs.all(|run| run == echo.run))
@@ -311,7 +311,7 @@ impl Machine {
         let now_ms = cx.steady_ms as u32;
         let peer = &mut self.nodes[sender].in_sync;
         // The sender is a replica, so any lease that this node granted it is obsolete.
-        peer.echo = Some(EchoStatus { run, is_intact, is_leaving, is_applying });
+        peer.echo = Some(ReplicaEchoStatus { run, is_intact, is_leaving, is_applying });
         peer.promised_until_ms = None;
         let until_ms =
             beat_ms.map(|beat_ms| cx.steady_ms - i64::from(now_ms.wrapping_sub(beat_ms)) + LEASE_MS);
@@ -392,7 +392,7 @@ impl Machine {
             peer.echo = None;
             peer.stored = None;
         }
-        self.in_sync.as_master = Some(MasterState {
+        self.in_sync.as_master = Some(InSyncMasterState {
             roster,
             proposal: None,
             has_changed: true,
@@ -499,7 +499,7 @@ impl Machine {
                     cx,
                     link,
                     HeartbeatKind::Pong,
-                    vec![Extension::Proposal(set.clone())],
+                    vec![PingExtension::Proposal(set.clone())],
                 );
             }
         }

@@ -12,7 +12,7 @@ use crate::id::NodeId;
 use crate::in_sync::InSyncSetVersion;
 use crate::machine::node::NodeIdx;
 use crate::machine::send::PongRecipients;
-use crate::machine::{Cx, DatasetOrigin, LinkId, LogLevel, Machine, MasterLinkState, log};
+use crate::machine::{BusStateMachine, Cx, DatasetOrigin, LinkId, LogLevel, MasterLinkState, log};
 use crate::roster::STEP_MAX_MS;
 use crate::wire::{HeartbeatKind, ShortMessage};
 
@@ -42,18 +42,18 @@ pub(super) struct MasterMonitor {
     /// This replica is intact when it has reached this offset.
     catches_up_at: Option<u64>,
     /// After a promotion: the old master.
-    pub predecessor: Option<Predecessor>,
+    pub predecessor: Option<ReplacedMaster>,
 }
 
 /// The master that this node has replaced.
 #[derive(Clone, Copy)]
-pub(super) struct Predecessor {
+pub(super) struct ReplacedMaster {
     pub id: NodeId,
     /// The old master's run ID, if it was replaced because it went silent.
     pub silent_run: Option<u64>,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Resets monitoring for the new master `next`. After a handover to `next`, silence is measured from its last
     /// message, because it may have failed before announcing its promotion.
     pub(crate) fn forget_watch(&mut self, cx: &Cx<'_>, next: NodeIdx) {
@@ -242,7 +242,7 @@ impl Machine {
             log(cx, LogLevel::Warning, text.to_owned());
         }
         let silent_run = self.master_silent_ms().and(self.in_sync.watch.beat).and_then(|(run, _)| run);
-        let predecessor = Some(Predecessor { id: self.nodes[old].id, silent_run });
+        let predecessor = Some(ReplacedMaster { id: self.nodes[old].id, silent_run });
         self.in_sync.watch = MasterMonitor { predecessor, ..MasterMonitor::default() };
         self.in_sync.is_intact = true;
     }

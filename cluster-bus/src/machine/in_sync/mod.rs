@@ -26,10 +26,10 @@ pub(crate) use member::SILENCE_MS;
 pub use view::{InSyncStatus, InSyncView};
 
 use super::send::PongRecipients;
-use super::{Cx, LinkId, Machine};
+use super::{BusStateMachine, Cx, LinkId};
 use crate::id::{Epoch, NodeId, ShardId};
 use crate::in_sync::{InSyncSet, InSyncSetVersion};
-use master::MasterState;
+use master::InSyncMasterState;
 use member::MasterMonitor;
 use sets::RecognizedVoters;
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ pub(crate) struct InSyncState {
     /// them members.
     pub were_leaving: Vec<NodeId>,
     /// `None` unless this node is the master of a synchronous shard.
-    as_master: Option<MasterState>,
+    as_master: Option<InSyncMasterState>,
     watch: MasterMonitor,
     rule: Option<CommitRule>,
     /// The earliest expiry among the leases that the members have granted this master. `None` if no lease is needed.
@@ -79,7 +79,7 @@ impl InSyncState {
 
 /// The synchronous replication state kept for each peer. Times are monotonic.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PeerState {
+pub(crate) struct InSyncPeerState {
     /// The epoch and version of this master's newest set that the peer has saved.
     pub stored: Option<InSyncSetVersion>,
     /// The masters that the peer recognized as voters when it last confirmed an in-sync set. `vote_backing` is the same
@@ -94,7 +94,7 @@ pub(crate) struct PeerState {
     /// The peer's pending proposal: its stamp, the link to reply on, and the `saved_changes` value to wait for.
     unanswered: Option<(InSyncSetVersion, LinkId, u64)>,
     /// The peer's last echo to this master.
-    echo: Option<master::EchoStatus>,
+    echo: Option<master::ReplicaEchoStatus>,
     /// When the lease that the peer granted this master expires.
     lease_until_ms: Option<i64>,
     /// When the lease was last extended, even if the echo came too late to be useful.
@@ -106,14 +106,14 @@ pub(crate) struct PeerState {
     pub promised_until_ms: Option<i64>,
 }
 
-impl Machine {
-    /// Returns the number of in-sync set changes that [`Machine::nodes_conf`] includes, for
-    /// [`Event::Saved`](super::Event::Saved).
+impl BusStateMachine {
+    /// Returns the number of in-sync set changes that [`BusStateMachine::nodes_conf`] includes, for
+    /// [`BusEvent::Saved`](super::BusEvent::Saved).
     pub fn set_changes(&self) -> u64 {
         self.in_sync.changes
     }
 
-    /// Returns the change count from the last [`Event::Saved`](super::Event::Saved).
+    /// Returns the change count from the last [`BusEvent::Saved`](super::BusEvent::Saved).
     pub fn saved_set_changes(&self) -> u64 {
         self.in_sync.saved_changes
     }

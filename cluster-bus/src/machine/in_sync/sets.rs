@@ -8,12 +8,12 @@
 //! the candidate along with its vote. Second, responses form a quorum only if their senders *back* each other: each
 //! sender recognizes the rest as voters, and knows of no successor to any of them.
 
-use super::PeerState;
+use super::InSyncPeerState;
 use crate::id::{Epoch, NodeId};
 use crate::in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 use crate::machine::node::NodeIdx;
-use crate::machine::{Cx, LinkId, Machine};
-use crate::wire::{Extension, Header, HeartbeatKind};
+use crate::machine::{BusStateMachine, Cx, LinkId};
+use crate::wire::{HeartbeatKind, MessageHeader, PingExtension};
 
 /// The masters that a voter recognized as current voters in its last response, with their epochs.
 #[derive(Clone, Debug)]
@@ -23,15 +23,15 @@ pub(crate) struct RecognizedVoters {
     masters: Vec<(NodeId, Epoch)>,
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Processes a heartbeat's in-sync set extensions. Requires: the sender's role and slots have been processed.
     pub(crate) fn process_sets(
         &mut self,
         cx: &mut Cx<'_>,
         link: LinkId,
         sender: NodeIdx,
-        header: &Header<'_>,
-        extensions: &[Extension<'_>],
+        header: &MessageHeader<'_>,
+        extensions: &[PingExtension<'_>],
     ) {
         let node = &self.nodes[sender];
         if node.abilities.knows_sets == Some(false)
@@ -46,17 +46,17 @@ impl Machine {
         self.nodes[sender].in_sync.overdue_epoch = Epoch(0);
         for extension in extensions {
             match extension {
-                Extension::Proposal(set) => self.process_proposal(cx, link, sender, set),
-                Extension::KnownSet(set) => {
+                PingExtension::Proposal(set) => self.process_proposal(cx, link, sender, set),
+                PingExtension::KnownSet(set) => {
                     self.adopt_set(set);
                     self.outbid_forgotten_set(cx, set);
                 }
-                Extension::VotePledge(pledge) => self.todo.save |= self.obligations.add_pledge(*pledge),
-                Extension::Overdue(pledge) => {
+                PingExtension::VotePledge(pledge) => self.todo.save |= self.obligations.add_pledge(*pledge),
+                PingExtension::Overdue(pledge) => {
                     self.nodes[sender].in_sync.overdue_epoch = pledge.epoch;
                     self.todo.failover = true;
                 }
-                Extension::Answer { stored, backs } => {
+                PingExtension::Answer { stored, backs } => {
                     let peer = &mut self.nodes[sender].in_sync;
                     peer.stored = peer.stored.max(*stored);
                     let backing =
@@ -107,9 +107,12 @@ impl Machine {
         }
     }
 
-    fn answer(&self, stored: Option<InSyncSetVersion>, candidate: Option<NodeId>) -> Extension<'static> {
+    fn answer(&self, stored: Option<InSyncSetVersion>, candidate: Option<NodeId>) -> PingExtension<'static> {
         let backed = self.nodes.iter().filter(|(idx, _)| self.backs(*idx, candidate));
-        Extension::Answer { stored, backs: backed.map(|(_, node)| (node.id, node.config_epoch)).collect() }
+        PingExtension::Answer {
+            stored,
+            backs: backed.map(|(_, node)| (node.id, node.config_epoch)).collect(),
+        }
     }
 
     /// Whether a node other than `candidate` may have replaced `master` after `epoch`.
@@ -152,7 +155,7 @@ impl Machine {
     pub(crate) fn count_backed(
         &self,
         voters: &[NodeIdx],
-        answer: fn(&PeerState) -> &Option<RecognizedVoters>,
+        answer: fn(&InSyncPeerState) -> &Option<RecognizedVoters>,
     ) -> usize {
         if !self.has_synchronous_shard() {
             return voters.len();
@@ -188,21 +191,22 @@ impl Machine {
     pub(crate) fn send_sets_to_candidate(&mut self, cx: &mut Cx<'_>, candidate: NodeIdx, master: NodeIdx) {
         let id = self.nodes[candidate].id;
         if !self.in_sync.sets.is_empty() {
-            let sets = self.in_sync.sets.values().cloned().map(Extension::KnownSet);
+            let sets = self.in_sync.sets.values().cloned().map(PingExtension::KnownSet);
             // If the candidate is a master running for re-election, omit the pledges for its own shard. They become
             // void if it wins, and would only obstruct it if it loses.
             let own_shard = (candidate == master).then_some(self.nodes[master].shard);
             let is_needed = |pledge: &&VotePledge| pledge.candidate != id && Some(pledge.shard) != own_shard;
             let pledges = self.obligations.pledges().iter().filter(is_needed);
-            let all =
-                sets.chain(pledges.copied().map(Extension::VotePledge)).chain([self.answer(None, Some(id))]);
+            let all = sets
+                .chain(pledges.copied().map(PingExtension::VotePledge))
+                .chain([self.answer(None, Some(id))]);
             self.send_about_sets(cx, candidate, all.collect());
         }
     }
 
     /// Releases the pledge for a replica that is no longer a candidate, unless that replica may have won and since been
     /// replaced. Ignores messages sent before the vote, which have a smaller epoch than the pledge.
-    pub(crate) fn end_pledge(&mut self, sender: NodeIdx, header: &Header<'_>) {
+    pub(crate) fn end_pledge(&mut self, sender: NodeIdx, header: &MessageHeader<'_>) {
         let has_ended = self.obligations.end_pledges(|pledge| {
             let has_lost = header.config_epoch < pledge.epoch || self.nodes[sender].shard != pledge.shard;
             pledge.candidate == header.sender && pledge.epoch <= header.current_epoch && has_lost
@@ -226,7 +230,7 @@ impl Machine {
     /// Sends `to` the in-sync set of `master`'s shard, if there is one.
     pub(crate) fn send_set(&mut self, cx: &mut Cx<'_>, to: NodeIdx, master: NodeIdx) {
         if let Some(set) = self.in_sync.sets.get(&self.nodes[master].shard) {
-            self.send_about_sets(cx, to, vec![Extension::KnownSet(set.clone())]);
+            self.send_about_sets(cx, to, vec![PingExtension::KnownSet(set.clone())]);
         }
     }
 
@@ -244,7 +248,7 @@ impl Machine {
     }
 
     /// Sends a node a PONG with these extensions.
-    fn send_about_sets(&mut self, cx: &mut Cx<'_>, to: NodeIdx, extensions: Vec<Extension<'static>>) {
+    fn send_about_sets(&mut self, cx: &mut Cx<'_>, to: NodeIdx, extensions: Vec<PingExtension<'static>>) {
         if let Some(link) =
             self.election_link(to).filter(|_| self.nodes[to].abilities.knows_sets == Some(true))
         {

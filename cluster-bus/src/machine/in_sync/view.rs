@@ -1,7 +1,7 @@
 //! The status and warnings of a synchronous shard, as reported to operators.
 
 use crate::id::NodeId;
-use crate::machine::{Cx, LogLevel, Machine, log};
+use crate::machine::{BusStateMachine, Cx, LogLevel, log};
 
 /// How long storing an in-sync set may take before a warning is shown.
 const SLOW_STORE_MS: i64 = 2000;
@@ -32,7 +32,7 @@ pub struct InSyncView {
     pub warning: Option<String>,
 }
 
-impl Machine {
+impl BusStateMachine {
     pub fn in_sync_view(&self, steady_ms: i64) -> InSyncView {
         let warning = self.in_sync_warning(steady_ms);
         if let Some(master) = &self.in_sync.as_master {

@@ -17,21 +17,21 @@ impl Cluster {
             provenance: DatasetOrigin::Copy,
             ..ReplicationStatus::default()
         };
-        self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
+        self.call(at, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     }
 
     /// Takes a node away. The others see its links end with `event`.
-    pub(super) fn remove(&mut self, gone: usize, event: fn(LinkId) -> Event<'static>) {
+    pub(super) fn remove(&mut self, gone: usize, event: fn(LinkId) -> BusEvent<'static>) {
         self.absent.push(gone);
         let links: Vec<_> = self.links.extract_if(.., |(a, b)| a.0 == gone || b.0 == gone).collect();
         for (at, link) in links.into_iter().flat_map(|(a, b)| [a, b]) {
             self.call(at, |m, cx| {
-                m.step(cx, if at == gone { Event::LinkDown { link } } else { event(link) })
+                m.step(cx, if at == gone { BusEvent::LinkDown { link } } else { event(link) })
             });
         }
     }
 
-    pub(super) fn crash_master(&mut self, event: fn(LinkId) -> Event<'static>) {
+    pub(super) fn crash_master(&mut self, event: fn(LinkId) -> BusEvent<'static>) {
         self.remove(0, event);
         self.set_link(3, MasterLinkState::Down { since_ms: self.now_ms });
     }
@@ -41,7 +41,7 @@ impl Cluster {
 fn the_end_of_the_process_starts_an_election_and_sets_no_flag() {
     let mut cluster = with_replica();
     let id = cluster.machines[0].my_id();
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(4);
     assert!(cluster.machines[3].is_master());
     assert!(cluster.machines[1..].iter().all(|m| !m.node(&id).unwrap().flags.any(NodeFlags::FAILING)));
@@ -52,15 +52,15 @@ fn the_end_of_the_process_starts_an_election_and_sets_no_flag() {
 fn a_replica_that_was_loading_long_ago_serves_at_once_after_its_election() {
     let mut cluster = with_replica();
     let conf = NodesConf::parse(cluster.machines[3].nodes_conf_text().as_bytes(), false).unwrap();
-    cluster.remove(3, |link| Event::LinkDown { link });
+    cluster.remove(3, |link| BusEvent::LinkDown { link });
     cluster.absent.clear();
-    cluster.call(3, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    cluster.call(3, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     let facts = ReplicationStatus { is_starting: true, ..ReplicationStatus::default() };
-    cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(3, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster.tick(10);
     cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
     cluster.tick(30);
-    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkDown { link });
     cluster.tick(17);
     assert!(cluster.machines[3].is_master() && cluster.machines[3].is_state_ok());
 }
@@ -70,7 +70,7 @@ fn only_a_stall_before_the_end_of_the_master_prevents_an_early_election() {
     for (before_ms, after_ms) in [(700, 0), (0, 700)] {
         let mut cluster = with_replica();
         cluster.now_ms += before_ms;
-        cluster.crash_master(|link| Event::LinkClosed { link });
+        cluster.crash_master(|link| BusEvent::LinkClosed { link });
         cluster.now_ms += after_ms;
         cluster.tick(4);
         assert_eq!(cluster.machines[3].is_master(), before_ms == 0);
@@ -80,9 +80,9 @@ fn only_a_stall_before_the_end_of_the_master_prevents_an_early_election() {
 /// The kernel resets a connection with unread data.
 #[test]
 fn either_link_is_evidence() {
-    let events: [fn(LinkId) -> Event<'static>; 2] = [
-        |link| if link.is_incoming() { Event::LinkClosed { link } } else { Event::LinkDown { link } },
-        |link| if link.is_incoming() { Event::LinkDown { link } } else { Event::LinkClosed { link } },
+    let events: [fn(LinkId) -> BusEvent<'static>; 2] = [
+        |link| if link.is_incoming() { BusEvent::LinkClosed { link } } else { BusEvent::LinkDown { link } },
+        |link| if link.is_incoming() { BusEvent::LinkDown { link } } else { BusEvent::LinkClosed { link } },
     ];
     for event in events {
         let mut cluster = with_replica();
@@ -98,13 +98,13 @@ fn voters_notice_the_end_of_a_master_that_has_left_their_messages_unread() {
     cluster.actions.clear();
     cluster.tick(30);
     for (at, action) in std::mem::take(&mut cluster.actions) {
-        if let (1 | 2, Action::Send { link, .. }) = (at, action)
+        if let (1 | 2, BusAction::Send { link, .. }) = (at, action)
             && cluster.links.iter().any(|(a, b)| (*a, b.0) == ((at, link), 0) || (*b, a.0) == ((at, link), 0))
         {
-            cluster.call(at, |m, cx| m.step(cx, Event::LinkDown { link }));
+            cluster.call(at, |m, cx| m.step(cx, BusEvent::LinkDown { link }));
         }
     }
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(4);
     assert!(cluster.machines[3].is_master());
 }
@@ -113,7 +113,7 @@ fn voters_notice_the_end_of_a_master_that_has_left_their_messages_unread() {
 #[test]
 fn reset_links_are_no_evidence() {
     let mut cluster = with_replica();
-    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkDown { link });
     cluster.tick(10);
     assert!(!cluster.logged(3, "election"));
     cluster.tick(10);
@@ -127,16 +127,16 @@ fn links_through_a_proxy_are_no_evidence() {
     cluster.form(3);
     cluster.replica_of(3, 0);
     cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(10);
     assert!(!cluster.logged(3, "election"));
 }
 
 #[test]
 fn a_master_stops_early_only_if_a_replica_and_the_majority_may_have_evidence() {
-    let closed: fn(LinkId) -> Event<'static> = |link| Event::LinkClosed { link };
-    let reset: fn(LinkId) -> Event<'static> = |link| Event::LinkDown { link };
-    let aborted: fn(LinkId) -> Event<'static> = |link| Event::LinkAborted { link };
+    let closed: fn(LinkId) -> BusEvent<'static> = |link| BusEvent::LinkClosed { link };
+    let reset: fn(LinkId) -> BusEvent<'static> = |link| BusEvent::LinkDown { link };
+    let aborted: fn(LinkId) -> BusEvent<'static> = |link| BusEvent::LinkAborted { link };
     for (peers, event, stops) in [
         (&[1, 2, 3][..], closed, true),
         (&[1, 2, 3], aborted, true),
@@ -160,13 +160,13 @@ fn a_late_close_of_an_old_link_does_not_undo_a_fresh_grant() {
     let (own, others): (Vec<_>, Vec<_>) =
         old.into_iter().flat_map(|(a, b)| [a, b]).partition(|end| end.0 == 0);
     for (at, link) in own {
-        cluster.call(at, |m, cx| m.step(cx, Event::LinkClosed { link }));
+        cluster.call(at, |m, cx| m.step(cx, BusEvent::LinkClosed { link }));
     }
     cluster.tick(3);
     for (at, link) in others {
-        cluster.call(at, |m, cx| m.step(cx, Event::LinkClosed { link }));
+        cluster.call(at, |m, cx| m.step(cx, BusEvent::LinkClosed { link }));
     }
-    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkDown { link });
     cluster.tick(5);
     let old_master_writes = cluster.machines[0].writes_until_ms() > cluster.now_ms;
     assert_ne!(old_master_writes, cluster.machines[3].is_master());
@@ -176,9 +176,9 @@ fn a_late_close_of_an_old_link_does_not_undo_a_fresh_grant() {
 fn a_replica_behind_the_announced_offset_waits_for_the_node_timeout() {
     let mut cluster = with_replica();
     let facts = ReplicationStatus { acknowledged_offset: 500, ..ReplicationStatus::default() };
-    cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster.tick(1);
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(9);
     assert!(!cluster.logged(3, "election"));
     cluster.tick(7);
@@ -188,12 +188,12 @@ fn a_replica_behind_the_announced_offset_waits_for_the_node_timeout() {
 #[test]
 fn a_candidate_with_an_old_epoch_learns_the_new_one_and_wins() {
     let mut cluster = with_replica();
-    cluster.remove(3, |link| Event::LinkDown { link });
-    cluster.call(1, Machine::bump_epoch);
+    cluster.remove(3, |link| BusEvent::LinkDown { link });
+    cluster.call(1, BusStateMachine::bump_epoch);
     cluster.tick(6);
-    assert!(matches!(cluster.call(0, Machine::bump_epoch), BumpOutcome::Bumped(_)));
+    assert!(matches!(cluster.call(0, BusStateMachine::bump_epoch), BumpEpochOutcome::Bumped(_)));
     cluster.tick(6);
-    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkDown { link });
     cluster.absent.retain(|at| *at != 3);
     cluster.tick(25);
     assert!(cluster.logged(1, "> reqEpoch") && cluster.machines[3].is_master());
@@ -205,7 +205,7 @@ fn the_offset_of_another_shard_is_not_announced() {
     let mut offset_with = |master: usize, provenance| {
         cluster.replica_of(3, master);
         let facts = ReplicationStatus { repl_offset: 900, provenance, ..ReplicationStatus::default() };
-        cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+        cluster.call(3, |m, cx| m.step(cx, BusEvent::Replication(facts)));
         cluster.tick(10);
         cluster.machines[2].node(&cluster.machines[3].my_id()).unwrap().repl_offset
     };
@@ -222,7 +222,7 @@ fn the_offset_of_another_shard_is_not_announced() {
 #[test]
 fn masters_without_slots_do_not_make_a_node_fail() {
     let mut cluster = Cluster::connected(3, 2);
-    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.remove(0, |link| BusEvent::LinkDown { link });
     cluster.tick(40);
     let id = cluster.machines[0].my_id();
     assert!(
@@ -236,8 +236,8 @@ fn masters_without_slots_do_not_make_a_node_fail() {
 fn a_restarted_voter_keeps_its_promises_and_its_open_votes() {
     let mut cluster = with_replica();
     // Node 3 gets one of the two votes that it needs.
-    cluster.remove(2, |link| Event::LinkDown { link });
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.remove(2, |link| BusEvent::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(4);
     let conf = NodesConf::parse(cluster.machines[1].nodes_conf_text().as_bytes(), false).unwrap();
     assert_eq!(conf.open_votes, [cluster.machines[3].my_id()]);
@@ -245,7 +245,7 @@ fn a_restarted_voter_keeps_its_promises_and_its_open_votes() {
     let promise_ms = config.promise_ms();
     let mut out = Vec::new();
     let mut cx = Cx::new(cluster.now_ms, &mut cluster.rng, &mut out);
-    let again = Machine::restore(&mut cx, config, &conf);
+    let again = BusStateMachine::restore(&mut cx, config, &conf);
     let master = again.nodes.find(&cluster.machines[0].my_id()).unwrap();
     assert!(again.votes_against(master));
     for (passed_ms, is_bound) in [(promise_ms - 1, true), (1, false)] {
@@ -257,8 +257,8 @@ fn a_restarted_voter_keeps_its_promises_and_its_open_votes() {
 #[test]
 fn a_candidate_gives_its_votes_back_when_its_master_returns() {
     let mut cluster = with_replica();
-    cluster.remove(2, |link| Event::LinkDown { link });
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.remove(2, |link| BusEvent::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(4);
     assert_eq!(cluster.machines[1].nodes_conf().open_votes.len(), 1);
     cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
@@ -271,13 +271,13 @@ fn a_lower_node_timeout_shortens_the_promises() {
     let mut cluster = with_replica();
     for node_timeout_ms in [600_000, 1000] {
         for at in 0..4 {
-            let config = Config { node_timeout_ms, ..cluster.machines[at].config().clone() };
+            let config = BusConfig { node_timeout_ms, ..cluster.machines[at].config().clone() };
             cluster.call(at, |m, cx| m.reconfigure(cx, config));
         }
         cluster.tick(12);
     }
     assert!(cluster.machines[0].writes_until_ms() < cluster.now_ms + 2000);
-    cluster.crash_master(|link| Event::LinkDown { link });
+    cluster.crash_master(|link| BusEvent::LinkDown { link });
     cluster.tick(20);
     assert!(cluster.machines[3].is_master());
 }
@@ -295,13 +295,13 @@ fn a_replica_replaces_a_new_master_that_it_has_never_reached() {
         provenance: DatasetOrigin::Copy,
         ..Default::default()
     };
-    cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
-    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.call(4, |m, cx| m.step(cx, BusEvent::Replication(facts)));
+    cluster.remove(0, |link| BusEvent::LinkDown { link });
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
-    cluster.remove(3, |link| Event::LinkDown { link });
+    cluster.remove(3, |link| BusEvent::LinkDown { link });
     let provenance = DatasetOrigin::Replica { until_ms: cluster.now_ms };
     let facts = ReplicationStatus { repl_offset: 90, provenance, ..Default::default() };
-    cluster.call(4, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(4, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster.tick(25);
     assert!(cluster.machines[4].is_master());
 }
@@ -314,14 +314,14 @@ fn an_early_failover_does_not_keep_a_restarted_replica_from_replacing_a_master_t
         cluster.form(3);
         (3..5).for_each(|at| cluster.replica_of(at, 0));
         cluster.set_link(3, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
-        cluster.crash_master(|link| Event::LinkClosed { link });
+        cluster.crash_master(|link| BusEvent::LinkClosed { link });
         cluster.tick(7 + served_ticks);
         assert!(cluster.machines[3].is_master());
         if is_gone {
-            cluster.call(0, |m, cx| *m = Machine::new(cx, m.config.clone()));
+            cluster.call(0, |m, cx| *m = BusStateMachine::new(cx, m.config.clone()));
             cluster.absent.clear();
         }
-        cluster.remove(3, |link| Event::LinkDown { link });
+        cluster.remove(3, |link| BusEvent::LinkDown { link });
         cluster.tick(60);
         assert_eq!(cluster.machines[4].is_master(), is_elected, "{is_gone} {served_ticks}");
     }
@@ -335,7 +335,7 @@ fn a_master_that_imports_its_first_slot_is_replaced() {
     let (slot, ids) = (Slot::new(0).unwrap(), [cluster.id(0), cluster.id(3)]);
     cluster.call(3, |m, cx| m.set_slot_importing(cx, slot, ids[0].as_bytes())).unwrap();
     cluster.call(0, |m, cx| m.set_slot_migrating(cx, slot, ids[1].as_bytes())).unwrap();
-    cluster.remove(3, |link| Event::LinkDown { link });
+    cluster.remove(3, |link| BusEvent::LinkDown { link });
     cluster.tick(25);
     assert_eq!(cluster.machines[0].routing().migrating_to(slot).unwrap().id, cluster.machines[4].my_id());
     assert!(cluster.machines[4].routing().importing_from(slot).is_some());
@@ -349,7 +349,7 @@ fn a_new_master_completes_an_import_that_the_source_has_ended() {
     let mut cluster = with_replica();
     let (slot, ids) = (Slot::new(16383).unwrap(), [cluster.id(0), cluster.id(2)]);
     cluster.call(0, |m, cx| m.set_slot_importing(cx, slot, ids[1].as_bytes())).unwrap();
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.call(2, |m, cx| m.set_slot_node(cx, slot, ids[0].as_bytes(), 0)).unwrap();
     cluster.tick(20);
     let successor = cluster.machines[3].my_id();
@@ -365,10 +365,10 @@ fn a_rescue_request_to_the_earlier_process_of_the_master_is_repeated() {
         provenance: DatasetOrigin::Copy,
         ..ReplicationStatus::default()
     };
-    cluster.call(3, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(3, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster.tick(1);
     assert!(cluster.machines[3].is_in_manual_failover());
-    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.remove(0, |link| BusEvent::LinkDown { link });
     (cluster.deaf, cluster.absent) = (None, Vec::new());
     cluster.tick(2);
     assert!(cluster.machines[0].is_in_manual_failover());
@@ -378,7 +378,7 @@ fn a_rescue_request_to_the_earlier_process_of_the_master_is_repeated() {
 fn with_stopped_master() -> Cluster {
     let mut cluster = with_replica();
     cluster.machines.iter_mut().for_each(|m| m.config.node_timeout_ms = 15_000);
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.machines[3].replication.master_has_shut_down = true;
     cluster
 }
@@ -395,11 +395,11 @@ fn a_master_that_shuts_down_is_replaced_just_before_the_timeout() {
 /// Node 0 starts, and exits after it has loaded for this many ticks.
 fn fail_to_load(cluster: &mut Cluster, ticks: usize) {
     let conf = cluster.machines[0].nodes_conf();
-    cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    cluster.call(0, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     cluster.machines[0].replication.is_starting = true;
     cluster.absent.clear();
     cluster.tick(ticks);
-    cluster.remove(0, |link| Event::LinkClosed { link });
+    cluster.remove(0, |link| BusEvent::LinkClosed { link });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Synchronous shards: cases that the simulator has found.
 
 use super::*;
-use crate::{ReviewContext, VotePledge};
+use crate::{RosterReviewContext, VotePledge};
 
 /// Three masters, and node 3 as a member of the set of node 0.
 fn with_member() -> Cluster {
@@ -35,23 +35,23 @@ impl Cluster {
         };
         let of_replica =
             ReplicationStatus { master_link, provenance: DatasetOrigin::Copy, ..Default::default() };
-        let round = ReviewContext { now_ms: self.now_ms, ..ReviewContext::default() };
+        let round = RosterReviewContext { now_ms: self.now_ms, ..RosterReviewContext::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, acked));
         for at in 0..self.machines.len() {
             let facts = if self.machines[at].is_master() { ReplicationStatus::default() } else { of_replica };
-            self.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
-            self.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
+            self.call(at, |m, cx| m.step(cx, BusEvent::Replication(facts)));
+            self.call(at, |m, cx| m.step(cx, BusEvent::Saved { set_changes: m.set_changes() }));
         }
     }
 
     /// Lets node 0 drop node 3, whose replication link is gone. The new set is sent after a save of 10 ms.
     fn drop_member(&mut self) {
         self.tick(2);
-        let round = ReviewContext { now_ms: self.now_ms, ..ReviewContext::default() };
+        let round = RosterReviewContext { now_ms: self.now_ms, ..RosterReviewContext::default() };
         self.call(0, |m, cx| m.review_replicas(cx, round, &[]));
         assert!(self.logged(0, "leaves the in-sync set"));
         self.now_ms += 10;
-        self.call(0, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
+        self.call(0, |m, cx| m.step(cx, BusEvent::Saved { set_changes: m.set_changes() }));
     }
 
     /// Takes a node away. The others are not told.
@@ -165,9 +165,9 @@ fn a_dropped_replica_replaces_its_restarted_master_if_no_other_is_intact() {
     cluster.drop_member();
     let conf = cluster.machines[0].nodes_conf();
     assert_eq!(conf.leaving_members, [cluster.machines[3].my_id()]);
-    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.remove(0, |link| BusEvent::LinkDown { link });
     cluster.absent.clear();
-    cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    cluster.call(0, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     (0..15).for_each(|_| cluster.serve_once(false));
     assert!(cluster.machines[0].is_in_doubt(), "the replica has time to accept the data of the master");
     assert_eq!(cluster.machines[3].in_sync_view(0).status, InSyncStatus::Outside);
@@ -187,9 +187,9 @@ fn a_master_with_an_old_nodes_conf_has_its_set_stored() {
         }
         cluster.drop_member();
         (0..3).for_each(|_| cluster.serve_once(false));
-        cluster.remove(0, |link| Event::LinkDown { link });
+        cluster.remove(0, |link| BusEvent::LinkDown { link });
         cluster.absent.clear();
-        cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+        cluster.call(0, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
         cluster.serve(30);
         let rule = CommitRule { awaited: vec![cluster.machines[3].my_id()], is_stored: true };
         assert_eq!(cluster.machines[0].commit_rule(), Some(&rule), "{forgotten} forgotten sets");
@@ -201,7 +201,7 @@ fn only_the_admitted_replica_is_told_of_the_pause_for_a_manual_failover() {
     let mut cluster = Cluster::connected(5, 3);
     (3..5).for_each(|at| cluster.replica_of(at, 0));
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
-    cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 500 }));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset: 500 }));
     cluster.deaf = Some(0);
     cluster.call(4, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     cluster.deaf = None;
@@ -217,8 +217,11 @@ fn the_candidates_of_all_shards_win_one_after_the_other() {
     cluster.machines.iter_mut().for_each(|machine| machine.config.is_synchronous = true);
     cluster.serve(10);
     // The requests arrive at the same time.
-    let pledge_to =
-        |m: &Machine| VotePledge { shard: m.me().shard, candidate: m.my_id(), epoch: m.current_epoch.next() };
+    let pledge_to = |m: &BusStateMachine| VotePledge {
+        shard: m.me().shard,
+        candidate: m.my_id(),
+        epoch: m.current_epoch.next(),
+    };
     let pledges: Vec<VotePledge> = cluster.machines[3..].iter().map(pledge_to).collect();
     cluster.machines[..3]
         .iter_mut()
@@ -227,7 +230,7 @@ fn the_candidates_of_all_shards_win_one_after_the_other() {
         cluster.call(at, |m, cx| m.failover(cx, FailoverMode::Force)).unwrap();
     }
     cluster.serve(18);
-    assert!(cluster.machines[3..].iter().all(Machine::is_master));
+    assert!(cluster.machines[3..].iter().all(BusStateMachine::is_master));
 }
 
 /// Node 3 disappears after these voters have voted for it.
@@ -312,7 +315,7 @@ fn a_node_that_was_dead_before_another_one_joined_does_not_prevent_its_reelectio
 #[test]
 fn no_master_is_reelected_beside_a_node_of_an_older_release() {
     let mut cluster = lose_candidate(with_member(), &[1, 2]);
-    let is_saved = |m: &Machine| m.nodes_conf_text().contains("allKnowReelection");
+    let is_saved = |m: &BusStateMachine| m.nodes_conf_text().contains("allKnowReelection");
     assert!(is_saved(&cluster.machines[0]));
     let idx = cluster.machines[0].nodes.find(&cluster.machines[3].my_id()).unwrap();
     cluster.machines[0].nodes[idx].abilities.knows_reelection = false;
@@ -336,7 +339,7 @@ fn the_silence_of_a_successor_counts_from_its_last_message() {
     let mut cluster = with_member();
     cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     cluster.deaf = Some(0);
-    cluster.call(0, |m, cx| m.step(cx, Event::WritesPaused { repl_offset: 0 }));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset: 0 }));
     assert!(cluster.machines[3].is_master());
     cluster.stop(3);
     cluster.serve(3);
@@ -353,20 +356,20 @@ fn a_restarted_master_that_a_member_confirms_does_not_wait_for_its_predecessor()
     cluster.replica_of(4, 0);
     let mut cluster = with_member_among(cluster);
     let conf = cluster.machines[0].nodes_conf();
-    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.remove(0, |link| BusEvent::LinkDown { link });
     cluster.absent.clear();
     cluster.stop(4);
-    cluster.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    cluster.call(0, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     let (member, predecessor) = (cluster.machines[3].my_id(), Some((cluster.machines[4].my_id(), 0)));
     let facts =
         ReplicationStatus { predecessor, may_lack_data: true, connected_replicas: 1, ..Default::default() };
-    cluster.call(0, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     for _ in 0..30 {
         cluster.tick(1);
-        let round = ReviewContext { now_ms: cluster.now_ms, ..ReviewContext::default() };
+        let round = RosterReviewContext { now_ms: cluster.now_ms, ..RosterReviewContext::default() };
         cluster.call(0, |m, cx| m.review_replicas(cx, round, &[(member, 0)]));
         for at in 0..4 {
-            cluster.call(at, |m, cx| m.step(cx, Event::Saved { set_changes: m.set_changes() }));
+            cluster.call(at, |m, cx| m.step(cx, BusEvent::Saved { set_changes: m.set_changes() }));
         }
     }
     assert!(cluster.machines[0].is_master() && cluster.machines[0].is_state_ok());

@@ -18,7 +18,7 @@ impl Cluster {
     /// Node 3 replaces node 0, and gives a slot away. Node 0 has only been silent, unless it `restarts`. It has no links yet.
     fn with_outdated_master(restarts: bool) -> Cluster {
         let mut cluster = with_replica();
-        cluster.crash_master(|link| Event::LinkClosed { link });
+        cluster.crash_master(|link| BusEvent::LinkClosed { link });
         cluster.tick(20);
         cluster.move_slot_from(3);
         cluster.tick(200);
@@ -30,7 +30,7 @@ impl Cluster {
 
     fn restart_first(&mut self) {
         let conf = self.machines[0].nodes_conf();
-        self.call(0, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+        self.call(0, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     }
 
     /// Node 0 gets an UPDATE about a master.
@@ -39,14 +39,14 @@ impl Cluster {
         let (id, epoch, slots) = (node.id, node.config_epoch, node.slots.clone());
         self.call(0, |m, cx| {
             m.process_update(cx, epoch, &id, slots.bitmap());
-            m.step(cx, Event::Replication(ReplicationStatus::default()));
+            m.step(cx, BusEvent::Replication(ReplicationStatus::default()));
         });
     }
 
     /// Returns the slots whose keys node 0 has deleted.
     fn deleted(&self) -> SlotSet {
         let slots = self.actions.iter().filter_map(|(at, action)| match action {
-            Action::DeleteSlotKeys { slots, .. } if *at == 0 => Some(slots),
+            BusAction::DeleteSlotKeys { slots, .. } if *at == 0 => Some(slots),
             _ => None,
         });
         slots.flatten().copied().collect()
@@ -61,7 +61,7 @@ fn a_replaced_master_keeps_its_keys_and_follows_its_successor_in_any_order_of_cl
             cluster.machines[0].config.allow_replica_migration = allow_replica_migration;
             cluster.tell_claim_of(order[0]);
             cluster.now_ms += 10_000;
-            cluster.call(0, |m, cx| m.step(cx, Event::Tick));
+            cluster.call(0, |m, cx| m.step(cx, BusEvent::Tick));
             cluster.tell_claim_of(order[1]);
             cluster.absent.clear();
             cluster.tick(100);
@@ -93,7 +93,7 @@ fn a_master_that_keeps_its_role_deletes_the_keys_of_a_lost_slot() {
 
     for imports in [false, true] {
         let mut cluster = Cluster::connected(3, 3);
-        cluster.remove(0, |link| Event::LinkClosed { link });
+        cluster.remove(0, |link| BusEvent::LinkClosed { link });
         cluster.move_slot_from(0);
         cluster.restart_first();
         cluster.tell_claim_of(1);
@@ -131,7 +131,7 @@ fn loaded_keys_are_deleted_only_if_another_master_claims_their_slot_and_is_not_m
 fn inherited_keys_stay_while_the_owner_of_their_slot_is_absent() {
     let mut cluster = Cluster::connected(3, 3);
     let slot = Slot::new(16383).unwrap();
-    cluster.remove(2, |link| Event::LinkClosed { link });
+    cluster.remove(2, |link| BusEvent::LinkClosed { link });
     cluster.call(0, |m, cx| m.account_for_inherited_keys(cx, &[slot]));
     cluster.tick(30);
     assert_eq!(cluster.deleted(), SlotSet::default());

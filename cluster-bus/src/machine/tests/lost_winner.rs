@@ -16,16 +16,16 @@ fn after_election(informed: &'static [usize], may_lack_data: bool, is_winner_old
         message.header.balas.as_mut().unwrap().knows_reelection = !is_winner_old || from != WINNER;
         match from {
             WINNER => message.header.master.is_some() || informed.contains(&to),
-            _ => !matches!(message.body, Body::Update { .. }),
+            _ => !matches!(message.body, MessageBody::Update { .. }),
         }
     }));
-    cluster.crash_master(|link| Event::LinkClosed { link });
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(5);
     assert!(cluster.machines[WINNER].is_master());
     cluster.absent.clear();
-    cluster.call(MASTER, |m, cx| *m = Machine::restore(cx, m.config.clone(), &conf));
+    cluster.call(MASTER, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     let facts = ReplicationStatus { may_lack_data, ..ReplicationStatus::default() };
-    cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(facts)));
+    cluster.call(MASTER, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     cluster
 }
 
@@ -54,7 +54,7 @@ fn a_restarted_master_outbids_the_winner_only_if_that_loses_nothing() {
     ] {
         cluster.tick(40);
         assert_eq!(cluster.has_lease(MASTER), owner == MASTER, "{case}");
-        cluster.call(MASTER, |m, cx| m.step(cx, Event::Replication(ReplicationStatus::default())));
+        cluster.call(MASTER, |m, cx| m.step(cx, BusEvent::Replication(ReplicationStatus::default())));
         cluster.tick(130);
         assert!(cluster.heals_with_owner(owner), "{case}");
     }
@@ -81,7 +81,8 @@ fn a_master_stands_for_its_lease_unless_it_shuts_down() {
     {
         let mut cluster = after_election(&[], false, false);
         cluster.machines[MASTER].set_leaving(is_leaving);
-        cluster.filter = Some(Box::new(|from, _, message| from != WINNER && message.body != Body::AuthAck));
+        cluster.filter =
+            Some(Box::new(|from, _, message| from != WINNER && message.body != MessageBody::AuthAck));
         cluster.tick(40);
         assert_eq!(cluster.machines[MASTER].election.cause(), cause);
     }
@@ -90,12 +91,12 @@ fn a_master_stands_for_its_lease_unless_it_shuts_down() {
 #[test]
 fn a_manual_failover_pauses_writes_for_one_timeout_as_in_redis() {
     let mut cluster = elections::with_replica();
-    cluster.filter = Some(Box::new(|_, _, message| message.body != Body::AuthAck));
+    cluster.filter = Some(Box::new(|_, _, message| message.body != MessageBody::AuthAck));
     cluster.call(WINNER, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
     let repl_offset = cluster.machines[WINNER].replication.repl_offset;
-    cluster.call(MASTER, |m, cx| m.step(cx, Event::WritesPaused { repl_offset }));
+    cluster.call(MASTER, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset }));
     assert!(cluster.logged(MASTER, "Failover auth granted"));
-    cluster.remove(WINNER, |link| Event::LinkDown { link });
+    cluster.remove(WINNER, |link| BusEvent::LinkDown { link });
     cluster.tick(51);
-    assert!(cluster.actions.contains(&(MASTER, Action::ResumeWrites)) && cluster.has_lease(MASTER));
+    assert!(cluster.actions.contains(&(MASTER, BusAction::ResumeWrites)) && cluster.has_lease(MASTER));
 }

@@ -8,15 +8,15 @@ fn successor(replicas: &[(u64, u32)], no_failover_if_empty: bool) -> Option<usiz
     for (at, &(repl_offset, replica_priority)) in (3..).zip(replicas) {
         cluster.replica_of(at, 0);
         let old = cluster.machines[at].config.clone();
-        let config = Config { replica_priority, no_failover_if_empty, replica_validity_factor: 0, ..old };
+        let config = BusConfig { replica_priority, no_failover_if_empty, replica_validity_factor: 0, ..old };
         cluster.call(at, |m, cx| m.reconfigure(cx, config));
         let facts = ReplicationStatus { repl_offset, provenance: DatasetOrigin::Copy, ..Default::default() };
-        cluster.call(at, |m, cx| m.step(cx, Event::Replication(facts)));
+        cluster.call(at, |m, cx| m.step(cx, BusEvent::Replication(facts)));
     }
     cluster.tick(10);
-    cluster.remove(0, |link| Event::LinkDown { link });
+    cluster.remove(0, |link| BusEvent::LinkDown { link });
     cluster.tick(60);
-    cluster.machines[3..].iter().position(Machine::is_master)
+    cluster.machines[3..].iter().position(BusStateMachine::is_master)
 }
 
 #[test]

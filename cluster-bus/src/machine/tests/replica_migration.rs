@@ -8,10 +8,10 @@ fn migrants(min_sync_replicas: usize, distant: Option<usize>, outside: Option<us
     [(3, 0), (4, 0), (5, 1)].into_iter().for_each(|(replica, master)| cluster.replica_of(replica, master));
     for at in 0..6 {
         let (config, replica_no_failover) = (cluster.machines[at].config.clone(), distant == Some(at));
-        let config = Config { is_synchronous: true, min_sync_replicas, replica_no_failover, ..config };
+        let config = BusConfig { is_synchronous: true, min_sync_replicas, replica_no_failover, ..config };
         cluster.call(at, |m, cx| m.reconfigure(cx, config));
     }
-    cluster.remove(5, |link| Event::LinkDown { link });
+    cluster.remove(5, |link| BusEvent::LinkDown { link });
     let members = || (3..5).filter(|at| outside != Some(*at));
     let acked: Vec<_> = members().map(|at| (cluster.machines[at].my_id(), 0)).collect();
     for _ in 0..150 {

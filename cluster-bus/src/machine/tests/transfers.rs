@@ -1,7 +1,7 @@
 //! Atomic migrations. The simulator has the faults between Balas nodes. A stock peer is a node that is told of no migration.
 
 use super::*;
-use crate::{MigrationId, SlotSet, Transfer, TransferStage};
+use crate::{MigrationId, SlotSet, SlotTransfer, TransferStage};
 
 const SOURCE: usize = 0;
 const TARGET: usize = 1;
@@ -17,7 +17,7 @@ fn name() -> MigrationId {
 impl Cluster {
     fn begin(&mut self, at: usize, stage: TransferStage) {
         let peer = self.machines[SOURCE + TARGET - at].my_id();
-        let transfer = Transfer { name: name(), stage, peer, has_stock_peer: false, slots: slots() };
+        let transfer = SlotTransfer { name: name(), stage, peer, has_stock_peer: false, slots: slots() };
         self.call(at, |m, cx| m.begin_transfer(cx, transfer)).unwrap();
     }
 

@@ -5,12 +5,12 @@
 
 use super::TransferEntry;
 use crate::id::{MigrationId, NodeId};
-use crate::machine::{CommandError, Cx, Machine};
-use crate::transfer::{Transfer, TransferStage};
+use crate::machine::{BusStateMachine, CommandError, Cx};
+use crate::transfer::{SlotTransfer, TransferStage};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
-impl Machine {
+impl BusStateMachine {
     /// Checks that this node can take part in a migration.
     pub fn check_migrations(&self) -> Result<(), CommandError> {
         match () {
@@ -39,7 +39,7 @@ impl Machine {
         }
     }
 
-    /// Checks that this master can import `slots` from `source`. The counterpart of [`Machine::check_export`].
+    /// Checks that this master can import `slots` from `source`. The counterpart of [`BusStateMachine::check_export`].
     pub fn check_import(&self, slots: &SlotSet, source: &NodeId) -> Result<(), CommandError> {
         self.check_migrations()?;
         match self.nodes.find(source) {
@@ -74,12 +74,15 @@ impl Machine {
     }
 
     /// Records a new migration, whose stage is `Exporting` or `Importing`.
-    pub fn begin_transfer(&mut self, cx: &mut Cx<'_>, transfer: Transfer) -> Result<(), CommandError> {
+    pub fn begin_transfer(&mut self, cx: &mut Cx<'_>, transfer: SlotTransfer) -> Result<(), CommandError> {
         if self.transfers.position(&transfer.name).is_some() {
             return Err(CommandError::AlreadyImporting);
         }
-        let check =
-            if transfer.stage.is_source_side() { Machine::check_export } else { Machine::check_import };
+        let check = if transfer.stage.is_source_side() {
+            BusStateMachine::check_export
+        } else {
+            BusStateMachine::check_import
+        };
         check(self, &transfer.slots, &transfer.peer)?;
         if transfer.slots.iter().any(|slot| self.transfers.of_slot(slot).is_some()) {
             return Err(CommandError::EarlierMigration);
@@ -178,7 +181,7 @@ impl Machine {
         cx: &mut Cx<'_>,
         name: &MigrationId,
         stages: &[TransferStage],
-        change: impl FnOnce(&mut Machine, &mut Cx<'_>, usize),
+        change: impl FnOnce(&mut BusStateMachine, &mut Cx<'_>, usize),
     ) -> bool {
         let is_due = |at: &usize| {
             self.me().is_master() && stages.contains(&self.transfers.entries[*at].transfer.stage)

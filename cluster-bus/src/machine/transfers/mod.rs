@@ -27,9 +27,9 @@ mod peer;
 mod shard;
 
 use super::node::NodeIdx;
-use super::{Cx, LogLevel, Machine, log, notice};
+use super::{BusStateMachine, Cx, LogLevel, log, notice};
 use crate::id::{MigrationId, NodeId};
-use crate::transfer::{Transfer, TransferStage};
+use crate::transfer::{SlotTransfer, TransferStage};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 
@@ -45,7 +45,7 @@ pub(crate) struct TransferTable {
 
 /// A migration, plus state that is neither saved nor replicated. Times are monotonic.
 struct TransferEntry {
-    transfer: Transfer,
+    transfer: SlotTransfer,
     since_ms: i64,
     /// The replicas that have confirmed the stage.
     confirmed: Vec<NodeId>,
@@ -65,7 +65,7 @@ struct TransferEntry {
 }
 
 impl TransferEntry {
-    fn new(transfer: Transfer, since_ms: i64) -> TransferEntry {
+    fn new(transfer: SlotTransfer, since_ms: i64) -> TransferEntry {
         TransferEntry {
             transfer,
             since_ms,
@@ -81,7 +81,7 @@ impl TransferEntry {
 }
 
 impl TransferTable {
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Transfer> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &SlotTransfer> {
         self.entries.iter().map(|entry| &entry.transfer)
     }
 
@@ -90,7 +90,7 @@ impl TransferTable {
     }
 
     /// Returns the migration that includes `slot`.
-    pub(super) fn of_slot(&self, slot: Slot) -> Option<&Transfer> {
+    pub(super) fn of_slot(&self, slot: Slot) -> Option<&SlotTransfer> {
         self.iter().find(|transfer| transfer.slots.contains(slot))
     }
 
@@ -116,9 +116,9 @@ impl TransferTable {
     }
 }
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the migrations of this node's shard that have not ended.
-    pub fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+    pub fn transfers(&self) -> impl Iterator<Item = &SlotTransfer> {
         self.transfers.iter()
     }
 
@@ -194,7 +194,7 @@ impl Machine {
     }
 
     /// Returns the current master of the peer's shard.
-    fn peer_of(&self, transfer: &Transfer) -> Option<NodeIdx> {
+    fn peer_of(&self, transfer: &SlotTransfer) -> Option<NodeIdx> {
         self.nodes.find(&transfer.peer).map(|idx| self.successor(idx))
     }
 
@@ -267,7 +267,7 @@ impl Machine {
         for (at, entry) in self.transfers.entries.iter().enumerate().filter(|_| self.me().is_master()) {
             let transfer = &entry.transfer;
             let stage = transfer.stage;
-            let is_apart = |other: &Transfer| {
+            let is_apart = |other: &SlotTransfer| {
                 other.name != transfer.name && other.slots.count_common(&transfer.slots) == 0
             };
             debug_assert!(self.transfers().take(at).all(is_apart), "{transfer} overlaps another migration");
@@ -318,7 +318,7 @@ impl Machine {
 
     /// Takes ownership of the slots in the import at index `at`.
     fn take_slots(&mut self, cx: &mut Cx<'_>, at: usize) {
-        let Transfer { name, slots, .. } = self.transfers.entries[at].transfer.clone();
+        let SlotTransfer { name, slots, .. } = self.transfers.entries[at].transfer.clone();
         for slot in slots.iter() {
             self.unassign(slot);
             self.assign(slot, self.me);
@@ -333,7 +333,7 @@ impl Machine {
 
     /// Takes a new epoch, and announces to all nodes that this node owns a migration's slots.
     fn claim(&mut self, cx: &mut Cx<'_>, at: usize) {
-        let Transfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
+        let SlotTransfer { has_stock_peer, slots, .. } = self.transfers.entries[at].transfer.clone();
         if has_stock_peer {
             // Redis and Valkey do not report when they stop claiming the slots, so protect the slots from stale claims
             // for a fixed time.

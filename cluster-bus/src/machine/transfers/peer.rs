@@ -6,9 +6,9 @@
 //! migration ends as `Withdrawn` on the source and `Abandoned` on the target.
 
 use crate::machine::node::NodeIdx;
-use crate::machine::{Cx, LinkId, LogLevel, Machine, log};
-use crate::transfer::{Transfer, TransferStage};
-use crate::wire::{Extension, Header, HeartbeatKind};
+use crate::machine::{BusStateMachine, Cx, LinkId, LogLevel, log};
+use crate::transfer::{SlotTransfer, TransferStage};
+use crate::wire::{HeartbeatKind, MessageHeader, PingExtension};
 use protocol::slot_set::bitmap_has;
 
 /// The interval at which a stage is resent until the peer responds.
@@ -16,7 +16,7 @@ const REPEAT_MS: i64 = 200;
 /// The time allowed for Redis or Valkey to notice that a migration's connection has closed.
 const CLOSE_ARRIVES_MS: i64 = 500;
 
-impl Machine {
+impl BusStateMachine {
     pub(super) fn advance_with_peer(&mut self, cx: &mut Cx<'_>, at: usize) {
         if self.transfers.entries[at].is_answered
             && self.speaks_for_shard(cx)
@@ -67,8 +67,8 @@ impl Machine {
         self.claim(cx, at);
     }
 
-    fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &Transfer, stage: TransferStage) {
-        let extension = Extension::Handover(Transfer { stage, ..transfer.clone() });
+    fn send_stage(&mut self, cx: &mut Cx<'_>, link: LinkId, transfer: &SlotTransfer, stage: TransferStage) {
+        let extension = PingExtension::Handover(SlotTransfer { stage, ..transfer.clone() });
         self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, vec![extension]);
     }
 
@@ -92,8 +92,8 @@ impl Machine {
         cx: &mut Cx<'_>,
         link: LinkId,
         sender: NodeIdx,
-        header: &Header<'_>,
-        extensions: &[Extension<'_>],
+        header: &MessageHeader<'_>,
+        extensions: &[PingExtension<'_>],
     ) {
         if !self.me().is_master() || !self.nodes[sender].is_master() || self.successor(sender) != sender {
             return;
@@ -103,7 +103,7 @@ impl Machine {
             self.process_stock_peer_claims(cx, at, sender, header);
         }
         for extension in extensions {
-            let Extension::Handover(theirs) = extension else { continue };
+            let PingExtension::Handover(theirs) = extension else { continue };
             let is_pair = |at: &usize| self.peer_of(&self.transfers.entries[*at].transfer) == Some(sender);
             let at = self.transfers.position(&theirs.name);
             if at.is_none_or(|at| is_pair(&at))
@@ -121,8 +121,8 @@ impl Machine {
         cx: &mut Cx<'_>,
         at: Option<usize>,
         sender: NodeIdx,
-        header: &Header<'_>,
-        theirs: &Transfer,
+        header: &MessageHeader<'_>,
+        theirs: &SlotTransfer,
     ) -> Option<TransferStage> {
         let own = at.map(|at| (at, &self.transfers.entries[at]));
         let own = own.map(|(at, entry)| (at, entry.transfer.stage, entry.is_known, entry.is_held));
@@ -230,7 +230,7 @@ impl Machine {
         cx: &mut Cx<'_>,
         at: usize,
         sender: NodeIdx,
-        header: &Header<'_>,
+        header: &MessageHeader<'_>,
     ) {
         let entry = &self.transfers.entries[at];
         let is_recent =

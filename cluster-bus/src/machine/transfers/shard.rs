@@ -3,23 +3,23 @@
 
 use super::TransferEntry;
 use crate::machine::node::NodeIdx;
-use crate::machine::{Cx, LinkId, Machine};
-use crate::transfer::{Transfer, TransferStage};
-use crate::wire::{Extension, Header, HeartbeatKind};
+use crate::machine::{BusStateMachine, Cx, LinkId};
+use crate::transfer::{SlotTransfer, TransferStage};
+use crate::wire::{HeartbeatKind, MessageHeader, PingExtension};
 
 /// How long an asynchronous master waits for a replica to confirm a stage. The limit applies only while a majority of
 /// the masters is reachable.
 const CONFIRMATION_MS: i64 = 1000;
 
-impl Machine {
+impl BusStateMachine {
     /// Returns the migrations to include in a heartbeat. A replica discards any that its master's heartbeat omits.
-    pub(crate) fn transfers_for(&self, link: LinkId, peer: NodeIdx) -> Vec<Extension<'static>> {
+    pub(crate) fn transfers_for(&self, link: LinkId, peer: NodeIdx) -> Vec<PingExtension<'static>> {
         let node = &self.nodes[peer];
         let is_told = self.leads_to_follower(link, peer) || self.me().master == Some(peer);
         self.transfers()
             .filter(|_| is_told && node.may_know_transfers())
             .cloned()
-            .map(Extension::Transfer)
+            .map(PingExtension::Transfer)
             .collect()
     }
 
@@ -28,11 +28,11 @@ impl Machine {
         cx: &mut Cx<'_>,
         link: LinkId,
         sender: NodeIdx,
-        header: &Header<'_>,
-        extensions: &[Extension<'_>],
+        header: &MessageHeader<'_>,
+        extensions: &[PingExtension<'_>],
     ) {
         let told = extensions.iter().filter_map(|extension| match extension {
-            Extension::Transfer(transfer) => Some(transfer),
+            PingExtension::Transfer(transfer) => Some(transfer),
             _ => None,
         });
         if self.me().master == Some(sender) && link.is_incoming() && self.nodes[sender].is_master() {
@@ -51,7 +51,7 @@ impl Machine {
     }
 
     /// Replaces this replica's migrations with its master's, and confirms them.
-    fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<Transfer>) {
+    fn copy_transfers(&mut self, cx: &mut Cx<'_>, link: LinkId, master: NodeIdx, told: Vec<SlotTransfer>) {
         if !self.nodes[master].abilities.is_balas {
             // `discarded` lists the slots that earlier migrations emptied, so that any keys found in them count as
             // stale. Clear it: a Redis or Valkey master does not report key-by-key imports on the bus, so it may be
@@ -122,7 +122,7 @@ impl Machine {
     }
 
     /// Restores the migrations saved in nodes.conf.
-    pub(crate) fn restore_transfers(&mut self, cx: &mut Cx<'_>, saved: &[Transfer]) {
+    pub(crate) fn restore_transfers(&mut self, cx: &mut Cx<'_>, saved: &[SlotTransfer]) {
         self.transfers.entries =
             saved.iter().map(|transfer| TransferEntry::new(transfer.clone(), cx.steady_ms)).collect();
         if self.me().is_master() {

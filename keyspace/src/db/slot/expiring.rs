@@ -6,10 +6,10 @@
 
 use std::ops::Range;
 
-use super::{SlotData, SlotExtras};
+use super::{OptionalSlotState, SlotData};
 use crate::entry::Entry;
 use crate::hash::hash;
-use crate::table::{END, Item, POSITION_BITS, position};
+use crate::table::{END, POSITION_BITS, TableItem, position};
 
 /// Expiring keys are considered rare if at most one key in `RARE` has an expiry.
 const RARE: usize = 16;
@@ -73,7 +73,7 @@ impl ExpiryBitmap {
 /// Records that `entry` has gained an expiry: increments the count, and marks the key's range in the bitmap, if there
 /// is one.
 #[inline]
-pub(super) fn add(expires: &mut u32, extras: &mut Option<Box<SlotExtras>>, entry: &Entry) {
+pub(super) fn add(expires: &mut u32, extras: &mut Option<Box<OptionalSlotState>>, entry: &Entry) {
     *expires += 1;
     if let Some(marks) = extras.as_mut().and_then(|extras| extras.expiring.as_mut()) {
         marks.mark(entry.key());

@@ -5,7 +5,8 @@ use crate::entry::Entry;
 use crate::object::ValueType;
 use crate::types::hash::HashValue;
 
-/// A copy of a shorter value takes less memory than the overhead of a table.
+/// The minimum size of a field value that is shared with a search index. Below this, copying the value takes less
+/// memory than converting the hash to a table.
 const MIN_SHARED_BYTES: usize = 128;
 
 impl SlotData {

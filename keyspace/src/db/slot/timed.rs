@@ -1,17 +1,17 @@
 //! A per-slot index of the hashes and sets that have [expiring fields](ExpiringFields), ordered by their earliest
 //! expiry.
 //!
-//! **Invariant:** `SlotExtras::timed` holds exactly one deadline for each such key. [`ExpiringFieldsMut`] updates the deadline
+//! **Invariant:** `OptionalSlotState::timed` holds exactly one deadline for each such key. [`ExpiringFieldsMut`] updates the deadline
 //! after the value changes.
 
 use std::ops::{Deref, DerefMut};
 
-use super::{EntryMut, SlotData, SlotExtras};
+use super::{EntryMut, OptionalSlotState, SlotData};
 use crate::entry::{Entry, Ref, RefMut};
 use crate::object::{Object, Packing, Type};
-use crate::table::Item;
+use crate::table::TableItem;
 use crate::types::ExpiringFields;
-use crate::types::deadlines::Deadline;
+use crate::types::deadlines::ExpiryIndexEntry;
 use crate::types::hash::{HashValue, first_packed_ms};
 use crate::{Db, Keyspace};
 
@@ -47,13 +47,13 @@ impl Entry {
 
 #[cold]
 pub(super) fn change_deadline(
-    extras: &mut Option<Box<SlotExtras>>,
+    extras: &mut Option<Box<OptionalSlotState>>,
     key: &[u8],
     of: Type,
     old_ms: Option<i64>,
     new_ms: Option<i64>,
 ) {
-    let SlotExtras { timed, timed_sets, .. } = &mut **extras.get_or_insert_default();
+    let OptionalSlotState { timed, timed_sets, .. } = &mut **extras.get_or_insert_default();
     timed.change(key, old_ms, new_ms);
     if of == Type::Set {
         *timed_sets = *timed_sets + u32::from(new_ms.is_some()) - u32::from(old_ms.is_some());
@@ -86,7 +86,7 @@ impl SlotData {
 
     /// Returns the earliest expiry of any field.
     pub fn first_field_expiry_ms(&self) -> Option<i64> {
-        self.extras.as_ref()?.timed.first().map(Deadline::at_ms)
+        self.extras.as_ref()?.timed.first().map(ExpiryIndexEntry::at_ms)
     }
 
     /// Returns the hash or set with the field that expires first.
@@ -101,7 +101,7 @@ impl SlotData {
 
     /// Returns the key of type `of` whose field expires first. Visits no keys if the slot has no such key.
     fn first_timed_of(&self, of: Type) -> Option<&Entry> {
-        let SlotExtras { timed, timed_sets, .. } = self.extras.as_deref()?;
+        let OptionalSlotState { timed, timed_sets, .. } = self.extras.as_deref()?;
         let sets = *timed_sets as usize;
         if sets == if of == Type::Set { 0 } else { timed.len() } {
             return None;
@@ -112,7 +112,7 @@ impl SlotData {
             .find(|entry| entry.type_of() == of)
     }
 
-    fn with_deadline(&self, deadline: Deadline) -> impl Iterator<Item = &Entry> {
+    fn with_deadline(&self, deadline: ExpiryIndexEntry) -> impl Iterator<Item = &Entry> {
         // A deadline stores only part of its key's hash, so search the key's bucket for the matching entry. Check the
         // key before the value, which is unlikely to be in the CPU cache.
         self.table.bucket_items(deadline.bucket_hash()).filter(move |entry| {
@@ -152,7 +152,7 @@ pub struct ExpiringFieldsMut<'a, T: ExpiringFields> {
     key: &'a [u8],
     /// The earliest expiry before the change.
     first_ms: Option<i64>,
-    extras: &'a mut Option<Box<SlotExtras>>,
+    extras: &'a mut Option<Box<OptionalSlotState>>,
 }
 
 impl<T: ExpiringFields> Deref for ExpiringFieldsMut<'_, T> {

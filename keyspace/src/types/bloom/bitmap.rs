@@ -27,21 +27,21 @@ pub struct Bitmap(Repr);
 enum Repr {
     Small(Box<[u8]>),
     /// Every segment except the last is [`SEGMENT_BYTES`] long.
-    Large(Box<[Segment]>),
+    Large(Box<[BitmapSegment]>),
 }
 
 /// A segment's overlay: the new value of each changed byte, keyed by offset.
 type ChangedBytes = HashMap<u32, u8, foldhash::fast::FixedState>;
 
 #[derive(Clone, Debug)]
-struct Segment {
+struct BitmapSegment {
     bytes: Arc<Box<[u8]>>,
     changes: Option<Box<ChangedBytes>>,
 }
 
-impl Segment {
-    fn new(bytes: Vec<u8>) -> Segment {
-        Segment { bytes: Arc::new(bytes.into()), changes: None }
+impl BitmapSegment {
+    fn new(bytes: Vec<u8>) -> BitmapSegment {
+        BitmapSegment { bytes: Arc::new(bytes.into()), changes: None }
     }
 
     #[inline]
@@ -110,7 +110,9 @@ impl Bitmap {
         let starts = (0..len).step_by(SEGMENT_BYTES);
         Bitmap(match len {
             ..=SMALL_BYTES_MAX => Repr::Small(vec![0; len].into()),
-            _ => Repr::Large(starts.map(|at| Segment::new(vec![0; SEGMENT_BYTES.min(len - at)])).collect()),
+            _ => Repr::Large(
+                starts.map(|at| BitmapSegment::new(vec![0; SEGMENT_BYTES.min(len - at)])).collect(),
+            ),
         })
     }
 
@@ -183,12 +185,12 @@ impl Bitmap {
         }
     }
 
-    fn segments(&self) -> &[Segment] {
+    fn segments(&self) -> &[BitmapSegment] {
         if let Repr::Large(segments) = &self.0 { segments } else { &[] }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let beside = |segment: &Segment| size_of::<Segment>() + segment.changes_bytes();
+        let beside = |segment: &BitmapSegment| size_of::<BitmapSegment>() + segment.changes_bytes();
         counted(self.len()) + self.segments().iter().map(beside).sum::<usize>()
     }
 
@@ -215,7 +217,7 @@ impl Bitmap {
 /// Builds a bitmap as its bytes arrive, so that a corrupt length cannot cause a huge allocation.
 #[derive(Default)]
 pub struct BitmapBuilder {
-    full: Vec<Segment>,
+    full: Vec<BitmapSegment>,
     rest: Vec<u8>,
 }
 
@@ -225,8 +227,10 @@ impl BitmapBuilder {
             let (head, tail) = bytes.split_at(bytes.len().min(SEGMENT_BYTES - self.rest.len()));
             self.rest.extend_from_slice(head);
             if self.rest.len() == SEGMENT_BYTES {
-                self.full
-                    .push(Segment::new(std::mem::replace(&mut self.rest, Vec::with_capacity(SEGMENT_BYTES))));
+                self.full.push(BitmapSegment::new(std::mem::replace(
+                    &mut self.rest,
+                    Vec::with_capacity(SEGMENT_BYTES),
+                )));
             }
             bytes = tail;
         }
@@ -236,7 +240,7 @@ impl BitmapBuilder {
         if self.full.is_empty() && self.rest.len() <= SMALL_BYTES_MAX {
             return Bitmap(Repr::Small(self.rest.as_slice().into()));
         }
-        self.full.extend((!self.rest.is_empty()).then(|| Segment::new(self.rest.clone())));
+        self.full.extend((!self.rest.is_empty()).then(|| BitmapSegment::new(self.rest.clone())));
         Bitmap(Repr::Large(self.full.into()))
     }
 }

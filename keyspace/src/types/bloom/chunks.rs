@@ -8,7 +8,7 @@
 //!
 //! The header's cursor is 1. Any other chunk's cursor is 1 plus its end offset in the concatenated bitmaps.
 
-use super::{BloomValue, GrowthPolicy, Layer, LayerParams, are_consistent};
+use super::{BloomLayer, BloomValue, GrowthPolicy, LayerParams, are_consistent};
 
 pub const HEADER_CURSOR: u64 = 1;
 
@@ -54,7 +54,7 @@ impl BloomHeader {
 
     /// Creates the filter, with no bit set.
     pub fn allocate(self) -> BloomValue {
-        let layers = self.layers.into_iter().map(|(shape, count)| Layer::zeroed(shape, count)).collect();
+        let layers = self.layers.into_iter().map(|(shape, count)| BloomLayer::zeroed(shape, count)).collect();
         BloomValue { layers, growth: self.growth }
     }
 }
@@ -76,7 +76,7 @@ impl BloomValue {
         for number in [self.layers.len() as u32, self.growth.options(), self.growth.expansion] {
             out.extend(number.to_le_bytes());
         }
-        for Layer { shape, count, .. } in &self.layers {
+        for BloomLayer { shape, count, .. } in &self.layers {
             let error_rate = shape.error_rate.to_bits();
             let bits_per_item = shape.bits_per_item.to_bits();
             out.extend(

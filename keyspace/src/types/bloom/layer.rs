@@ -1,4 +1,4 @@
-//! `Layer`: one fixed-size sub-filter of a scalable Bloom filter. BF.INFO refers to layers as "filters".
+//! `BloomLayer`: one fixed-size sub-filter of a scalable Bloom filter. BF.INFO refers to layers as "filters".
 
 use super::bitmap::Bitmap;
 use crate::types::murmur::murmur64a;
@@ -25,7 +25,7 @@ impl ItemHash {
 
     #[inline]
     fn positions(self, shape: &LayerParams) -> impl Iterator<Item = u64> + Clone + use<> {
-        let bits = Divisor::new(shape.bits);
+        let bits = BarrettDivisor::new(shape.bits);
         (0..u64::from(shape.hashes))
             .map(move |index| bits.remainder(self.0.wrapping_add(index.wrapping_mul(self.1))))
     }
@@ -33,15 +33,15 @@ impl ItemHash {
 
 /// Calculates remainders with multiplications, which are much faster than a division (Barrett reduction).
 #[derive(Clone, Copy)]
-pub(super) struct Divisor {
+pub(super) struct BarrettDivisor {
     value: u64,
     reciprocal: u64,
 }
 
-impl Divisor {
+impl BarrettDivisor {
     #[inline]
-    pub(super) fn new(value: u64) -> Divisor {
-        Divisor { value, reciprocal: u64::MAX / value }
+    pub(super) fn new(value: u64) -> BarrettDivisor {
+        BarrettDivisor { value, reciprocal: u64::MAX / value }
     }
 
     #[inline]
@@ -90,21 +90,25 @@ impl LayerParams {
 }
 
 #[derive(Clone, Debug)]
-pub struct Layer {
+pub struct BloomLayer {
     pub(super) shape: LayerParams,
     /// The number of items that were added.
     pub(super) count: u64,
     pub(super) bitmap: Bitmap,
 }
 
-impl Layer {
+impl BloomLayer {
     /// Returns `None` if `shape` is invalid or does not match the bitmap's size.
-    pub fn from_parts(shape: LayerParams, count: u64, bitmap: Bitmap) -> Option<Layer> {
-        (shape.is_valid() && bitmap.len() as u64 == shape.bytes()).then_some(Layer { shape, count, bitmap })
+    pub fn from_parts(shape: LayerParams, count: u64, bitmap: Bitmap) -> Option<BloomLayer> {
+        (shape.is_valid() && bitmap.len() as u64 == shape.bytes()).then_some(BloomLayer {
+            shape,
+            count,
+            bitmap,
+        })
     }
 
-    pub(super) fn zeroed(shape: LayerParams, count: u64) -> Layer {
-        Layer { shape, count, bitmap: Bitmap::zeroed(shape.bytes() as usize) }
+    pub(super) fn zeroed(shape: LayerParams, count: u64) -> BloomLayer {
+        BloomLayer { shape, count, bitmap: Bitmap::zeroed(shape.bytes() as usize) }
     }
 
     pub fn shape(&self) -> &LayerParams {

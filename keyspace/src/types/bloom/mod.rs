@@ -12,7 +12,7 @@ mod tests;
 
 pub use bitmap::{Bitmap, BitmapBuilder};
 pub use chunks::{BloomHeader, HEADER_CURSOR, LoadChunkError};
-pub use layer::{Layer, LayerParams};
+pub use layer::{BloomLayer, LayerParams};
 
 use super::allocated;
 use super::value_type::ValueType;
@@ -82,7 +82,7 @@ pub enum FilterFull {
 /// **Invariant:** a filter in the keyspace has at least one layer.
 #[derive(Clone, Default, Debug)]
 pub struct BloomValue {
-    layers: Box<[Layer]>,
+    layers: Box<[BloomLayer]>,
     growth: GrowthPolicy,
 }
 
@@ -95,17 +95,17 @@ fn are_consistent(count: u64, mut layers: impl ExactSizeIterator<Item = u64>) ->
 
 impl BloomValue {
     pub fn empty(first: LayerParams, growth: GrowthPolicy) -> BloomValue {
-        BloomValue { layers: Box::new([Layer::zeroed(first, 0)]), growth }
+        BloomValue { layers: Box::new([BloomLayer::zeroed(first, 0)]), growth }
     }
 
     /// Builds a filter from its layers. Returns `None` if the number of layers is invalid, or if their item counts do
     /// not add up to `count`.
-    pub fn from_layers(layers: Vec<Layer>, count: u64, growth: GrowthPolicy) -> Option<BloomValue> {
-        are_consistent(count, layers.iter().map(Layer::count))
+    pub fn from_layers(layers: Vec<BloomLayer>, count: u64, growth: GrowthPolicy) -> Option<BloomValue> {
+        are_consistent(count, layers.iter().map(BloomLayer::count))
             .then(|| BloomValue { layers: layers.into(), growth })
     }
 
-    pub fn layers(&self) -> &[Layer] {
+    pub fn layers(&self) -> &[BloomLayer] {
         &self.layers
     }
 
@@ -115,7 +115,7 @@ impl BloomValue {
 
     /// Returns the number of items that were added.
     pub fn count(&self) -> u64 {
-        self.layers.iter().map(Layer::count).sum()
+        self.layers.iter().map(BloomLayer::count).sum()
     }
 
     pub fn capacity(&self) -> u64 {
@@ -159,7 +159,8 @@ impl BloomValue {
 
     /// Adds the layer that [`FilterFull::NeedsLayer`] has asked for.
     pub fn grow(&mut self, shape: LayerParams) {
-        self.layers = std::mem::take(&mut self.layers).into_iter().chain([Layer::zeroed(shape, 0)]).collect();
+        self.layers =
+            std::mem::take(&mut self.layers).into_iter().chain([BloomLayer::zeroed(shape, 0)]).collect();
     }
 }
 

@@ -73,7 +73,7 @@ fn growth_ends_before_the_error_rate_is_zero() {
 #[test]
 fn remainders_are_those_of_a_division() {
     for value in [8, 64, 1000, 31_640_000, (1 << 32) + 8, (1 << 49) - 8, 1 << 49] {
-        let (divisor, last_multiple) = (super::layer::Divisor::new(value), u64::MAX / value * value);
+        let (divisor, last_multiple) = (super::layer::BarrettDivisor::new(value), u64::MAX / value * value);
         let spread = (0..1000).map(|index: u64| index.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         for dividend in spread.chain([value - 1, value, last_multiple - 1, last_multiple, u64::MAX]) {
             assert_eq!(divisor.remainder(dividend), dividend % value, "{dividend} % {value}");

@@ -17,7 +17,7 @@ const TOLERANCE: f64 = 1e-9;
 
 /// A shape with sizes in units of `unit_meters`.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Shape {
+pub enum SearchShape {
     Circle {
         radius: f64,
         unit_meters: f64,
@@ -31,23 +31,25 @@ pub enum Shape {
     Polygon(Polygon),
 }
 
-impl Shape {
+impl SearchShape {
     fn unit_meters(&self) -> f64 {
         match *self {
-            Shape::Circle { unit_meters, .. } | Shape::Rectangle { unit_meters, .. } => unit_meters,
-            Shape::Polygon(_) => 1.0,
+            SearchShape::Circle { unit_meters, .. } | SearchShape::Rectangle { unit_meters, .. } => {
+                unit_meters
+            }
+            SearchShape::Polygon(_) => 1.0,
         }
     }
 
     /// Returns the distance from the center to the farthest point, in meters.
     fn reach_meters(&self, center: Point) -> f64 {
         match *self {
-            Shape::Circle { radius, unit_meters } => radius * unit_meters,
-            Shape::Rectangle { width, height, unit_meters } => {
+            SearchShape::Circle { radius, unit_meters } => radius * unit_meters,
+            SearchShape::Rectangle { width, height, unit_meters } => {
                 let (x, y) = (width / 2.0, height / 2.0);
                 (x * x + y * y).sqrt() * unit_meters
             }
-            Shape::Polygon(ref polygon) => polygon.reach_meters(center),
+            SearchShape::Polygon(ref polygon) => polygon.reach_meters(center),
         }
     }
 
@@ -55,11 +57,11 @@ impl Shape {
     fn bounds(&self, center: Point) -> BoundingBox {
         // The distances from the center to the eastern and northern edge, in meters.
         let (width, height) = match *self {
-            Shape::Circle { radius, unit_meters } => (unit_meters * radius, unit_meters * radius),
-            Shape::Rectangle { width, height, unit_meters } => {
+            SearchShape::Circle { radius, unit_meters } => (unit_meters * radius, unit_meters * radius),
+            SearchShape::Rectangle { width, height, unit_meters } => {
                 (unit_meters * (width / 2.0), unit_meters * (height / 2.0))
             }
-            Shape::Polygon(ref polygon) => return polygon.bounds(),
+            SearchShape::Polygon(ref polygon) => return polygon.bounds(),
         };
         let latitude_delta = height / EARTH_RADIUS_METERS / RADIANS_PER_DEGREE;
         let longitude_delta = |latitude: f64| {
@@ -80,9 +82,9 @@ impl Shape {
 }
 
 /// A search area: a shape around a center.
-pub struct Area<'s> {
+pub struct SearchArea<'s> {
     center: Point,
-    shape: &'s Shape,
+    shape: &'s SearchShape,
     /// The boxes to search. The first one contains the center. `None` for boxes outside the shape.
     cells: [Option<GeohashCell>; 9],
     filter: CircleFilter,
@@ -98,7 +100,7 @@ struct CircleFilter {
 }
 
 impl CircleFilter {
-    fn new(center: Point, shape: &Shape) -> CircleFilter {
+    fn new(center: Point, shape: &SearchShape) -> CircleFilter {
         let radius_meters = shape.reach_meters(center);
         let angle = radius_meters / EARTH_RADIUS_METERS;
         let haversine = if angle < std::f64::consts::PI { (angle / 2.0).sin().powi(2) } else { 2.0 };
@@ -133,9 +135,9 @@ impl CircleFilter {
     }
 }
 
-impl<'s> Area<'s> {
-    pub fn new(center: Point, shape: &'s Shape) -> Area<'s> {
-        Area { center, shape, cells: cells(center, shape), filter: CircleFilter::new(center, shape) }
+impl<'s> SearchArea<'s> {
+    pub fn new(center: Point, shape: &'s SearchShape) -> SearchArea<'s> {
+        SearchArea { center, shape, cells: cells(center, shape), filter: CircleFilter::new(center, shape) }
     }
 
     /// Returns the ranges of scores to search, in order.
@@ -165,8 +167,8 @@ impl<'s> Area<'s> {
     pub fn distance(&self, score: f64, wanted: bool) -> Option<f64> {
         let point = Point::from_score(score);
         let meters = match *self.shape {
-            Shape::Circle { .. } => self.filter.distance(&self.center, point, wanted)?,
-            Shape::Rectangle { width, height, unit_meters } => {
+            SearchShape::Circle { .. } => self.filter.distance(&self.center, point, wanted)?,
+            SearchShape::Rectangle { width, height, unit_meters } => {
                 if point.distance_of_latitudes(&self.center) > height * unit_meters / 2.0 {
                     return None;
                 }
@@ -176,9 +178,9 @@ impl<'s> Area<'s> {
                 }
                 if wanted { self.center.distance(&point) } else { 0.0 }
             }
-            Shape::Polygon(ref polygon) if !polygon.contains(point) => return None,
-            Shape::Polygon(_) if wanted => self.center.distance(&point),
-            Shape::Polygon(_) => 0.0,
+            SearchShape::Polygon(ref polygon) if !polygon.contains(point) => return None,
+            SearchShape::Polygon(_) if wanted => self.center.distance(&point),
+            SearchShape::Polygon(_) => 0.0,
         };
         Some(meters / self.shape.unit_meters())
     }
@@ -202,7 +204,7 @@ fn steps(reach_meters: f64, latitude: f64) -> u32 {
 
 /// Returns the boxes to search: the center's, then north, south, east, west, north-east, north-west,
 /// south-east, south-west.
-fn cells(center: Point, shape: &Shape) -> [Option<GeohashCell>; 9] {
+fn cells(center: Point, shape: &SearchShape) -> [Option<GeohashCell>; 9] {
     const DIRECTIONS: [(i32, i32); 9] =
         [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
     // A polygon around a pole has its center outside the map's latitude range, so clamp it.

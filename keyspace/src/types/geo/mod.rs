@@ -11,7 +11,7 @@
 mod area;
 mod polygon;
 
-pub use area::{Area, Shape};
+pub use area::{SearchArea, SearchShape};
 pub use polygon::Polygon;
 
 use std::f64::consts::PI;

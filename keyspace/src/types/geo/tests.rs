@@ -68,10 +68,10 @@ fn an_area_contains_the_same_points_as_the_formula() {
         let center = Point { latitude: center.latitude * 0.7, longitude: center.longitude * 0.7 };
         let radius = 10f64.powf(rng.f64() * 5.0 + 1.0);
         let shape = match round % 2 {
-            0 => Shape::Circle { radius, unit_meters: 1.0 },
-            _ => Shape::Rectangle { width: radius, height: radius * 0.7, unit_meters: 1.0 },
+            0 => SearchShape::Circle { radius, unit_meters: 1.0 },
+            _ => SearchShape::Rectangle { width: radius, height: radius * 0.7, unit_meters: 1.0 },
         };
-        let area = Area::new(center, &shape);
+        let area = SearchArea::new(center, &shape);
         let ranges: Vec<_> = area.ranges().collect();
         for _ in 0..300 {
             let angle = rng.f64() * 4.0;
@@ -84,9 +84,9 @@ fn an_area_contains_the_same_points_as_the_formula() {
             let point = Point::from_score(score);
             let distance = center.distance(&point);
             let expected = match shape {
-                Shape::Circle { radius, .. } => distance <= radius,
-                Shape::Polygon(_) => unreachable!("no such shape was made"),
-                Shape::Rectangle { width, height, .. } => {
+                SearchShape::Circle { radius, .. } => distance <= radius,
+                SearchShape::Polygon(_) => unreachable!("no such shape was made"),
+                SearchShape::Rectangle { width, height, .. } => {
                     let beside = Point { longitude: center.longitude, ..point };
                     point.distance(&beside) <= width / 2.0
                         && point.distance_of_latitudes(&center) <= height / 2.0
@@ -115,10 +115,10 @@ fn extreme_shapes_do_no_harm() {
             Point { longitude: -180.0, latitude: -85.0 },
         ] {
             for shape in [
-                Shape::Circle { radius, unit_meters: 1609.34 },
-                Shape::Rectangle { width: radius, height: 1.0, unit_meters: 0.3048 },
+                SearchShape::Circle { radius, unit_meters: 1609.34 },
+                SearchShape::Rectangle { width: radius, height: 1.0, unit_meters: 0.3048 },
             ] {
-                let area = Area::new(center, &shape);
+                let area = SearchArea::new(center, &shape);
                 assert!((1..=9).contains(&area.ranges().count()));
                 for score in [0.0, -1.0, 1e300, f64::NEG_INFINITY, center.score()] {
                     let _ = area.distance(score, true);

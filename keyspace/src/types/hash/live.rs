@@ -2,10 +2,10 @@
 
 use super::plain::PlainHash;
 use super::timed::ExpiringHash;
-use super::{Field, HashValue, Pair, Pairs, PairsRepr, Repr};
+use super::{FieldValuePair, HashField, HashValue, PairIter, PairIterRepr, Repr};
 use crate::thin::SharedBytes;
 use crate::types::listpack::Element;
-use crate::types::random::Selection;
+use crate::types::random::SelectionSampler;
 use std::collections::BTreeMap;
 
 /// A view of a hash's unexpired fields at a given time. Large hashes index their fields by expiry, so counting, listing
@@ -56,10 +56,10 @@ impl<'a> LiveFields<'a> {
         }
     }
 
-    pub fn iter(self) -> Pairs<'a> {
+    pub fn iter(self) -> PairIter<'a> {
         match &self.hash.repr {
             Repr::Plain(plain) => plain.iter(),
-            Repr::Timed(timed) => Pairs(PairsRepr::Timed(timed.live(self.now_ms))),
+            Repr::Timed(timed) => PairIter(PairIterRepr::Timed(timed.live(self.now_ms))),
         }
     }
 
@@ -79,7 +79,7 @@ impl<'a> LiveFields<'a> {
 // ---- Random fields ---------------------------------------------------------------------------------------
 
 impl<'a> LiveFields<'a> {
-    pub fn random(self, rng: &mut fastrand::Rng) -> Option<Pair<'a>> {
+    pub fn random(self, rng: &mut fastrand::Rng) -> Option<FieldValuePair<'a>> {
         match &self.hash.repr {
             Repr::Plain(plain) => plain.random(rng),
             Repr::Timed(_) => self.random_with_repeats(1, rng).pop(),
@@ -87,21 +87,21 @@ impl<'a> LiveFields<'a> {
     }
 
     /// Returns `count` random fields, which can include duplicates.
-    pub fn random_with_repeats(self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'a>> {
+    pub fn random_with_repeats(self, count: usize, rng: &mut fastrand::Rng) -> Vec<FieldValuePair<'a>> {
         let timed = match &self.hash.repr {
             Repr::Plain(plain) => return plain.random_with_repeats(count, rng),
             Repr::Timed(timed) => &**timed,
         };
         if let ExpiringHash::Table(table) = timed {
             let overdue = table.overdue_len(self.now_ms);
-            return (0..count).filter_map(|_| table.random(overdue, rng)).map(Field::pair).collect();
+            return (0..count).filter_map(|_| table.random(overdue, rng)).map(HashField::pair).collect();
         }
         let pairs: Vec<_> = self.iter().collect();
         (0..count).filter_map(|_| rng.choice(&pairs).copied()).collect()
     }
 
     /// Returns up to `count` distinct random fields.
-    pub fn random_distinct(self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'a>> {
+    pub fn random_distinct(self, count: usize, rng: &mut fastrand::Rng) -> Vec<FieldValuePair<'a>> {
         let timed = match &self.hash.repr {
             Repr::Plain(plain) => return plain.random_distinct(count, rng),
             Repr::Timed(timed) => &**timed,
@@ -118,7 +118,7 @@ impl<'a> LiveFields<'a> {
             }
             return drawn.into_values().collect();
         }
-        let mut selection = Selection::new(len, count);
+        let mut selection = SelectionSampler::new(len, count);
         self.iter().filter(|_| selection.takes_next(rng)).collect()
     }
 }

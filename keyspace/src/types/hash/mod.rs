@@ -6,7 +6,7 @@
 //! | `hashtable` | a table of fields and values, or flat records while there are few | otherwise |
 //! | `listpackex` | a `listpack`, and the expiries | if fields of a `listpack` have an expiry |
 //!
-//! A hash is a [`ExpiringHash`] while any field has an expiry, and a [`PlainHash`] otherwise. This module does not read
+//! A hash is an [`ExpiringHash`] while any field has an expiry, and a [`PlainHash`] otherwise. This module does not read
 //! the clock: an expired field stays until it is explicitly removed, and the methods of [`HashValue`] treat it like any
 //! other field. Commands read through [`HashValue::live`], which hides expired fields.
 
@@ -19,9 +19,9 @@ mod timed_table;
 pub use live::LiveFields;
 pub(crate) use timed_flat::first_packed_ms;
 
-use super::{Corrupt, Limits};
+use super::{CorruptEncoding, EncodingLimits};
 use crate::defragmenter::Defragmenter;
-use crate::types::bytes::PackBytes;
+use crate::types::bytes::PackedBytes;
 use crate::types::flat::{self, FlatRecords};
 use crate::types::listpack::{Element, Listpack};
 use crate::types::object::Packing;
@@ -46,7 +46,7 @@ enum Repr {
 
 /// A hash's encoding, as exposed to the RDB writer. For `Table`, read the fields with [`HashValue::iter`]. For `Timed`,
 /// use [`HashValue::fields`], which includes the expiries.
-pub enum HashEncoding<'a> {
+pub enum HashEncodingView<'a> {
     Listpack(&'a FlatRecords<2>),
     Table,
     /// Some fields have an expiry. `first_ms` is the earliest one, in milliseconds since the Unix epoch.
@@ -56,46 +56,46 @@ pub enum HashEncoding<'a> {
 }
 
 /// A field and its value.
-pub type Pair<'a> = (Element<'a>, Element<'a>);
+pub type FieldValuePair<'a> = (Element<'a>, Element<'a>);
 
 /// A field with its value and its expiry.
 #[derive(Clone, Copy, Debug)]
-pub struct Field<'a> {
+pub struct HashField<'a> {
     pub name: Element<'a>,
     pub value: Element<'a>,
     /// In milliseconds since the Unix epoch.
     pub expires_at_ms: Option<i64>,
 }
 
-impl<'a> Field<'a> {
+impl<'a> HashField<'a> {
     /// Returns whether the field has expired. Like a key, a field is still live when `now_ms` equals its expiry time.
     #[inline]
     pub fn is_overdue(&self, now_ms: i64) -> bool {
         self.expires_at_ms.is_some_and(|at_ms| at_ms < now_ms)
     }
 
-    fn pair(self) -> Pair<'a> {
+    fn pair(self) -> FieldValuePair<'a> {
         (self.name, self.value)
     }
 }
 
 /// An iterator over the fields and values of a hash.
-pub struct Pairs<'a>(PairsRepr<'a>);
+pub struct PairIter<'a>(PairIterRepr<'a>);
 
-enum PairsRepr<'a> {
+enum PairIterRepr<'a> {
     FlatRecords(flat::Iter<'a, 2>),
     Table(packed::Iter<'a, 2>),
-    Timed(Box<dyn Iterator<Item = Field<'a>> + 'a>),
+    Timed(Box<dyn Iterator<Item = HashField<'a>> + 'a>),
 }
 
-impl<'a> Iterator for Pairs<'a> {
-    type Item = Pair<'a>;
+impl<'a> Iterator for PairIter<'a> {
+    type Item = FieldValuePair<'a>;
 
-    fn next(&mut self) -> Option<Pair<'a>> {
+    fn next(&mut self) -> Option<FieldValuePair<'a>> {
         match &mut self.0 {
-            PairsRepr::FlatRecords(iter) => iter.next().map(Pair::from),
-            PairsRepr::Table(iter) => iter.next().map(|record| record.map(Element::Bytes).into()),
-            PairsRepr::Timed(iter) => iter.next().map(Field::pair),
+            PairIterRepr::FlatRecords(iter) => iter.next().map(FieldValuePair::from),
+            PairIterRepr::Table(iter) => iter.next().map(|record| record.map(Element::Bytes).into()),
+            PairIterRepr::Timed(iter) => iter.next().map(HashField::pair),
         }
     }
 }
@@ -116,21 +116,21 @@ impl HashValue {
     }
 
     /// Creates an empty hash with a suitable encoding for loading `len` fields from an RDB file.
-    pub fn for_loading(len: usize, limits: &Limits) -> Self {
+    pub fn for_loading(len: usize, limits: &EncodingLimits) -> Self {
         HashValue::plain(PlainHash::for_loading(len, limits))
     }
 
     /// Creates a hash from an untrusted listpack. A duplicate field, an odd number of elements, or an empty
     /// listpack is an error.
-    pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
+    pub fn from_listpack(pack: Listpack, limits: &EncodingLimits) -> Result<Self, CorruptEncoding> {
         PlainHash::from_listpack(pack, limits).map(HashValue::plain)
     }
 
-    pub fn encoding(&self) -> HashEncoding<'_> {
+    pub fn encoding(&self) -> HashEncodingView<'_> {
         match &self.repr {
             Repr::Plain(plain) => plain.encoding(),
             Repr::Timed(timed) => {
-                HashEncoding::Timed { first_ms: timed.first_ms().expect("a field expires") }
+                HashEncodingView::Timed { first_ms: timed.first_ms().expect("a field expires") }
             }
         }
     }
@@ -212,7 +212,7 @@ impl ValueType for HashValue {
 }
 
 impl FromPack for HashValue {
-    fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
+    fn from_pack(packing: Packing, bytes: PackedBytes) -> Self {
         if packing == Packing::ExpiringHash {
             return HashValue {
                 repr: Repr::Timed(Box::new(ExpiringHash::FlatRecords(ExpiringFlatHash::from_pack(bytes)))),
@@ -259,15 +259,15 @@ impl HashValue {
         self.timed()?.find(name)?.expires_at_ms
     }
 
-    pub fn iter(&self) -> Pairs<'_> {
+    pub fn iter(&self) -> PairIter<'_> {
         self.stored().iter()
     }
 
     /// Like [`HashValue::iter`], but includes each field's expiry.
-    pub fn fields(&self) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+    pub fn fields(&self) -> Box<dyn Iterator<Item = HashField<'_>> + '_> {
         match self.timed() {
             Some(timed) => timed.live(i64::MIN),
-            None => Box::new(self.iter().map(|(name, value)| Field { name, value, expires_at_ms: None })),
+            None => Box::new(self.iter().map(|(name, value)| HashField { name, value, expires_at_ms: None })),
         }
     }
 
@@ -307,7 +307,11 @@ impl HashValue {
 
 impl HashValue {
     /// Sets several fields and removes their expiries. Returns how many were new.
-    pub fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(&mut self, fields: &[(F, V)], limits: &Limits) -> usize {
+    pub fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(
+        &mut self,
+        fields: &[(F, V)],
+        limits: &EncodingLimits,
+    ) -> usize {
         if let Repr::Plain(plain) = &mut self.repr {
             return plain.set_all(fields, limits);
         }
@@ -321,7 +325,7 @@ impl HashValue {
     }
 
     /// Sets a field and removes its expiry. Returns `true` if the field is new.
-    pub fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
+    pub fn set(&mut self, name: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
         match &mut self.repr {
             Repr::Plain(plain) => plain.set(name, value, limits),
             Repr::Timed(_) => self.change_timed(|timed| timed.set(name, value, None, limits)),
@@ -329,7 +333,7 @@ impl HashValue {
     }
 
     /// Like [`HashValue::set`], but keeps the expiry.
-    pub fn update(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
+    pub fn update(&mut self, name: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
         match self.expires_at(name) {
             Some(at_ms) => self.set_expiring(name, value, at_ms, limits),
             None => self.set(name, value, limits),
@@ -337,7 +341,7 @@ impl HashValue {
     }
 
     /// Sets a field and its expiry, in milliseconds since the Unix epoch. Returns `true` if the field is new.
-    pub fn set_expiring(&mut self, name: &[u8], value: &[u8], at_ms: i64, limits: &Limits) -> bool {
+    pub fn set_expiring(&mut self, name: &[u8], value: &[u8], at_ms: i64, limits: &EncodingLimits) -> bool {
         self.change_timed(|timed| timed.set(name, value, Some(at_ms), limits))
     }
 

@@ -1,14 +1,14 @@
 //! Hashes without expiring fields.
 
-use super::{HashEncoding, Pair, Pairs, PairsRepr};
+use super::{FieldValuePair, HashEncodingView, PairIter, PairIterRepr};
 use crate::defragmenter::Defragmenter;
-use crate::types::bytes::PackBytes;
+use crate::types::bytes::PackedBytes;
 use crate::types::flat::FlatRecords;
 use crate::types::listpack::{Element, Listpack};
 use crate::types::packed::{Builder, PackedTable};
 use crate::types::pairs::check_unique;
-use crate::types::random::{Selection, at_indices, distinct_indices};
-use crate::types::{Corrupt, Limits};
+use crate::types::random::{SelectionSampler, at_indices, distinct_indices};
+use crate::types::{CorruptEncoding, EncodingLimits};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
@@ -28,10 +28,10 @@ impl PlainHash {
         Self::default()
     }
 
-    pub(super) fn encoding(&self) -> HashEncoding<'_> {
+    pub(super) fn encoding(&self) -> HashEncodingView<'_> {
         match self {
-            PlainHash::FlatRecords(flat) if !flat.reports_hashtable() => HashEncoding::Listpack(flat),
-            _ => HashEncoding::Table,
+            PlainHash::FlatRecords(flat) if !flat.reports_hashtable() => HashEncodingView::Listpack(flat),
+            _ => HashEncodingView::Table,
         }
     }
 
@@ -78,19 +78,19 @@ impl PlainHash {
 // ---- Loading ---------------------------------------------------------------------------------------------
 
 impl PlainHash {
-    pub(super) fn pack(&self) -> Option<&PackBytes> {
+    pub(super) fn pack(&self) -> Option<&PackedBytes> {
         match self {
             PlainHash::FlatRecords(flat) => Some(flat.pack_bytes()),
             PlainHash::Table(_) => None,
         }
     }
 
-    pub(super) fn from_pack(bytes: PackBytes) -> Self {
+    pub(super) fn from_pack(bytes: PackedBytes) -> Self {
         PlainHash::FlatRecords(FlatRecords::from_valid(bytes))
     }
 
     /// Creates an empty hash with a suitable encoding for loading `len` fields from an RDB file.
-    pub(super) fn for_loading(len: usize, limits: &Limits) -> Self {
+    pub(super) fn for_loading(len: usize, limits: &EncodingLimits) -> Self {
         let mut hash = PlainHash::new();
         hash.expect(len, limits);
         hash
@@ -98,7 +98,7 @@ impl PlainHash {
 
     /// Creates a hash from an untrusted listpack. A duplicate field, an odd number of elements, or an empty
     /// listpack is an error.
-    pub(super) fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
+    pub(super) fn from_listpack(pack: Listpack, limits: &EncodingLimits) -> Result<Self, CorruptEncoding> {
         check_unique(&pack, 2)?;
         let mut hash = PlainHash::FlatRecords(FlatRecords::from_listpack(&pack));
         hash.convert_if(|flat| flat.needs_table(limits.hash_max_listpack_entries));
@@ -123,7 +123,7 @@ impl PlainHash {
     }
 
     /// Prepares to set `count` fields, converting to a table up front if `count` exceeds the listpack limit.
-    fn expect(&mut self, count: usize, limits: &Limits) {
+    fn expect(&mut self, count: usize, limits: &EncodingLimits) {
         self.convert_if(|_| count > limits.hash_max_listpack_entries);
     }
 }
@@ -135,7 +135,7 @@ impl PlainHash {
     pub(super) fn set_all<F: AsRef<[u8]>, V: AsRef<[u8]>>(
         &mut self,
         fields: &[(F, V)],
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) -> usize {
         self.expect(fields.len(), limits);
         let mut bytes = 0usize;
@@ -150,7 +150,7 @@ impl PlainHash {
     }
 
     /// Sets a field. Returns `true` if it is new.
-    pub(super) fn set(&mut self, name: &[u8], value: &[u8], limits: &Limits) -> bool {
+    pub(super) fn set(&mut self, name: &[u8], value: &[u8], limits: &EncodingLimits) -> bool {
         let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
         self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
         let is_new = match self {
@@ -182,10 +182,10 @@ impl PlainHash {
         }
     }
 
-    pub(super) fn iter(&self) -> Pairs<'_> {
-        Pairs(match self {
-            PlainHash::FlatRecords(flat) => PairsRepr::FlatRecords(flat.iter()),
-            PlainHash::Table(table) => PairsRepr::Table(table.iter()),
+    pub(super) fn iter(&self) -> PairIter<'_> {
+        PairIter(match self {
+            PlainHash::FlatRecords(flat) => PairIterRepr::FlatRecords(flat.iter()),
+            PlainHash::Table(table) => PairIterRepr::Table(table.iter()),
         })
     }
 
@@ -206,18 +206,22 @@ impl PlainHash {
 // ---- Random fields ---------------------------------------------------------------------------------------
 
 impl PlainHash {
-    pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<Pair<'_>> {
+    pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<FieldValuePair<'_>> {
         match self {
-            PlainHash::FlatRecords(flat) => flat.random(rng).map(Pair::from),
+            PlainHash::FlatRecords(flat) => flat.random(rng).map(FieldValuePair::from),
             PlainHash::Table(table) => table.random(rng).map(pair),
         }
     }
 
     /// Returns `count` random fields, which can include duplicates.
-    pub(super) fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
+    pub(super) fn random_with_repeats(
+        &self,
+        count: usize,
+        rng: &mut fastrand::Rng,
+    ) -> Vec<FieldValuePair<'_>> {
         match self {
             PlainHash::FlatRecords(flat) => {
-                let pairs: Vec<_> = flat.iter().map(Pair::from).collect();
+                let pairs: Vec<_> = flat.iter().map(FieldValuePair::from).collect();
                 (0..count).filter_map(|_| rng.choice(&pairs).copied()).collect()
             }
             PlainHash::Table(_) => (0..count).filter_map(|_| self.random(rng)).collect(),
@@ -225,16 +229,16 @@ impl PlainHash {
     }
 
     /// Returns up to `count` distinct random fields.
-    pub(super) fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<Pair<'_>> {
+    pub(super) fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<FieldValuePair<'_>> {
         let table = match self {
             PlainHash::FlatRecords(flat) => {
                 let chosen = distinct_indices(flat.len(), count, rng);
-                return at_indices(flat.iter(), chosen).map(Pair::from).collect();
+                return at_indices(flat.iter(), chosen).map(FieldValuePair::from).collect();
             }
             PlainHash::Table(table) => table,
         };
         if count >= table.len() / 4 {
-            let mut selection = Selection::new(table.len(), count);
+            let mut selection = SelectionSampler::new(table.len(), count);
             return table.iter().filter(|_| selection.takes_next(rng)).map(pair).collect();
         }
         let mut drawn = BTreeMap::new();
@@ -246,7 +250,7 @@ impl PlainHash {
     }
 }
 
-fn pair<'a>([name, value]: [&'a [u8]; 2]) -> Pair<'a> {
+fn pair<'a>([name, value]: [&'a [u8]; 2]) -> FieldValuePair<'a> {
     (Element::Bytes(name), Element::Bytes(value))
 }
 

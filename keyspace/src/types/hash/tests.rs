@@ -3,8 +3,12 @@ use crate::types::test_config;
 use proptest::prelude::*;
 use std::collections::BTreeMap as Model;
 
-fn tight() -> Limits {
-    Limits { hash_max_listpack_entries: 6, hash_max_listpack_value_bytes: 8, ..Limits::default() }
+fn tight() -> EncodingLimits {
+    EncodingLimits {
+        hash_max_listpack_entries: 6,
+        hash_max_listpack_value_bytes: 8,
+        ..EncodingLimits::default()
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -86,7 +90,7 @@ proptest! {
 
 #[test]
 fn conversion_happens_at_the_limits() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut hash = HashValue::new();
     for index in 0..512 {
         assert!(hash.set(format!("f{index}").as_bytes(), &[b'v'; 64], &limits));
@@ -107,7 +111,7 @@ fn conversion_happens_at_the_limits() {
 
 #[test]
 fn a_small_hashtable_stays_flat_up_to_its_limits() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     for expires in [false, true] {
         let mut hash = HashValue::new();
         (0..32).for_each(|name| assert!(hash.set(&[name], b"", &limits)));
@@ -163,7 +167,7 @@ fn memory_bytes_follows_changes() {
 /// Checks that all ways to read agree, and returns the fields.
 fn check_live(live: LiveFields<'_>) -> Model<Vec<u8>, Vec<u8>> {
     let mut rng = fastrand::Rng::with_seed(1);
-    let owned = |(name, value): Pair<'_>| (name.to_vec(), value.to_vec());
+    let owned = |(name, value): FieldValuePair<'_>| (name.to_vec(), value.to_vec());
     let all: Model<_, _> = live.iter().map(owned).collect();
     assert_eq!((live.len(), live.iter().count()), (all.len(), all.len()));
     assert!(all.iter().all(|(name, value)| live.get(name).is_some_and(|held| held.is(value))));
@@ -271,7 +275,7 @@ proptest! {
 
 #[test]
 fn a_shared_expiry_stays_the_first_until_its_last_field_has_gone() {
-    let (mut hash, limits) = (HashValue::new(), Limits::default());
+    let (mut hash, limits) = (HashValue::new(), EncodingLimits::default());
     for (name, at_ms) in [(b"a", 5), (b"b", 5), (b"c", 5), (b"d", 5), (b"e", 7), (b"f", 8)] {
         hash.set_expiring(name, b"", at_ms, &limits);
     }
@@ -292,7 +296,7 @@ fn expiring_fields_do_not_enlarge_other_hashes() {
 
 /// Returns a hash in which the field `n` expires at `n / 2`, and every hundredth does not expire.
 fn large_timed(len: i64, name_len: usize) -> HashValue {
-    let (mut hash, limits) = (HashValue::new(), Limits::default());
+    let (mut hash, limits) = (HashValue::new(), EncodingLimits::default());
     for n in 0..len {
         let name = format!("{n:0name_len$}");
         hash.set(name.as_bytes(), b"twelve bytes", &limits);
@@ -319,7 +323,7 @@ fn fields_with_the_same_deadline_are_told_apart() {
         (0..).find_map(|n: u32| Some([seen.insert(crate::hash::hash(&n.to_le_bytes()) as u32, n)?, n]));
     let twins = twins.unwrap().map(u32::to_le_bytes);
     let mut hash = large_timed(1_000, 1);
-    twins.iter().for_each(|name| assert!(hash.set_expiring(name, b"", 5_000, &Limits::default())));
+    twins.iter().for_each(|name| assert!(hash.set_expiring(name, b"", 5_000, &EncodingLimits::default())));
     assert_eq!(check_live(hash.live(5_000)).len(), 12);
     let drawn = hash.live(5_000).random_with_repeats(500, &mut fastrand::Rng::with_seed(2));
     assert!(twins.iter().all(|twin| drawn.iter().any(|(name, _)| name.is(twin))));

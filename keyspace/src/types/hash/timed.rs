@@ -1,12 +1,12 @@
 //! Hashes with expiring fields. A small hash is stored as *flat records*: its fields and values lie in one buffer, much
 //! like a listpack. A large hash is stored as a hash table.
 
-use super::Field;
+use super::HashField;
 use super::plain::PlainHash;
 use super::timed_flat::ExpiringFlatHash;
 use super::timed_table::ExpiringHashTable;
 use crate::defragmenter::Defragmenter;
-use crate::types::Limits;
+use crate::types::EncodingLimits;
 use crate::types::bytes::INLINE_MAX;
 use crate::types::flat::{FlatRecords, HASHTABLE_MAX_RECORDS};
 
@@ -98,7 +98,7 @@ impl ExpiringHash {
         }
     }
 
-    pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn find(&self, name: &[u8]) -> Option<HashField<'_>> {
         match self {
             ExpiringHash::FlatRecords(flat) => flat.find(name),
             ExpiringHash::Table(table) => table.find(name),
@@ -106,7 +106,7 @@ impl ExpiringHash {
     }
 
     /// Returns the fields that have not expired.
-    pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+    pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = HashField<'_>> + '_> {
         match self {
             ExpiringHash::FlatRecords(flat) => {
                 Box::new(flat.iter().filter(move |field| !field.is_overdue(now_ms)))
@@ -116,7 +116,7 @@ impl ExpiringHash {
     }
 
     /// Visits the next batch of fields. Returns the next cursor, or 0 when the scan is complete.
-    pub(super) fn scan(&self, cursor: u64, visit: impl FnMut(Field<'_>)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, visit: impl FnMut(HashField<'_>)) -> u64 {
         match self {
             ExpiringHash::FlatRecords(flat) => {
                 flat.iter().for_each(visit);
@@ -136,8 +136,8 @@ impl ExpiringHash {
 
     /// Returns the names of up to `most` expired fields, beginning with the earliest expiry.
     pub(super) fn overdue(&self, now_ms: i64, most: usize) -> Vec<Box<[u8]>> {
-        let is_overdue = |field: &Field<'_>| field.is_overdue(now_ms);
-        let name = |field: Field<'_>| field.name.to_vec().into_boxed_slice();
+        let is_overdue = |field: &HashField<'_>| field.is_overdue(now_ms);
+        let name = |field: HashField<'_>| field.name.to_vec().into_boxed_slice();
         match self {
             ExpiringHash::FlatRecords(flat) => {
                 let mut fields: Vec<_> = flat.iter().filter(is_overdue).collect();
@@ -158,7 +158,7 @@ impl ExpiringHash {
         let ExpiringHash::FlatRecords(flat) = self else { return };
         if needs_table(&mut flat.records) {
             let mut table = Box::<ExpiringHashTable>::default();
-            for Field { name, value, expires_at_ms } in flat.iter() {
+            for HashField { name, value, expires_at_ms } in flat.iter() {
                 table.set(&name.to_text(), &value.to_text(), expires_at_ms);
             }
             *self = ExpiringHash::Table(table);
@@ -167,12 +167,18 @@ impl ExpiringHash {
 
     /// Prepares to set `count` fields, switching to the `hashtable` encoding up front if `count` exceeds the listpack
     /// limit.
-    pub(super) fn expect(&mut self, count: usize, limits: &Limits) {
+    pub(super) fn expect(&mut self, count: usize, limits: &EncodingLimits) {
         self.convert_if(|_| count > limits.hash_max_listpack_entries);
     }
 
     /// Sets a field's value and expiry. Returns `true` if the field is new.
-    pub(super) fn set(&mut self, name: &[u8], value: &[u8], at_ms: Option<i64>, limits: &Limits) -> bool {
+    pub(super) fn set(
+        &mut self,
+        name: &[u8],
+        value: &[u8],
+        at_ms: Option<i64>,
+        limits: &EncodingLimits,
+    ) -> bool {
         let (longest, bytes) = (name.len().max(value.len()), name.len() + value.len());
         self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
         let is_new = match self {

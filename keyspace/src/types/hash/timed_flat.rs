@@ -10,9 +10,9 @@
 //!  │ records │ record (2) · expiry (8) │ … │ number of expiries (1) │
 //! ```
 
-use super::Field;
+use super::HashField;
 use crate::defragmenter::Defragmenter;
-use crate::types::bytes::{INLINE_MAX, PackBytes};
+use crate::types::bytes::{INLINE_MAX, PackedBytes};
 use crate::types::flat::FlatRecords;
 use crate::types::listpack::Element;
 use crate::types::usable;
@@ -22,14 +22,14 @@ pub(super) struct ExpiringFlatHash {
     /// Only this type may add or remove records, because `expiries` has their indices.
     pub records: FlatRecords<2>,
     /// Sorted by record index.
-    expiries: Vec<Expiry>,
+    expiries: Vec<RecordExpiry>,
     /// The earliest expiry. Meaningful only if `expiries` is not empty.
     first_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
-struct Expiry {
+struct RecordExpiry {
     /// The index of the record.
     record: u32,
     at_ms: i64,
@@ -38,11 +38,11 @@ struct Expiry {
 const PACKED_EXPIRY_BYTES: usize = 10;
 
 /// Splits the result of [`ExpiringFlatHash::pack`] into the records and the expiries.
-fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = Expiry>) {
+fn split_pack(bytes: &[u8]) -> (&[u8], impl Iterator<Item = RecordExpiry>) {
     let (&count, rest) = bytes.split_last().expect("a packed hash");
     let (records, expiries) = rest.split_at(rest.len() - usize::from(count) * PACKED_EXPIRY_BYTES);
     let expiries = expiries.as_chunks::<PACKED_EXPIRY_BYTES>().0.iter().map(|&[low, high, at_ms @ ..]| {
-        Expiry { record: u16::from_le_bytes([low, high]).into(), at_ms: i64::from_le_bytes(at_ms) }
+        RecordExpiry { record: u16::from_le_bytes([low, high]).into(), at_ms: i64::from_le_bytes(at_ms) }
     });
     (records, expiries)
 }
@@ -58,7 +58,7 @@ impl ExpiringFlatHash {
         let len = self.records.pack_bytes().len() + self.expiries.len() * PACKED_EXPIRY_BYTES + 1;
         let mut bytes = (len <= INLINE_MAX).then(|| Vec::with_capacity(len))?;
         bytes.extend_from_slice(self.records.pack_bytes());
-        for &Expiry { record, at_ms } in &self.expiries {
+        for &RecordExpiry { record, at_ms } in &self.expiries {
             bytes.extend((record as u16).to_le_bytes());
             bytes.extend(at_ms.to_le_bytes());
         }
@@ -66,7 +66,7 @@ impl ExpiringFlatHash {
         Some(bytes)
     }
 
-    pub(super) fn from_pack(bytes: PackBytes) -> ExpiringFlatHash {
+    pub(super) fn from_pack(bytes: PackedBytes) -> ExpiringFlatHash {
         let (record_bytes, expiries) = {
             let (records, expiries) = split_pack(&bytes);
             (records.len(), expiries.collect())
@@ -90,7 +90,7 @@ impl ExpiringFlatHash {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.records.capacity() + self.expiries.capacity() * size_of::<Expiry>()
+        self.records.capacity() + self.expiries.capacity() * size_of::<RecordExpiry>()
     }
 
     pub(super) fn first_ms(&self) -> Option<i64> {
@@ -102,17 +102,17 @@ impl ExpiringFlatHash {
         self.expiries.binary_search_by_key(&record, |expiry| expiry.record as usize)
     }
 
-    pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn find(&self, name: &[u8]) -> Option<HashField<'_>> {
         let (place, [name, value]) = self.records.locate(name)?;
         let expires_at_ms = self.search(place.index).ok().map(|at| self.expiries[at].at_ms);
-        Some(Field { name, value, expires_at_ms })
+        Some(HashField { name, value, expires_at_ms })
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = Field<'_>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = HashField<'_>> {
         let mut expiries = self.expiries.iter().peekable();
         self.records.iter().zip(0..).map(move |([name, value], record)| {
             let expires_at_ms = expiries.next_if(|expiry| expiry.record == record).map(|expiry| expiry.at_ms);
-            Field { name, value, expires_at_ms }
+            HashField { name, value, expires_at_ms }
         })
     }
 
@@ -158,9 +158,10 @@ impl ExpiringFlatHash {
                 }
             }
             (Err(at), Some(at_ms)) => {
-                let capacity = usable((expiries.len() + 1) * size_of::<Expiry>()) / size_of::<Expiry>();
+                let capacity =
+                    usable((expiries.len() + 1) * size_of::<RecordExpiry>()) / size_of::<RecordExpiry>();
                 expiries.reserve_exact(capacity - expiries.len());
-                expiries.insert(at, Expiry { record: record as u32, at_ms });
+                expiries.insert(at, RecordExpiry { record: record as u32, at_ms });
             }
             (Err(_), None) => {}
         }

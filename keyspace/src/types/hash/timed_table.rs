@@ -9,10 +9,10 @@
 //! Each field is stored only once, in one of the two tables. The memory overhead of an expiry is therefore independent
 //! of the field's length, and unexpired fields can be counted, listed and sampled without visiting expired ones.
 
-use super::Field;
+use super::HashField;
 use crate::defragmenter::Defragmenter;
 use crate::thin::SharedBytes;
-use crate::types::deadlines::{Deadline, Deadlines};
+use crate::types::deadlines::{ExpiryIndex, ExpiryIndexEntry};
 use crate::types::listpack::Element;
 use crate::types::packed::PackedTable;
 
@@ -20,15 +20,15 @@ use crate::types::packed::PackedTable;
 pub(super) struct ExpiringHashTable {
     lasting: PackedTable<2>,
     expiring: PackedTable<3>,
-    deadlines: Deadlines,
+    deadlines: ExpiryIndex,
 }
 
-fn lasting_field([name, value]: [&[u8]; 2]) -> Field<'_> {
-    Field { name: Element::Bytes(name), value: Element::Bytes(value), expires_at_ms: None }
+fn lasting_field([name, value]: [&[u8]; 2]) -> HashField<'_> {
+    HashField { name: Element::Bytes(name), value: Element::Bytes(value), expires_at_ms: None }
 }
 
-fn expiring_field(record: [&[u8]; 3]) -> Field<'_> {
-    Field { expires_at_ms: Some(expiry_of(record)), ..lasting_field([record[0], record[1]]) }
+fn expiring_field(record: [&[u8]; 3]) -> HashField<'_> {
+    HashField { expires_at_ms: Some(expiry_of(record)), ..lasting_field([record[0], record[1]]) }
 }
 
 fn expiry_of([_, _, expiry]: [&[u8]; 3]) -> i64 {
@@ -63,7 +63,7 @@ impl ExpiringHashTable {
     }
 
     pub(super) fn first_ms(&self) -> Option<i64> {
-        self.deadlines.first().map(Deadline::at_ms)
+        self.deadlines.first().map(ExpiryIndexEntry::at_ms)
     }
 
     pub(super) fn prefetch(&self, hash: u64) {
@@ -71,7 +71,7 @@ impl ExpiringHashTable {
         self.expiring.prefetch([hash].into_iter());
     }
 
-    pub(super) fn find(&self, name: &[u8]) -> Option<Field<'_>> {
+    pub(super) fn find(&self, name: &[u8]) -> Option<HashField<'_>> {
         self.expiring.find(name).map(expiring_field).or_else(|| self.lasting.find(name).map(lasting_field))
     }
 
@@ -84,7 +84,7 @@ impl ExpiringHashTable {
     ///
     /// A field moves between the two tables when it gains or loses its expiry. Each call scans the same range of name
     /// hashes in both tables, so such a field is still visited exactly once.
-    pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(Field<'_>)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, mut visit: impl FnMut(HashField<'_>)) -> u64 {
         let span = self.lasting.span(cursor).min(self.expiring.span(cursor));
         self.lasting.scan_span(span, |record| visit(lasting_field(record)));
         self.expiring.scan_span(span, |record| visit(expiring_field(record)));
@@ -148,18 +148,18 @@ impl ExpiringHashTable {
         self.deadlines.count_before(now_ms)
     }
 
-    fn fields_with(&self, deadline: Deadline) -> impl Iterator<Item = Field<'_>> {
+    fn fields_with(&self, deadline: ExpiryIndexEntry) -> impl Iterator<Item = HashField<'_>> {
         let bucket = self.expiring.bucket_records(deadline.bucket_hash());
         bucket.filter(move |&record| deadline.is_of(expiry_of(record), record[0])).map(expiring_field)
     }
 
     /// Iterates over the expiring fields in expiry order, starting at rank `skipped`.
-    pub(super) fn by_deadline(&self, skipped: usize) -> impl Iterator<Item = Field<'_>> {
+    pub(super) fn by_deadline(&self, skipped: usize) -> impl Iterator<Item = HashField<'_>> {
         self.deadlines.distinct_from(skipped).flat_map(|deadline| self.fields_with(deadline))
     }
 
     /// Returns the fields that have not expired.
-    pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = Field<'_>> + '_> {
+    pub(super) fn live(&self, now_ms: i64) -> Box<dyn Iterator<Item = HashField<'_>> + '_> {
         /// The approximate cost of looking up a field by deadline, relative to reading one field in a sequential scan.
         const LOOKUP_COST: usize = 8;
         let lasting = self.lasting.iter().map(lasting_field);
@@ -172,7 +172,7 @@ impl ExpiringHashTable {
     }
 
     /// Returns a random unexpired field. `overdue` is the number of expired fields.
-    pub(super) fn random(&self, overdue: usize, rng: &mut fastrand::Rng) -> Option<Field<'_>> {
+    pub(super) fn random(&self, overdue: usize, rng: &mut fastrand::Rng) -> Option<HashField<'_>> {
         let Some(rank) = rng.choice(0..self.len() - overdue)?.checked_sub(self.lasting.len()) else {
             return self.lasting.random(rng).map(lasting_field);
         };

@@ -10,7 +10,7 @@
 //! arrays (one per position in the group), so that SIMD instructions can process many groups at a time.
 
 use super::REGISTERS;
-use super::estimate::Histogram;
+use super::estimate::RegisterHistogram;
 use multiversion::multiversion;
 
 const BITS: usize = 6;
@@ -62,7 +62,7 @@ pub fn merge(raised: &mut UnpackedRegisters, registers: &[u8]) {
 }
 
 /// Adds the dense `registers` to a histogram.
-pub(super) fn count(registers: &[u8], histogram: &mut Histogram) {
+pub(super) fn count(registers: &[u8], histogram: &mut RegisterHistogram) {
     let mut ranks = [0; REGISTERS];
     merge(&mut ranks, registers);
     histogram.add_each(&ranks);

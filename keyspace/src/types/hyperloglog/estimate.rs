@@ -8,15 +8,15 @@ use super::{RANK_MAX, REGISTERS};
 use multiversion::multiversion;
 
 /// The number of registers with each value. Covers all 6-bit values, including those that no element can produce.
-pub(super) struct Histogram([u32; 64]);
+pub(super) struct RegisterHistogram([u32; 64]);
 
-impl Default for Histogram {
+impl Default for RegisterHistogram {
     fn default() -> Self {
-        Histogram([0; 64])
+        RegisterHistogram([0; 64])
     }
 }
 
-impl Histogram {
+impl RegisterHistogram {
     pub(super) fn add(&mut self, rank: u8, registers: usize) {
         self.0[usize::from(rank & 63)] += registers as u32;
     }

@@ -21,9 +21,9 @@ mod dense;
 mod estimate;
 mod sparse;
 
-pub use sparse::Run;
+pub use sparse::RegisterRun;
 
-use super::Corrupt;
+use super::CorruptEncoding;
 use super::murmur::murmur64a;
 
 const MAGIC: &[u8; 4] = b"HYLL";
@@ -43,19 +43,19 @@ const DENSE_BYTES: usize = HEADER_BYTES + dense::REGISTER_BYTES;
 const SEED: u64 = 0xadc8_3b19;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Encoding {
+pub enum HllEncoding {
     Dense,
     Sparse,
 }
 
 /// Returns the encoding according to the header and length, or `None` if the string is not a HyperLogLog.
-pub fn encoding(hll: &[u8]) -> Option<Encoding> {
+pub fn encoding(hll: &[u8]) -> Option<HllEncoding> {
     if hll.len() < HEADER_BYTES || !hll.starts_with(MAGIC) {
         return None;
     }
     match hll[ENCODING_AT] {
-        0 if hll.len() == DENSE_BYTES => Some(Encoding::Dense),
-        1 => Some(Encoding::Sparse),
+        0 if hll.len() == DENSE_BYTES => Some(HllEncoding::Dense),
+        1 => Some(HllEncoding::Sparse),
         _ => None,
     }
 }
@@ -71,34 +71,34 @@ pub fn empty() -> Vec<u8> {
 
 /// Adds an element. Returns true if a register changed, in which case the caller must call [`outdate`]. A sparse
 /// HyperLogLog becomes dense if it would exceed `sparse_max_bytes`, including the header.
-pub fn add(hll: &mut Vec<u8>, element: &[u8], sparse_max_bytes: usize) -> Result<bool, Corrupt> {
+pub fn add(hll: &mut Vec<u8>, element: &[u8], sparse_max_bytes: usize) -> Result<bool, CorruptEncoding> {
     let (index, rank) = place(element);
     match encoding(hll) {
-        Some(Encoding::Dense) => Ok(dense::raise(&mut hll[HEADER_BYTES..], index, rank)),
-        Some(Encoding::Sparse) => {
-            let mut cursor = sparse::Cursor::START;
+        Some(HllEncoding::Dense) => Ok(dense::raise(&mut hll[HEADER_BYTES..], index, rank)),
+        Some(HllEncoding::Sparse) => {
+            let mut cursor = sparse::RunCursor::START;
             raise_sparse(hll, &mut cursor, index, rank, sparse_max_bytes)
         }
-        None => Err(Corrupt { offset: 0 }),
+        None => Err(CorruptEncoding { offset: 0 }),
     }
 }
 
 fn raise_sparse(
     hll: &mut Vec<u8>,
-    cursor: &mut sparse::Cursor,
+    cursor: &mut sparse::RunCursor,
     index: usize,
     rank: u8,
     max_bytes: usize,
-) -> Result<bool, Corrupt> {
+) -> Result<bool, CorruptEncoding> {
     match sparse::raise(hll, cursor, index, rank, max_bytes)? {
-        sparse::RaiseOutcome::No => Ok(false),
-        sparse::RaiseOutcome::Yes => {
+        sparse::RegisterUpdateOutcome::No => Ok(false),
+        sparse::RegisterUpdateOutcome::Yes => {
             // Callers invalidate the cached cardinality only after their last update. If a later update finds corrupt
             // data, they return early and skip that step, so invalidate it here too.
             outdate(hll);
             Ok(true)
         }
-        sparse::RaiseOutcome::DoesNotFit => {
+        sparse::RegisterUpdateOutcome::DoesNotFit => {
             make_dense(hll)?;
             dense::raise(&mut hll[HEADER_BYTES..], index, rank);
             Ok(true)
@@ -107,11 +107,11 @@ fn raise_sparse(
 }
 
 /// Converts a sparse HyperLogLog to a dense one. Returns true if it was sparse.
-pub fn make_dense(hll: &mut Vec<u8>) -> Result<bool, Corrupt> {
-    if encoding(hll) != Some(Encoding::Sparse) {
+pub fn make_dense(hll: &mut Vec<u8>) -> Result<bool, CorruptEncoding> {
+    if encoding(hll) != Some(HllEncoding::Sparse) {
         return Ok(false);
     }
-    let mut registers = Registers::new();
+    let mut registers = HllRegisters::new();
     registers.merge(hll)?;
     registers.make_dense(hll);
     Ok(true)
@@ -133,19 +133,19 @@ pub fn cache_cardinality(hll: &mut [u8], cardinality: u64) {
 }
 
 /// Estimates the number of distinct elements, ignoring the cached cardinality.
-pub fn cardinality(hll: &[u8]) -> Result<u64, Corrupt> {
-    let mut histogram = estimate::Histogram::default();
+pub fn cardinality(hll: &[u8]) -> Result<u64, CorruptEncoding> {
+    let mut histogram = estimate::RegisterHistogram::default();
     match encoding(hll) {
-        Some(Encoding::Dense) => dense::count(&hll[HEADER_BYTES..], &mut histogram),
-        Some(Encoding::Sparse) => sparse::each_run(hll, |_, run| histogram.add(run.rank, run.len))?,
-        None => return Err(Corrupt { offset: 0 }),
+        Some(HllEncoding::Dense) => dense::count(&hll[HEADER_BYTES..], &mut histogram),
+        Some(HllEncoding::Sparse) => sparse::each_run(hll, |_, run| histogram.add(run.rank, run.len))?,
+        None => return Err(CorruptEncoding { offset: 0 }),
     }
     Ok(histogram.cardinality())
 }
 
 /// Returns the runs of a sparse HyperLogLog, or `None` if it is dense. Does not validate the total number of registers.
-pub fn runs(hll: &[u8]) -> Option<impl Iterator<Item = Run> + '_> {
-    (encoding(hll) == Some(Encoding::Sparse)).then(|| sparse::runs(hll))
+pub fn runs(hll: &[u8]) -> Option<impl Iterator<Item = RegisterRun> + '_> {
+    (encoding(hll) == Some(HllEncoding::Sparse)).then(|| sparse::runs(hll))
 }
 
 /// Returns an element's register index and rank.
@@ -158,17 +158,17 @@ fn place(element: &[u8]) -> (usize, u8) {
 }
 
 /// All registers, unpacked to one byte each, for merging HyperLogLogs.
-pub struct Registers(dense::UnpackedRegisters);
+pub struct HllRegisters(dense::UnpackedRegisters);
 
-impl Default for Registers {
+impl Default for HllRegisters {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl Registers {
+impl HllRegisters {
     pub fn new() -> Self {
-        Registers([0; REGISTERS])
+        HllRegisters([0; REGISTERS])
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = u8> + '_ {
@@ -177,10 +177,10 @@ impl Registers {
 
     /// Merges `hll` into `self`, keeping the maximum for each register. If `hll` is corrupt, `self` may be left
     /// partially merged.
-    pub fn merge(&mut self, hll: &[u8]) -> Result<(), Corrupt> {
+    pub fn merge(&mut self, hll: &[u8]) -> Result<(), CorruptEncoding> {
         match encoding(hll) {
-            Some(Encoding::Dense) => dense::merge(&mut self.0, &hll[HEADER_BYTES..]),
-            Some(Encoding::Sparse) => sparse::each_run(hll, |first, run| {
+            Some(HllEncoding::Dense) => dense::merge(&mut self.0, &hll[HEADER_BYTES..]),
+            Some(HllEncoding::Sparse) => sparse::each_run(hll, |first, run| {
                 if run.rank > 0 {
                     let mut raise = |index| {
                         let register = &mut self.0[dense::place_of(index)];
@@ -192,13 +192,13 @@ impl Registers {
                     (first + 1..first + run.len).for_each(raise);
                 }
             })?,
-            None => return Err(Corrupt { offset: 0 }),
+            None => return Err(CorruptEncoding { offset: 0 }),
         }
         Ok(())
     }
 
     pub fn cardinality(&self) -> u64 {
-        let mut histogram = estimate::Histogram::default();
+        let mut histogram = estimate::RegisterHistogram::default();
         histogram.add_each(&self.0);
         histogram.cardinality()
     }
@@ -215,10 +215,10 @@ impl Registers {
 
     /// Raises the registers of `hll` to these values, as the last step of PFMERGE. Requires: `hll` has already been
     /// merged into `self`.
-    pub fn write_to(&self, hll: &mut Vec<u8>, sparse_max_bytes: usize) -> Result<(), Corrupt> {
-        let mut cursor = sparse::Cursor::START;
+    pub fn write_to(&self, hll: &mut Vec<u8>, sparse_max_bytes: usize) -> Result<(), CorruptEncoding> {
+        let mut cursor = sparse::RunCursor::START;
         for (index, rank) in self.iter().enumerate().filter(|(_, rank)| *rank > 0) {
-            if encoding(hll) != Some(Encoding::Sparse) {
+            if encoding(hll) != Some(HllEncoding::Sparse) {
                 self.make_dense(hll);
                 break;
             }

@@ -13,7 +13,7 @@
 //! **Invariant:** even with a corrupt string, this module never reads past the end of the string or writes past the
 //! last register (see CVE-2025-32023).
 
-use super::{Corrupt, HEADER_BYTES, REGISTERS};
+use super::{CorruptEncoding, HEADER_BYTES, REGISTERS};
 use crate::types::grow_for;
 
 /// The largest register value that the sparse encoding can represent.
@@ -26,7 +26,7 @@ const MERGE_REACH: usize = 5;
 
 /// Consecutive registers with the same value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Run {
+pub struct RegisterRun {
     pub rank: u8,
     /// The number of registers in the run. Always at least 1.
     pub len: usize,
@@ -34,7 +34,7 @@ pub struct Run {
     pub is_long: bool,
 }
 
-impl Run {
+impl RegisterRun {
     fn bytes(&self) -> usize {
         if self.is_long { 2 } else { 1 }
     }
@@ -42,15 +42,15 @@ impl Run {
 
 /// Decodes the run at byte offset `at`. Returns `None` at the end of the string, or if a two-byte run is truncated.
 #[inline]
-fn run_at(hll: &[u8], at: usize) -> Option<Run> {
+fn run_at(hll: &[u8], at: usize) -> Option<RegisterRun> {
     let byte = *hll.get(at)?;
     Some(if byte & 0x80 != 0 {
-        Run { rank: (byte >> 2 & 0x1f) + 1, len: usize::from(byte & 3) + 1, is_long: false }
+        RegisterRun { rank: (byte >> 2 & 0x1f) + 1, len: usize::from(byte & 3) + 1, is_long: false }
     } else if byte & 0x40 == 0 {
-        Run { rank: 0, len: usize::from(byte) + 1, is_long: false }
+        RegisterRun { rank: 0, len: usize::from(byte) + 1, is_long: false }
     } else {
         let low = *hll.get(at + 1)?;
-        Run { rank: 0, len: (usize::from(byte & 0x3f) << 8 | usize::from(low)) + 1, is_long: true }
+        RegisterRun { rank: 0, len: (usize::from(byte & 0x3f) << 8 | usize::from(low)) + 1, is_long: true }
     })
 }
 
@@ -98,7 +98,7 @@ pub(super) fn push_zeros(hll: &mut Vec<u8>, len: usize) {
 
 /// Iterates over the runs without validating the total number of registers. If the last run is truncated, its missing
 /// second byte is read as 0.
-pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
+pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = RegisterRun> + '_ {
     let mut at = HEADER_BYTES;
     std::iter::from_fn(move || {
         let run = run_at(hll, at).or_else(|| run_at(&[*hll.get(at)?, 0], 0))?;
@@ -109,34 +109,34 @@ pub(super) fn runs(hll: &[u8]) -> impl Iterator<Item = Run> + '_ {
 
 /// Calls `visit` with each run and the index of its first register. Fails unless the runs cover exactly `REGISTERS`
 /// registers. `visit` never receives a run that extends past the last register.
-pub(super) fn each_run(hll: &[u8], mut visit: impl FnMut(usize, Run)) -> Result<(), Corrupt> {
+pub(super) fn each_run(hll: &[u8], mut visit: impl FnMut(usize, RegisterRun)) -> Result<(), CorruptEncoding> {
     let mut at = HEADER_BYTES;
     let mut first = 0;
     while at < hll.len() {
-        let Some(run) = run_at(hll, at) else { return Err(Corrupt { offset: at }) };
+        let Some(run) = run_at(hll, at) else { return Err(CorruptEncoding { offset: at }) };
         if first + run.len > REGISTERS {
-            return Err(Corrupt { offset: at });
+            return Err(CorruptEncoding { offset: at });
         }
         visit(first, run);
         first += run.len;
         at += run.bytes();
     }
-    if first == REGISTERS { Ok(()) } else { Err(Corrupt { offset: at }) }
+    if first == REGISTERS { Ok(()) } else { Err(CorruptEncoding { offset: at }) }
 }
 
-/// The position of a run: its byte offset and first register. A search starts at [`Cursor::START`], or can resume from
+/// The position of a run: its byte offset and first register. A search starts at [`RunCursor::START`], or can resume from
 /// the previous call's cursor if it looks for a higher register.
 #[derive(Clone, Copy)]
-pub(super) struct Cursor {
+pub(super) struct RunCursor {
     at: usize,
     first: usize,
 }
 
-impl Cursor {
-    pub(super) const START: Cursor = Cursor { at: HEADER_BYTES, first: 0 };
+impl RunCursor {
+    pub(super) const START: RunCursor = RunCursor { at: HEADER_BYTES, first: 0 };
 }
 
-pub(super) enum RaiseOutcome {
+pub(super) enum RegisterUpdateOutcome {
     No,
     Yes,
     /// The update requires converting to the dense encoding.
@@ -147,30 +147,30 @@ pub(super) enum RaiseOutcome {
 /// encode or the string would grow beyond `max_bytes`.
 pub(super) fn raise(
     hll: &mut Vec<u8>,
-    cursor: &mut Cursor,
+    cursor: &mut RunCursor,
     index: usize,
     rank: u8,
     max_bytes: usize,
-) -> Result<RaiseOutcome, Corrupt> {
+) -> Result<RegisterUpdateOutcome, CorruptEncoding> {
     if rank > RANK_MAX {
-        return Ok(RaiseOutcome::DoesNotFit);
+        return Ok(RegisterUpdateOutcome::DoesNotFit);
     }
-    let Cursor { mut at, mut first } = *cursor;
+    let RunCursor { mut at, mut first } = *cursor;
     let mut before = *cursor;
     let run = loop {
-        let run = run_at(hll, at).ok_or(Corrupt { offset: at })?;
+        let run = run_at(hll, at).ok_or(CorruptEncoding { offset: at })?;
         if index < first + run.len {
             break run;
         }
         // The next call resumes at `cursor`, so it must still point to the start of a run after this update.
         // `merge_from` may rewrite the runs from `before` onward, so keep the cursor one run earlier.
         *cursor = before;
-        before = Cursor { at, first };
+        before = RunCursor { at, first };
         at += run.bytes();
         first += run.len;
     };
     if run.rank >= rank {
-        return Ok(RaiseOutcome::No);
+        return Ok(RegisterUpdateOutcome::No);
     }
     let mut split = ReplacementRuns::default();
     split.push_run(run.rank, index - first);
@@ -178,11 +178,11 @@ pub(super) fn raise(
     split.push_run(run.rank, first + run.len - 1 - index);
     let len = hll.len() - run.bytes() + split.len;
     if split.len > run.bytes() && len > max_bytes {
-        return Ok(RaiseOutcome::DoesNotFit);
+        return Ok(RegisterUpdateOutcome::DoesNotFit);
     }
     replace(hll, at, run.bytes(), split.as_slice());
     merge_from(hll, before.at);
-    Ok(RaiseOutcome::Yes)
+    Ok(RegisterUpdateOutcome::Yes)
 }
 
 /// Replaces `old_len` bytes with `new`.

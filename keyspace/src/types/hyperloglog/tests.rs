@@ -13,8 +13,8 @@ fn of(elements: impl IntoIterator<Item = u64>, sparse_max_bytes: usize) -> Vec<u
     hll
 }
 
-fn registers(hll: &[u8]) -> Registers {
-    let mut registers = Registers::new();
+fn registers(hll: &[u8]) -> HllRegisters {
+    let mut registers = HllRegisters::new();
     registers.merge(hll).unwrap();
     registers
 }
@@ -68,11 +68,11 @@ fn the_cardinality_is_cached_until_it_is_outdated() {
 #[test]
 fn a_high_value_needs_the_dense_encoding() {
     let mut hll = empty();
-    let mut cursor = sparse::Cursor::START;
+    let mut cursor = sparse::RunCursor::START;
     assert_eq!(raise_sparse(&mut hll, &mut cursor, 5, 32, 3000), Ok(true));
-    assert_eq!(encoding(&hll), Some(Encoding::Sparse));
+    assert_eq!(encoding(&hll), Some(HllEncoding::Sparse));
     assert_eq!(raise_sparse(&mut hll, &mut cursor, 16_383, 33, 3000), Ok(true));
-    assert_eq!(encoding(&hll), Some(Encoding::Dense));
+    assert_eq!(encoding(&hll), Some(HllEncoding::Dense));
     let raised: Vec<_> = registers(&hll).iter().enumerate().filter(|(_, rank)| *rank > 0).collect();
     assert_eq!(raised, [(5, 32), (16_383, 33)]);
 }
@@ -88,7 +88,7 @@ fn runs_beyond_the_last_register_are_corrupt() {
     }
     hll.extend_from_slice(&[0x80 | 3, 0x7f, 0xff]);
     assert!(cardinality(&hll).is_err());
-    assert!(Registers::new().merge(&hll).is_err());
+    assert!(HllRegisters::new().merge(&hll).is_err());
     assert!(make_dense(&mut hll.clone()).is_err());
     for fault in [&[][..], &[0x7f], &[0x7f, 0xff, 0x00], &[0x7f, 0xfe], &[0x7f, 0xff, 0x80]] {
         hll.truncate(HEADER_BYTES);
@@ -107,10 +107,10 @@ fn runs_beyond_the_last_register_are_corrupt() {
 fn headers_are_checked() {
     assert_eq!(encoding(b""), None);
     assert_eq!(encoding(&empty()[..15]), None);
-    assert_eq!(encoding(&empty()[..16]), Some(Encoding::Sparse));
+    assert_eq!(encoding(&empty()[..16]), Some(HllEncoding::Sparse));
     let mut hll = empty();
     make_dense(&mut hll).unwrap();
-    assert_eq!(encoding(&hll), Some(Encoding::Dense));
+    assert_eq!(encoding(&hll), Some(HllEncoding::Dense));
     assert_eq!(encoding(&hll[..hll.len() - 1]), None);
     hll[ENCODING_AT] = 2;
     assert_eq!(encoding(&hll), None);
@@ -157,7 +157,7 @@ proptest! {
             prop_assert!(registers(hll).0 == registers(&dense).0);
             prop_assert_eq!(cardinality(hll), cardinality(&dense));
         }
-        prop_assert!(encoding(&tight) == Some(Encoding::Dense) || tight.len() <= limit);
+        prop_assert!(encoding(&tight) == Some(HllEncoding::Dense) || tight.len() <= limit);
         prop_assert_eq!(registers(&roomy).cardinality(), cardinality(&dense).unwrap());
     }
 
@@ -176,10 +176,10 @@ proptest! {
         merged.write_to(&mut by_merging, limit).unwrap();
         let mut by_raising = target;
         for (index, rank) in merged.iter().enumerate().filter(|(_, rank)| *rank > 0) {
-            if encoding(&by_raising) == Some(Encoding::Dense) {
+            if encoding(&by_raising) == Some(HllEncoding::Dense) {
                 dense::raise(&mut by_raising[HEADER_BYTES..], index, rank);
             } else {
-                let mut cursor = sparse::Cursor::START;
+                let mut cursor = sparse::RunCursor::START;
                 raise_sparse(&mut by_raising, &mut cursor, index, rank, limit).unwrap();
             }
         }
@@ -190,7 +190,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_do_no_harm(hll in maybe_hll(), elements in proptest::collection::vec(any::<u64>(), 1..50)) {
         let is_valid = cardinality(&hll).is_ok();
-        prop_assert_eq!(Registers::new().merge(&hll).is_ok(), is_valid);
+        prop_assert_eq!(HllRegisters::new().merge(&hll).is_ok(), is_valid);
         prop_assert_eq!(make_dense(&mut hll.clone()).is_ok(), is_valid);
         runs(&hll).into_iter().flatten().for_each(drop);
         let mut changed = hll;

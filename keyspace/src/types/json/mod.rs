@@ -2,7 +2,7 @@
 
 use super::value_type::ValueType;
 use crate::defragmenter::Defragmenter;
-use json::{DefragPolicy, Value, View};
+use json::{DefragPolicy, JsonValueView, Value};
 use protocol::Module;
 
 /// The typical size of one allocation in a document. `free_effort` uses it to estimate the number of allocations.
@@ -47,8 +47,8 @@ impl ValueType for JsonValue {
     /// Returns the number of children of the root, or 1 if the root is a scalar.
     fn len(&self) -> usize {
         match self.0.view() {
-            View::Array(array) => array.len(),
-            View::Object(object) => object.len(),
+            JsonValueView::Array(array) => array.len(),
+            JsonValueView::Object(object) => object.len(),
             _ => 1,
         }
     }

@@ -11,9 +11,9 @@ mod quicklist;
 pub use node::Node;
 pub use quicklist::Quicklist;
 
-use super::Limits;
+use super::EncodingLimits;
 use crate::defragmenter::Defragmenter;
-use crate::types::bytes::PackBytes;
+use crate::types::bytes::PackedBytes;
 use crate::types::list::quicklist::NodeLimit;
 use crate::types::listpack::{Element, Listpack};
 use crate::types::object::Packing;
@@ -24,7 +24,7 @@ use std::ops::{ControlFlow, Range};
 
 /// An end of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum ListEnd {
     Head,
     Tail,
 }
@@ -48,7 +48,7 @@ enum Repr {
 }
 
 /// A list's encoding, as exposed to the RDB writer.
-pub enum ListEncoding<'a> {
+pub enum ListEncodingView<'a> {
     Listpack(&'a Listpack),
     Quicklist(&'a Quicklist),
 }
@@ -64,10 +64,10 @@ impl ListValue {
         Self::default()
     }
 
-    pub fn encoding(&self) -> ListEncoding<'_> {
+    pub fn encoding(&self) -> ListEncodingView<'_> {
         match &self.repr {
-            Repr::Listpack(pack) => ListEncoding::Listpack(pack),
-            Repr::Quicklist(quick) => ListEncoding::Quicklist(quick),
+            Repr::Listpack(pack) => ListEncodingView::Listpack(pack),
+            Repr::Quicklist(quick) => ListEncodingView::Quicklist(quick),
         }
     }
 
@@ -145,7 +145,7 @@ impl ValueType for ListValue {
 }
 
 impl FromPack for ListValue {
-    fn from_pack(_: Packing, bytes: PackBytes) -> Self {
+    fn from_pack(_: Packing, bytes: PackedBytes) -> Self {
         ListValue { repr: Repr::Listpack(Listpack::from_valid(bytes)) }
     }
 }
@@ -154,18 +154,18 @@ impl FromPack for ListValue {
 
 impl ListValue {
     /// Creates a list that was saved as a single node in an RDB file.
-    pub fn from_listpack(pack: Listpack, limits: &Limits) -> Self {
+    pub fn from_listpack(pack: Listpack, limits: &EncodingLimits) -> Self {
         if NodeLimit::of(limits).admits(pack.byte_len(), pack.len()) {
             return ListValue { repr: Repr::Listpack(pack) };
         }
         let mut quick = Quicklist::new(limits);
-        quick.push_node(End::Tail, Node::packed(&pack));
+        quick.push_node(ListEnd::Tail, Node::packed(&pack));
         ListValue::from_quicklist(quick, limits)
     }
 
     /// Creates a list from nodes loaded from an RDB file. As in Redis, the result is converted to a listpack if it is a
     /// single node within the limit.
-    pub fn from_quicklist(quick: Quicklist, limits: &Limits) -> Self {
+    pub fn from_quicklist(quick: Quicklist, limits: &EncodingLimits) -> Self {
         let mut list = ListValue { repr: Repr::Quicklist(Box::new(quick)) };
         list.shrink_to_listpack(NodeLimit::of(limits));
         list
@@ -173,10 +173,13 @@ impl ListValue {
 
     /// Creates a list from individual elements, for old RDB types and SORT … STORE. Builds a quicklist, then converts
     /// it to a listpack if it is small enough.
-    pub fn from_elements<T: AsRef<[u8]>>(elements: impl IntoIterator<Item = T>, limits: &Limits) -> Self {
+    pub fn from_elements<T: AsRef<[u8]>>(
+        elements: impl IntoIterator<Item = T>,
+        limits: &EncodingLimits,
+    ) -> Self {
         let mut quick = Quicklist::new(limits);
         for element in elements {
-            quick.push(End::Tail, element.as_ref(), limits);
+            quick.push(ListEnd::Tail, element.as_ref(), limits);
         }
         ListValue::from_quicklist(quick, limits)
     }
@@ -187,19 +190,19 @@ impl ListValue {
 impl ListValue {
     /// Converts a listpack to a quicklist if adding `count` elements totaling `bytes` bytes would exceed the node
     /// limit.
-    fn before_growing(&mut self, bytes: usize, count: usize, limits: &Limits) {
+    fn before_growing(&mut self, bytes: usize, count: usize, limits: &EncodingLimits) {
         let Repr::Listpack(pack) = &mut self.repr else { return };
         let limit = NodeLimit::of(limits);
         if limit.is_exceeded(pack.byte_len().saturating_add(bytes), pack.len() + count) {
             let mut quick = Quicklist::new(limits);
-            quick.push_node(End::Tail, Node::packed(pack));
+            quick.push_node(ListEnd::Tail, Node::packed(pack));
             self.repr = Repr::Quicklist(Box::new(quick));
         }
     }
 
     /// Converts a quicklist back to a listpack once it has shrunk to half the node limit. The margin keeps a list near
     /// the limit from switching encodings repeatedly.
-    fn after_shrinking(&mut self, limits: &Limits) {
+    fn after_shrinking(&mut self, limits: &EncodingLimits) {
         self.shrink_to_listpack(NodeLimit::of(limits).halved());
     }
 
@@ -219,9 +222,9 @@ impl ListValue {
     /// Pushes elements one at a time, so pushing to the head reverses their order.
     pub fn push_all<T: AsRef<[u8]>>(
         &mut self,
-        end: End,
+        end: ListEnd,
         elements: impl IntoIterator<Item = T> + Clone,
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) {
         let add = |(bytes, count), element: T| (bytes + element.as_ref().len(), count + 1);
         let (bytes, count) = elements.clone().into_iter().fold((0, 0), add);
@@ -231,30 +234,32 @@ impl ListValue {
         }
     }
 
-    pub fn push(&mut self, end: End, element: &[u8], limits: &Limits) {
+    pub fn push(&mut self, end: ListEnd, element: &[u8], limits: &EncodingLimits) {
         self.before_growing(element.len(), 1, limits);
         self.push_unchecked(end, element, limits);
     }
 
-    fn push_unchecked(&mut self, end: End, element: &[u8], limits: &Limits) {
+    fn push_unchecked(&mut self, end: ListEnd, element: &[u8], limits: &EncodingLimits) {
         match &mut self.repr {
-            Repr::Listpack(pack) if end == End::Head => pack.push_front(element),
+            Repr::Listpack(pack) if end == ListEnd::Head => pack.push_front(element),
             Repr::Listpack(pack) => pack.push_back(element),
             Repr::Quicklist(quick) => quick.push(end, element, limits),
         }
     }
 
-    pub fn pop(&mut self, end: End, limits: &Limits) -> Option<Vec<u8>> {
+    pub fn pop(&mut self, end: ListEnd, limits: &EncodingLimits) -> Option<Vec<u8>> {
         let mut popped = None;
         self.pop_with(end, limits, |element| popped = Some(element.to_vec()));
         popped
     }
 
     /// Like [`ListValue::pop`], but passes the element to `visit` instead of copying it.
-    pub fn pop_with(&mut self, end: End, limits: &Limits, mut visit: impl FnMut(Element<'_>)) {
+    pub fn pop_with(&mut self, end: ListEnd, limits: &EncodingLimits, mut visit: impl FnMut(Element<'_>)) {
         match &mut self.repr {
             Repr::Listpack(pack) => {
-                let Some(pos) = (if end == End::Head { pack.first() } else { pack.last() }) else { return };
+                let Some(pos) = (if end == ListEnd::Head { pack.first() } else { pack.last() }) else {
+                    return;
+                };
                 visit(pack.at(pos));
                 pack.delete(pos);
             }
@@ -267,12 +272,12 @@ impl ListValue {
     /// of range.
     pub fn get_with(&self, index: i64, visit: impl FnMut(Element<'_>)) -> bool {
         absolute_index(index, self.len())
-            .map(|index| self.visit(index..index + 1, End::Head, visit))
+            .map(|index| self.visit(index..index + 1, ListEnd::Head, visit))
             .is_some()
     }
 
     /// Replaces the element at `index`. Returns `false` if `index` is out of range.
-    pub fn set(&mut self, index: i64, element: &[u8], limits: &Limits) -> bool {
+    pub fn set(&mut self, index: i64, element: &[u8], limits: &EncodingLimits) -> bool {
         self.before_growing(element.len(), 1, limits);
         let replaced = match &mut self.repr {
             Repr::Listpack(pack) => match pack.seek(index) {
@@ -297,7 +302,13 @@ impl ListValue {
     }
 
     /// Inserts an element next to the first occurrence of `pivot`. Returns `false` if `pivot` is not found.
-    pub fn insert(&mut self, pivot: &[u8], place: InsertSide, element: &[u8], limits: &Limits) -> bool {
+    pub fn insert(
+        &mut self,
+        pivot: &[u8],
+        place: InsertSide,
+        element: &[u8],
+        limits: &EncodingLimits,
+    ) -> bool {
         self.before_growing(element.len(), 1, limits);
         match &mut self.repr {
             Repr::Listpack(pack) => {
@@ -316,10 +327,10 @@ impl ListValue {
 
     /// Removes elements equal to `element`: the first `count`, the last `-count`, or all if `count` is 0.
     /// Returns how many were removed.
-    pub fn remove(&mut self, count: i64, element: &[u8], limits: &Limits) -> usize {
+    pub fn remove(&mut self, count: i64, element: &[u8], limits: &EncodingLimits) -> usize {
         let most =
             if count == 0 { usize::MAX } else { usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX) };
-        let from = if count < 0 { End::Tail } else { End::Head };
+        let from = if count < 0 { ListEnd::Tail } else { ListEnd::Head };
         let removed = match &mut self.repr {
             Repr::Listpack(pack) => quicklist::remove_from_pack(pack, from, most, element),
             Repr::Quicklist(quick) => quick.remove(from, most, element),
@@ -332,7 +343,7 @@ impl ListValue {
 
     /// Keeps the elements from `start` to `stop`, inclusive. Negative indices count from the end. Returns how
     /// many were removed.
-    pub fn trim(&mut self, start: i64, stop: i64, limits: &Limits) -> usize {
+    pub fn trim(&mut self, start: i64, stop: i64, limits: &EncodingLimits) -> usize {
         let len = self.len();
         let kept = index_range(start, stop, len);
         match &mut self.repr {
@@ -341,8 +352,8 @@ impl ListValue {
                 pack.delete_range(0, kept.start);
             }
             Repr::Quicklist(quick) => {
-                quick.trim(End::Tail, len - kept.end);
-                quick.trim(End::Head, kept.start);
+                quick.trim(ListEnd::Tail, len - kept.end);
+                quick.trim(ListEnd::Head, kept.start);
             }
         }
         self.after_shrinking(limits);
@@ -351,7 +362,7 @@ impl ListValue {
 
     /// Calls `visit` for the elements at `indices` (see [`index_range`]), in reverse order if `from` is the tail.
     #[inline]
-    pub fn visit(&self, indices: Range<usize>, from: End, mut visit: impl FnMut(Element<'_>)) {
+    pub fn visit(&self, indices: Range<usize>, from: ListEnd, mut visit: impl FnMut(Element<'_>)) {
         self.visit_while(indices, from, |element| {
             visit(element);
             ControlFlow::Continue(())
@@ -364,7 +375,7 @@ impl ListValue {
     pub fn visit_while(
         &self,
         indices: Range<usize>,
-        from: End,
+        from: ListEnd,
         visit: impl FnMut(Element<'_>) -> ControlFlow<()>,
     ) {
         let _ = match &self.repr {

@@ -1,11 +1,11 @@
-//! The nodes of a quicklist. In memory, a node is a [`Chunk`]. In RDB files, it is a listpack.
+//! The nodes of a quicklist. In memory, a node is an [`ElementChunk`]. In RDB files, it is a listpack.
 //!
 //! A compressed node is an LZF-compressed listpack, as in RDB files, so it can be saved as is. Readers decompress it
 //! into a temporary buffer.
 
-use super::End;
+use super::ListEnd;
 use crate::defragmenter::Defragmenter;
-use crate::types::chunk::{self, Chunk, Pos};
+use crate::types::chunk::{self, ChunkPosition, ElementChunk};
 use crate::types::listpack::{self, Element, Listpack};
 use crate::types::{counted, lzf};
 use std::borrow::Cow;
@@ -172,7 +172,7 @@ impl Node {
 
     /// Finds up to `most` elements equal to `text`, searching from the end given by `from`. Returns their indices in
     /// ascending order.
-    pub(super) fn matches(&self, from: End, most: usize, text: &[u8]) -> Vec<usize> {
+    pub(super) fn matches(&self, from: ListEnd, most: usize, text: &[u8]) -> Vec<usize> {
         match &self.0 {
             // Iterating the chunk directly is faster than going through `NodeIter`.
             Repr::Packed(packed) => matches(packed.iter(), self.len(), from, most, text),
@@ -184,7 +184,7 @@ impl Node {
     pub(super) fn memory_bytes(&self) -> usize {
         size_of::<usize>()
             + match &self.0 {
-                Repr::Packed(packed) => size_of::<Chunk>() + packed.chunk.capacity(),
+                Repr::Packed(packed) => size_of::<ElementChunk>() + packed.chunk.capacity(),
                 Repr::Blob(blob) => size_of::<NodeBytes>() + counted(blob.bytes.len()),
             }
     }
@@ -204,12 +204,12 @@ impl Node {
 pub(super) fn matches<'a>(
     elements: impl DoubleEndedIterator<Item = Element<'a>>,
     len: usize,
-    from: End,
+    from: ListEnd,
     most: usize,
     text: &[u8],
 ) -> Vec<usize> {
     let if_equal = |(step, element): (usize, Element<'_>)| element.is(text).then_some(step);
-    if from == End::Head {
+    if from == ListEnd::Head {
         return elements.enumerate().filter_map(if_equal).take(most).collect();
     }
     let steps: Vec<usize> = elements.rev().enumerate().filter_map(if_equal).take(most).collect();
@@ -225,7 +225,7 @@ impl From<PackedNode> for Node {
 /// An uncompressed node that can hold multiple elements.
 #[derive(Clone, Debug)]
 pub struct PackedNode {
-    chunk: Arc<Chunk>,
+    chunk: Arc<ElementChunk>,
     /// The number of elements. It is stored outside the chunk, so that a search by index can skip nodes without
     /// dereferencing their chunks.
     len: u32,
@@ -235,13 +235,13 @@ pub struct PackedNode {
 
 impl PackedNode {
     pub fn with_capacity(bytes: usize) -> PackedNode {
-        let chunk = Arc::new(Chunk::with_capacity(bytes));
+        let chunk = Arc::new(ElementChunk::with_capacity(bytes));
         PackedNode { chunk, len: 0, listpack_bytes: listpack::EMPTY_BYTES as u32 }
     }
 
     /// Creates a node from `elements`. `expected_bytes` is the capacity to preallocate.
     pub fn of<'a>(elements: impl Iterator<Item = Element<'a>>, expected_bytes: usize) -> PackedNode {
-        let mut chunk = Chunk::with_capacity(expected_bytes);
+        let mut chunk = ElementChunk::with_capacity(expected_bytes);
         let mut len = 0;
         let mut listpack_bytes = listpack::EMPTY_BYTES;
         for element in elements {
@@ -281,12 +281,12 @@ impl PackedNode {
     /// Returns the position `count` elements after `from`. `rest` is the number of elements between the target and the
     /// end of the node. If `rest` is less than `count`, walks backward from the end instead.
     #[inline]
-    fn seek(&self, from: Pos, count: usize, rest: usize) -> Pos {
+    fn seek(&self, from: ChunkPosition, count: usize, rest: usize) -> ChunkPosition {
         if count <= rest { self.chunk.after(from, count) } else { self.chunk.before(self.chunk.end(), rest) }
     }
 
     #[inline]
-    fn positions(&self, indices: Range<usize>) -> Range<Pos> {
+    fn positions(&self, indices: Range<usize>) -> Range<ChunkPosition> {
         let start = self.seek(self.chunk.start(), indices.start, self.len() - indices.start);
         start..self.seek(start, indices.len(), self.len() - indices.end)
     }
@@ -364,10 +364,10 @@ impl NodeIter<'_> {
     #[inline]
     pub(super) fn visit(
         mut self,
-        from: End,
+        from: ListEnd,
         mut visit: impl FnMut(Element<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        while let Some(element) = if from == End::Head { self.next() } else { self.next_back() } {
+        while let Some(element) = if from == ListEnd::Head { self.next() } else { self.next_back() } {
             visit(element)?;
         }
         ControlFlow::Continue(())

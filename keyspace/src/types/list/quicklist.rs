@@ -6,10 +6,10 @@
 //! default limit, nodes are kept slightly smaller to save memory (see [`NodeLimit::memory_bytes`]).
 
 use super::node::{Node, PackedNode, matches};
-use super::{End, InsertSide};
+use super::{InsertSide, ListEnd};
 use crate::defragmenter::Defragmenter;
 use crate::types::listpack::{self, Element, Listpack};
-use crate::types::{Limits, chunk, part_with_rank};
+use crate::types::{EncodingLimits, chunk, part_with_rank};
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 
@@ -26,7 +26,7 @@ pub(super) enum NodeLimit {
 }
 
 impl NodeLimit {
-    pub(super) fn of(limits: &Limits) -> Self {
+    pub(super) fn of(limits: &EncodingLimits) -> Self {
         match limits.list_max_listpack_size {
             0 => NodeLimit::Elements(1),
             count @ 1.. => NodeLimit::Elements(count.min(0x7FFF) as usize),
@@ -76,7 +76,7 @@ const LONG_NODES: usize = 8;
 const MOST_ROOM_BYTES: usize = 16 * 1024;
 
 /// Creates a node that holds one element. A packed node is preallocated with a capacity of `room_bytes`.
-fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
+fn node_of(element: &[u8], limits: &EncodingLimits, room_bytes: usize) -> Node {
     if is_plain(element, limits) {
         return Node::plain(element);
     }
@@ -87,7 +87,7 @@ fn node_of(element: &[u8], limits: &Limits, room_bytes: usize) -> Node {
 
 /// Inserts an element into a node. Returns `false` if it does not fit. If the list uses compression (`compresses`),
 /// [`NodeLimit::memory_bytes`] is ignored, because compression changes the allocation size anyway.
-fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &Limits, compresses: bool) -> bool {
+fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &EncodingLimits, compresses: bool) -> bool {
     let Some(packed) = node.packed_mut().filter(|_| !is_plain(text, limits)) else { return false };
     let limit = NodeLimit::of(limits);
     let element = Element::of(text);
@@ -100,7 +100,7 @@ fn try_insert(node: &mut Node, index: usize, text: &[u8], limits: &Limits, compr
     has_room
 }
 
-fn is_plain(element: &[u8], limits: &Limits) -> bool {
+fn is_plain(element: &[u8], limits: &EncodingLimits) -> bool {
     element.len() >= limits.list_plain_node_bytes
 }
 
@@ -121,7 +121,7 @@ pub struct Quicklist {
 
 /// The position of an element: a node index, and the element's index within that node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Cursor {
+struct ElementPosition {
     node: usize,
     offset: usize,
 }
@@ -129,7 +129,7 @@ struct Cursor {
 // ---- Lookup ----------------------------------------------------------------------------------------------
 
 impl Quicklist {
-    pub fn new(limits: &Limits) -> Self {
+    pub fn new(limits: &EncodingLimits) -> Self {
         Quicklist { compress_depth: limits.list_compress_depth, ..Quicklist::default() }
     }
 
@@ -162,9 +162,9 @@ impl Quicklist {
     }
 
     /// Returns the position of the element at `index`. Searches from the nearer end.
-    fn locate(&self, index: usize) -> Option<Cursor> {
+    fn locate(&self, index: usize) -> Option<ElementPosition> {
         let (node, offset) = part_with_rank(self.nodes.iter().map(Node::len), self.len, index)?;
-        Some(Cursor { node, offset })
+        Some(ElementPosition { node, offset })
     }
 
     /// Calls `visit` for the elements at `indices` until it returns `Break`. Iterates in reverse if `from` is the tail.
@@ -172,22 +172,22 @@ impl Quicklist {
     pub(super) fn visit(
         &self,
         indices: Range<usize>,
-        from: End,
+        from: ListEnd,
         mut visit: impl FnMut(Element<'_>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        let first = if from == End::Head { indices.clone().next() } else { indices.clone().next_back() };
+        let first = if from == ListEnd::Head { indices.clone().next() } else { indices.clone().next_back() };
         let mut next = first.and_then(|first| self.locate(first));
         let mut rest = indices.len();
-        while let Some(Cursor { node, offset }) = next {
+        while let Some(ElementPosition { node, offset }) = next {
             let part = match from {
-                End::Head => offset..self.nodes[node].len().min(offset + rest),
-                End::Tail => (offset + 1).saturating_sub(rest)..offset + 1,
+                ListEnd::Head => offset..self.nodes[node].len().min(offset + rest),
+                ListEnd::Tail => (offset + 1).saturating_sub(rest)..offset + 1,
             };
             rest -= part.len();
             self.nodes[node].read(part, |elements| elements.visit(from, &mut visit))?;
             next = (rest > 0).then(|| match from {
-                End::Head => Cursor { node: node + 1, offset: 0 },
-                End::Tail => Cursor { node: node - 1, offset: self.nodes[node - 1].len() - 1 },
+                ListEnd::Head => ElementPosition { node: node + 1, offset: 0 },
+                ListEnd::Tail => ElementPosition { node: node - 1, offset: self.nodes[node - 1].len() - 1 },
             });
         }
         ControlFlow::Continue(())
@@ -235,36 +235,36 @@ fn around(node: usize) -> Range<usize> {
 
 impl Quicklist {
     /// Adds a node, unless it is empty.
-    pub fn push_node(&mut self, end: End, node: Node) {
+    pub fn push_node(&mut self, end: ListEnd, node: Node) {
         if node.is_empty() {
             return;
         }
         self.len += node.len();
         match end {
-            End::Head => self.nodes.push_front(node),
-            End::Tail => self.nodes.push_back(node),
+            ListEnd::Head => self.nodes.push_front(node),
+            ListEnd::Tail => self.nodes.push_back(node),
         }
         self.finish_change(0..0, self.nodes.len() - 1);
     }
 
-    fn outermost(&mut self, end: End) -> Option<&mut Node> {
+    fn outermost(&mut self, end: ListEnd) -> Option<&mut Node> {
         match end {
-            End::Head => self.nodes.front_mut(),
-            End::Tail => self.nodes.back_mut(),
+            ListEnd::Head => self.nodes.front_mut(),
+            ListEnd::Tail => self.nodes.back_mut(),
         }
     }
 
-    fn drop_outermost(&mut self, end: End) {
+    fn drop_outermost(&mut self, end: ListEnd) {
         match end {
-            End::Head => self.nodes.pop_front(),
-            End::Tail => self.nodes.pop_back(),
+            ListEnd::Head => self.nodes.pop_front(),
+            ListEnd::Tail => self.nodes.pop_back(),
         };
     }
 
     /// Frees unused capacity in the node at one end after a removal. Skipped for long lists, where the saving is too
     /// small to justify copying the node.
     #[inline]
-    fn fit_outermost(&mut self, end: End) {
+    fn fit_outermost(&mut self, end: ListEnd) {
         if self.nodes.len() < LONG_NODES
             && let Some(packed) = self.outermost(end).and_then(Node::packed_mut)
         {
@@ -272,12 +272,12 @@ impl Quicklist {
         }
     }
 
-    pub fn push(&mut self, end: End, element: &[u8], limits: &Limits) {
+    pub fn push(&mut self, end: ListEnd, element: &[u8], limits: &EncodingLimits) {
         let compresses = self.compress_depth > 0;
         let is_long = self.nodes.len() >= LONG_NODES;
         let mut room_bytes = 0;
         if let Some(node) = self.outermost(end) {
-            let index = if end == End::Head { 0 } else { node.len() };
+            let index = if end == ListEnd::Head { 0 } else { node.len() };
             if try_insert(node, index, element, limits, compresses) {
                 self.len += 1;
                 return;
@@ -291,10 +291,10 @@ impl Quicklist {
     }
 
     /// Passes the element at one end to `visit`, then removes it.
-    pub fn pop(&mut self, end: End, visit: impl FnMut(Element<'_>)) {
+    pub fn pop(&mut self, end: ListEnd, visit: impl FnMut(Element<'_>)) {
         let Some(node) = self.outermost(end) else { return };
         if let Some(packed) = node.packed_mut().filter(|packed| packed.len() > 1) {
-            let index = if end == End::Head { 0 } else { packed.len() - 1 };
+            let index = if end == ListEnd::Head { 0 } else { packed.len() - 1 };
             packed.drain(index..index + 1, visit);
             self.fit_outermost(end);
         } else {
@@ -306,7 +306,7 @@ impl Quicklist {
     }
 
     /// Removes `count` elements at one end.
-    pub fn trim(&mut self, end: End, count: usize) {
+    pub fn trim(&mut self, end: ListEnd, count: usize) {
         let mut rest = count;
         let old_count = self.nodes.len();
         self.len -= count;
@@ -317,7 +317,7 @@ impl Quicklist {
             if held <= rest {
                 self.drop_outermost(end);
             } else if let Some(packed) = node.packed_mut() {
-                packed.remove(if end == End::Head { 0..rest } else { held - rest..held });
+                packed.remove(if end == ListEnd::Head { 0..rest } else { held - rest..held });
                 self.fit_outermost(end);
             }
             rest = rest.saturating_sub(held);
@@ -335,7 +335,7 @@ impl Quicklist {
 // ---- Any position ----------------------------------------------------------------------------------------
 
 impl Quicklist {
-    fn delete_at(&mut self, at: Cursor) {
+    fn delete_at(&mut self, at: ElementPosition) {
         match self.nodes[at.node].packed_mut().filter(|packed| packed.len() > 1) {
             Some(packed) => packed.remove(at.offset..at.offset + 1),
             None => drop(self.nodes.remove(at.node)),
@@ -344,7 +344,7 @@ impl Quicklist {
     }
 
     /// Replaces the element at `index`, which must exist.
-    pub fn replace(&mut self, index: usize, element: &[u8], limits: &Limits) {
+    pub fn replace(&mut self, index: usize, element: &[u8], limits: &EncodingLimits) {
         let Some(at) = self.locate(index) else { return };
         let large = is_plain(element, limits);
         let old_count = self.nodes.len();
@@ -365,7 +365,7 @@ impl Quicklist {
     }
 
     /// Splits a node at an element, and replaces the element with a new node.
-    fn replace_by_node(&mut self, at: Cursor, new: Node, limits: &Limits) {
+    fn replace_by_node(&mut self, at: ElementPosition, new: Node, limits: &EncodingLimits) {
         let tail = self.nodes[at.node].packed_mut().map(|packed| Node::from(packed.split_off(at.offset + 1)));
         self.nodes.insert(at.node + 1, new);
         self.len += 1;
@@ -380,10 +380,16 @@ impl Quicklist {
     }
 
     /// Inserts an element next to the first occurrence of `pivot`. Returns `false` if `pivot` is not found.
-    pub fn insert(&mut self, pivot: &[u8], place: InsertSide, element: &[u8], limits: &Limits) -> bool {
+    pub fn insert(
+        &mut self,
+        pivot: &[u8],
+        place: InsertSide,
+        element: &[u8],
+        limits: &EncodingLimits,
+    ) -> bool {
         let found = self.nodes.iter().enumerate().find_map(|(node, content)| {
-            let offset = content.matches(End::Head, 1, pivot).pop()?;
-            Some(Cursor { node, offset })
+            let offset = content.matches(ListEnd::Head, 1, pivot).pop()?;
+            Some(ElementPosition { node, offset })
         });
         let Some(at) = found else { return false };
         let old_count = self.nodes.len();
@@ -393,7 +399,13 @@ impl Quicklist {
     }
 
     /// Inserts an element next to `at`. Returns the range of nodes that may have changed.
-    fn insert_at(&mut self, at: Cursor, place: InsertSide, element: &[u8], limits: &Limits) -> Range<usize> {
+    fn insert_at(
+        &mut self,
+        at: ElementPosition,
+        place: InsertSide,
+        element: &[u8],
+        limits: &EncodingLimits,
+    ) -> Range<usize> {
         self.len += 1;
         let compresses = self.compress_depth > 0;
         let (here, neighbour, at_edge) = match place {
@@ -425,7 +437,7 @@ impl Quicklist {
         offset: usize,
         place: InsertSide,
         element: &[u8],
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) {
         let Some(head) = self.nodes[node].packed_mut() else { return };
         let mut tail = head.split_off(offset);
@@ -444,7 +456,7 @@ impl Quicklist {
 
     /// Merges small nodes around `center`: the two before it, the two after it, and then `center` with its
     /// neighbors.
-    fn merge_around(&mut self, center: usize, limits: &Limits) {
+    fn merge_around(&mut self, center: usize, limits: &EncodingLimits) {
         let mut center = center;
         if center >= 2 && self.merge_with_next(center - 2, limits) {
             center -= 1;
@@ -456,7 +468,7 @@ impl Quicklist {
         self.merge_with_next(center, limits);
     }
 
-    fn merge_with_next(&mut self, node: usize, limits: &Limits) -> bool {
+    fn merge_with_next(&mut self, node: usize, limits: &EncodingLimits) -> bool {
         let mut pair = self.nodes.iter_mut().skip(node);
         let (Some(left), Some(right)) = (pair.next(), pair.next()) else { return false };
         let bytes =
@@ -473,9 +485,9 @@ impl Quicklist {
 
     /// Removes up to `most` elements equal to `text`, searching backward if `from` is the tail. Returns the number
     /// removed.
-    pub fn remove(&mut self, from: End, most: usize, text: &[u8]) -> usize {
+    pub fn remove(&mut self, from: ListEnd, most: usize, text: &[u8]) -> usize {
         let count = self.nodes.len();
-        let index_of = |step| if from == End::Head { step } else { count - 1 - step };
+        let index_of = |step| if from == ListEnd::Head { step } else { count - 1 - step };
         // Move the surviving nodes toward `from`, so that the emptied ones are contiguous and can be drained together.
         let mut visited = 0;
         let mut kept = 0;
@@ -496,7 +508,7 @@ impl Quicklist {
             self.nodes.swap(index_of(kept), index);
             kept += 1;
         }
-        self.nodes.drain(if from == End::Head { kept..visited } else { count - visited..count - kept });
+        self.nodes.drain(if from == ListEnd::Head { kept..visited } else { count - visited..count - kept });
         self.len -= removed;
         self.finish_change(0..0, count);
         removed
@@ -505,7 +517,7 @@ impl Quicklist {
 
 /// Removes up to `most` elements equal to `text` from a listpack, searching backward if `from` is the tail. Returns the
 /// number removed.
-pub(super) fn remove_from_pack(pack: &mut Listpack, from: End, most: usize, text: &[u8]) -> usize {
+pub(super) fn remove_from_pack(pack: &mut Listpack, from: ListEnd, most: usize, text: &[u8]) -> usize {
     let indices = matches(pack.iter(), pack.len(), from, most, text);
     match indices[..] {
         [] => {}

@@ -3,8 +3,8 @@ use proptest::prelude::*;
 use std::collections::VecDeque;
 
 /// The limits are so low that a few operations cause all kinds of conversions, splits and merges.
-fn tight(list_max_listpack_size: i32) -> Limits {
-    Limits { list_max_listpack_size, list_plain_node_bytes: 40, ..Limits::default() }
+fn tight(list_max_listpack_size: i32) -> EncodingLimits {
+    EncodingLimits { list_max_listpack_size, list_plain_node_bytes: 40, ..EncodingLimits::default() }
 }
 
 impl ListValue {
@@ -15,13 +15,13 @@ impl ListValue {
             elements.chain(node.as_compressed().map(Element::Bytes))
         }
         match self.encoding() {
-            ListEncoding::Listpack(pack) => pack.iter().collect(),
-            ListEncoding::Quicklist(quick) => quick.nodes().iter().flat_map(of_node).collect(),
+            ListEncodingView::Listpack(pack) => pack.iter().collect(),
+            ListEncodingView::Quicklist(quick) => quick.nodes().iter().flat_map(of_node).collect(),
         }
     }
 }
 
-fn texts(list: &ListValue, indices: Range<usize>, from: End) -> Vec<Vec<u8>> {
+fn texts(list: &ListValue, indices: Range<usize>, from: ListEnd) -> Vec<Vec<u8>> {
     let mut texts = Vec::new();
     list.visit(indices, from, |element| texts.push(element.to_vec()));
     texts
@@ -57,12 +57,12 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn end(head: bool) -> End {
-    if head { End::Head } else { End::Tail }
+fn end(head: bool) -> ListEnd {
+    if head { ListEnd::Head } else { ListEnd::Tail }
 }
 
 /// Applies an operation to the list and the model, and compares the results.
-fn apply(list: &mut ListValue, model: &mut VecDeque<Vec<u8>>, op: Op, limits: &Limits) {
+fn apply(list: &mut ListValue, model: &mut VecDeque<Vec<u8>>, op: Op, limits: &EncodingLimits) {
     match op {
         Op::Push(head, elements) => {
             list.push_all(end(head), &elements, limits);
@@ -120,10 +120,10 @@ fn apply(list: &mut ListValue, model: &mut VecDeque<Vec<u8>>, op: Op, limits: &L
 fn check(list: &ListValue, model: &VecDeque<Vec<u8>>) {
     assert_eq!(list.len(), model.len());
     assert!(list.texts().eq(model.iter().cloned()));
-    assert!(texts(list, 0..list.len(), End::Tail).iter().eq(model.iter().rev()));
+    assert!(texts(list, 0..list.len(), ListEnd::Tail).iter().eq(model.iter().rev()));
     match list.encoding() {
-        ListEncoding::Listpack(pack) => assert_eq!(Listpack::validate(pack.as_bytes()), Ok(model.len())),
-        ListEncoding::Quicklist(quick) => {
+        ListEncodingView::Listpack(pack) => assert_eq!(Listpack::validate(pack.as_bytes()), Ok(model.len())),
+        ListEncodingView::Quicklist(quick) => {
             let mut total = 0;
             for (index, node) in quick.nodes().iter().enumerate() {
                 assert!(!node.is_empty());
@@ -150,7 +150,7 @@ proptest! {
 
     #[test]
     fn behaves_like_a_deque(size in prop_oneof![Just(1), Just(3), Just(7), Just(-1)], depth in 0usize..4, ops in prop::collection::vec(op(), 1..80)) {
-        let limits = Limits { list_compress_depth: depth, ..tight(size) };
+        let limits = EncodingLimits { list_compress_depth: depth, ..tight(size) };
         let (mut list, mut model) = (ListValue::new(), VecDeque::new());
         for op in ops {
             apply(&mut list, &mut model, op, &limits);
@@ -161,31 +161,31 @@ proptest! {
     #[test]
     fn ranges_can_be_read_from_both_ends(len in 0usize..60, start in 0usize..60, count in 0usize..60, depth in 0usize..2) {
         let all: Vec<_> = (0..len).map(|value| format!("{value:030}").into_bytes()).collect();
-        let list = ListValue::from_elements(&all, &Limits { list_compress_depth: depth, ..tight(9) });
+        let list = ListValue::from_elements(&all, &EncodingLimits { list_compress_depth: depth, ..tight(9) });
         let range = start.min(len)..(start + count).min(len);
-        prop_assert_eq!(texts(&list, range.clone(), End::Head), &all[range.clone()]);
-        prop_assert!(texts(&list, range.clone(), End::Tail).iter().eq(all[range].iter().rev()));
+        prop_assert_eq!(texts(&list, range.clone(), ListEnd::Head), &all[range.clone()]);
+        prop_assert!(texts(&list, range.clone(), ListEnd::Tail).iter().eq(all[range].iter().rev()));
     }
 }
 
 #[test]
 fn the_encoding_changes_at_the_limit_and_back_at_half_of_it() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut list = ListValue::new();
     let element = [b'e'; 100];
     // Each entry has 103 bytes, and the listpack 7 more: 79 entries need 8144 bytes, and the next one exceeds
     // the limit.
     for _ in 0..79 {
-        list.push(End::Tail, &element, &limits);
+        list.push(ListEnd::Tail, &element, &limits);
     }
     assert_eq!(list.encoding_name(), "listpack");
-    list.push(End::Tail, &element, &limits);
+    list.push(ListEnd::Tail, &element, &limits);
     assert_eq!(list.encoding_name(), "quicklist");
     while list.len() > 40 {
-        list.pop(End::Tail, &limits);
+        list.pop(ListEnd::Tail, &limits);
         assert_eq!(list.encoding_name(), "quicklist", "{} left", list.len());
     }
-    list.pop(End::Tail, &limits);
+    list.pop(ListEnd::Tail, &limits);
     assert_eq!(list.encoding_name(), "listpack");
 }
 
@@ -193,7 +193,7 @@ fn the_encoding_changes_at_the_limit_and_back_at_half_of_it() {
 fn a_failed_insert_can_change_the_encoding_as_in_redis() {
     let limits = tight(2);
     let mut list = ListValue::new();
-    list.push_all(End::Tail, ["a", "b"], &limits);
+    list.push_all(ListEnd::Tail, ["a", "b"], &limits);
     assert!(!list.insert(b"missing", InsertSide::Before, b"c", &limits));
     assert_eq!(list.encoding_name(), "quicklist");
 }
@@ -216,15 +216,15 @@ fn index_ranges_are_clipped() {
 
 #[test]
 fn a_million_elements_from_both_ends() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut list = ListValue::new();
     for value in 0..500_000i64 {
-        list.push(End::Head, (-value - 1).to_string().as_bytes(), &limits);
-        list.push(End::Tail, value.to_string().as_bytes(), &limits);
+        list.push(ListEnd::Head, (-value - 1).to_string().as_bytes(), &limits);
+        list.push(ListEnd::Tail, value.to_string().as_bytes(), &limits);
     }
     assert_eq!(list.len(), 1_000_000);
     for value in (0..500_000i64).rev() {
-        assert_eq!(list.pop(End::Head, &limits).as_deref(), Some((-value - 1).to_string().as_bytes()));
+        assert_eq!(list.pop(ListEnd::Head, &limits).as_deref(), Some((-value - 1).to_string().as_bytes()));
     }
     assert!(list.get_with(-1, |last| assert_eq!(last, Element::Int(499_999))));
     assert!(list.get_with(250_000, |middle| assert_eq!(middle, Element::Int(250_000))));
@@ -232,21 +232,21 @@ fn a_million_elements_from_both_ends() {
 
 #[test]
 fn a_capped_list_gives_back_the_memory_of_removed_elements() {
-    let (limits, mut list) = (Limits::default(), ListValue::new());
+    let (limits, mut list) = (EncodingLimits::default(), ListValue::new());
     // The listpack grows and shrinks, and then becomes a quicklist.
     for (step, len) in [40, 20, 100].into_iter().flat_map(|len| [len; 300]).enumerate() {
-        list.push(End::Head, &vec![b'x'; len], &limits);
+        list.push(ListEnd::Head, &vec![b'x'; len], &limits);
         if list.len() <= 100 {
             continue;
         }
         if step % 2 == 0 {
-            list.pop(End::Tail, &limits);
+            list.pop(ListEnd::Tail, &limits);
         } else {
             list.trim(0, 99, &limits);
         }
         let (used, held) = match list.encoding() {
-            ListEncoding::Listpack(pack) => (pack.byte_len(), pack.capacity()),
-            ListEncoding::Quicklist(quick) => {
+            ListEncodingView::Listpack(pack) => (pack.byte_len(), pack.capacity()),
+            ListEncodingView::Quicklist(quick) => {
                 let last = quick.nodes().back().unwrap();
                 (last.uncompressed_bytes(), last.memory_bytes())
             }
@@ -257,13 +257,13 @@ fn a_capped_list_gives_back_the_memory_of_removed_elements() {
 
 #[test]
 fn a_short_queue_keeps_its_block() {
-    let (limits, mut list) = (Limits::default(), ListValue::new());
+    let (limits, mut list) = (EncodingLimits::default(), ListValue::new());
     let capacity = |list: &ListValue| match list.encoding() {
-        ListEncoding::Listpack(pack) => pack.capacity(),
-        ListEncoding::Quicklist(_) => panic!("the list is short"),
+        ListEncodingView::Listpack(pack) => pack.capacity(),
+        ListEncodingView::Quicklist(_) => panic!("the list is short"),
     };
-    (0..4).for_each(|_| list.push(End::Head, &[b'x'; 500], &limits));
+    (0..4).for_each(|_| list.push(ListEnd::Head, &[b'x'; 500], &limits));
     let before = capacity(&list);
-    list.pop(End::Tail, &limits);
+    list.pop(ListEnd::Tail, &limits);
     assert_eq!(capacity(&list), before);
 }

@@ -4,8 +4,8 @@ use super::{Repr, SetValue};
 use crate::types::flat::FlatRecords;
 use crate::types::intset::Intset;
 use crate::types::listpack::Element;
-use crate::types::random::{Selection, distinct_indices};
-use crate::types::{ExpiringFields, Limits};
+use crate::types::random::{SelectionSampler, distinct_indices};
+use crate::types::{EncodingLimits, ExpiringFields};
 use std::collections::BTreeSet;
 
 /// SPOP rebuilds the set from the remaining members if the ratio of removed to remaining members is at least this high.
@@ -38,12 +38,12 @@ impl SetValue {
                 chosen.into_iter().filter_map(|index| ints.get(index)).map(Element::Int).collect()
             }
             Repr::FlatRecords(flat) => {
-                let mut selection = Selection::new(flat.len(), count);
+                let mut selection = SelectionSampler::new(flat.len(), count);
                 flat.iter().map(|[member]| member).filter(|_| selection.takes_next(rng)).collect()
             }
             Repr::Fields(_) => self.stored().random_distinct(count, rng),
             Repr::Table(table) if count >= table.len() / 4 => {
-                let mut selection = Selection::new(table.len(), count);
+                let mut selection = SelectionSampler::new(table.len(), count);
                 let chosen = table.iter().filter(|_| selection.takes_next(rng));
                 chosen.map(|[member]| Element::Bytes(member)).collect()
             }
@@ -74,7 +74,7 @@ impl SetValue {
         count: usize,
         now_ms: i64,
         rng: &mut fastrand::Rng,
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) -> Vec<Vec<u8>> {
         if let Repr::Fields(_) = self.repr {
             let chosen = self.live(now_ms).random_distinct(count, rng);
@@ -113,7 +113,12 @@ impl SetValue {
         }
     }
 
-    fn pop_all_but(&mut self, remaining: usize, rng: &mut fastrand::Rng, limits: &Limits) -> Vec<Vec<u8>> {
+    fn pop_all_but(
+        &mut self,
+        remaining: usize,
+        rng: &mut fastrand::Rng,
+        limits: &EncodingLimits,
+    ) -> Vec<Vec<u8>> {
         let kept: Vec<_> = self.random_distinct(remaining, rng).iter().map(Element::to_vec).collect();
         let mut rest = SetValue {
             repr: match &self.repr {

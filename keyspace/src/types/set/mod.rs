@@ -15,13 +15,13 @@ mod timed;
 pub use timed::LiveMembers;
 
 use super::flat::{self, FlatRecords};
-use super::hash::{HashValue, Pairs};
+use super::hash::{HashValue, PairIter};
 use super::number::{i64_text_len, parse_i64};
 use super::packed::{self, Builder, PackedTable};
 use super::pairs::check_unique;
-use super::{Corrupt, Limits};
+use super::{CorruptEncoding, EncodingLimits};
 use crate::defragmenter::Defragmenter;
-use crate::types::bytes::PackBytes;
+use crate::types::bytes::PackedBytes;
 use crate::types::intset::Intset;
 use crate::types::listpack::{Element, Listpack, int_entry_len};
 use crate::types::object::Packing;
@@ -44,7 +44,7 @@ enum Repr {
 }
 
 /// A view of a set's encoded data, for writing RDB files. For `Table`, use [`SetValue::iter`] to read the members.
-pub enum SetEncoding<'a> {
+pub enum SetEncodingView<'a> {
     Intset(&'a Intset),
     Listpack(&'a FlatRecords<1>),
     Table,
@@ -61,11 +61,11 @@ impl SetValue {
         Self::default()
     }
 
-    pub fn encoding(&self) -> SetEncoding<'_> {
+    pub fn encoding(&self) -> SetEncodingView<'_> {
         match &self.repr {
-            Repr::Intset(ints) => SetEncoding::Intset(ints),
-            Repr::FlatRecords(flat) if !flat.reports_hashtable() => SetEncoding::Listpack(flat),
-            Repr::FlatRecords(_) | Repr::Table(_) | Repr::Fields(_) => SetEncoding::Table,
+            Repr::Intset(ints) => SetEncodingView::Intset(ints),
+            Repr::FlatRecords(flat) if !flat.reports_hashtable() => SetEncodingView::Listpack(flat),
+            Repr::FlatRecords(_) | Repr::Table(_) | Repr::Fields(_) => SetEncodingView::Table,
         }
     }
 
@@ -153,7 +153,7 @@ impl ValueType for SetValue {
 }
 
 impl FromPack for SetValue {
-    fn from_pack(packing: Packing, bytes: PackBytes) -> Self {
+    fn from_pack(packing: Packing, bytes: PackedBytes) -> Self {
         let repr = match packing {
             Packing::Intset => Repr::Intset(Intset::from_valid(bytes)),
             _ => Repr::FlatRecords(FlatRecords::from_valid(bytes)),
@@ -166,14 +166,14 @@ impl FromPack for SetValue {
 
 impl SetValue {
     /// Creates an empty set with an encoding suitable for loading `len` members from an RDB file.
-    pub fn for_loading(len: usize, limits: &Limits) -> Self {
+    pub fn for_loading(len: usize, limits: &EncodingLimits) -> Self {
         if len > max_intset_entries(limits) {
             return SetValue { repr: Repr::Table(Box::default()) };
         }
         SetValue::new()
     }
 
-    pub fn from_intset(ints: Intset, limits: &Limits) -> Self {
+    pub fn from_intset(ints: Intset, limits: &EncodingLimits) -> Self {
         let is_too_large = ints.len() > max_intset_entries(limits);
         let mut set = SetValue { repr: Repr::Intset(ints) };
         if is_too_large {
@@ -183,7 +183,7 @@ impl SetValue {
     }
 
     /// Creates a set from an untrusted listpack. A duplicate member or an empty listpack is an error.
-    pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
+    pub fn from_listpack(pack: Listpack, limits: &EncodingLimits) -> Result<Self, CorruptEncoding> {
         check_unique(&pack, 1)?;
         let is_too_large = pack.len() > limits.set_max_listpack_entries;
         let mut set = SetValue { repr: Repr::FlatRecords(FlatRecords::from_listpack(&pack)) };
@@ -205,7 +205,7 @@ pub struct SetBuilder {
 
 impl SetBuilder {
     /// Adds a member. Duplicates are ignored.
-    pub fn push(&mut self, member: Element<'_>, limits: &Limits) {
+    pub fn push(&mut self, member: Element<'_>, limits: &EncodingLimits) {
         let mut buffer = itoa::Buffer::new();
         if let Some(table) = &mut self.table {
             return table.push([member.text(&mut buffer)]);
@@ -228,7 +228,7 @@ impl SetBuilder {
 // ---- Conversions -----------------------------------------------------------------------------------------
 
 /// Returns `set-max-intset-entries`, capped at 2^30.
-fn max_intset_entries(limits: &Limits) -> usize {
+fn max_intset_entries(limits: &EncodingLimits) -> usize {
     limits.set_max_intset_entries.min(1 << 30)
 }
 
@@ -240,7 +240,7 @@ impl SetValue {
     }
 
     /// Chooses the encoding of an empty set before `hint` members are added. `first` is the first of them.
-    fn choose(&mut self, first: &[u8], hint: usize, limits: &Limits) {
+    fn choose(&mut self, first: &[u8], hint: usize, limits: &EncodingLimits) {
         self.repr = if hint <= limits.set_max_intset_entries && parse_i64(first).is_some() {
             Repr::Intset(Intset::new())
         } else if hint <= limits.set_max_listpack_entries {
@@ -251,7 +251,7 @@ impl SetValue {
     }
 
     /// Prepares to add `count` members: converts to a table if that many would not fit the current encoding.
-    fn expect(&mut self, count: usize, limits: &Limits) {
+    fn expect(&mut self, count: usize, limits: &EncodingLimits) {
         let is_too_large = match &self.repr {
             Repr::Intset(_) => count > limits.set_max_intset_entries,
             Repr::FlatRecords(_) => count > limits.set_max_listpack_entries,
@@ -264,7 +264,7 @@ impl SetValue {
 
     /// Changes the encoding of an intset before a member is added that is not an integer. The result is
     /// flat records if all members may fit.
-    fn leave_intset(&mut self, member: &[u8], limits: &Limits) {
+    fn leave_intset(&mut self, member: &[u8], limits: &EncodingLimits) {
         let Repr::Intset(ints) = &self.repr else { return };
         let ends = [ints.min(), ints.max()];
         let ends = ends.iter().flatten();
@@ -289,7 +289,7 @@ impl SetValue {
 
 impl SetValue {
     /// Adds several members. Returns how many were new.
-    pub fn insert_all<T: AsRef<[u8]>>(&mut self, members: &[T], limits: &Limits) -> usize {
+    pub fn insert_all<T: AsRef<[u8]>>(&mut self, members: &[T], limits: &EncodingLimits) -> usize {
         match members.first() {
             Some(first) if self.is_empty() => self.choose(first.as_ref(), members.len(), limits),
             _ => self.expect(members.len(), limits),
@@ -298,7 +298,7 @@ impl SetValue {
     }
 
     /// Adds a member. Returns `true` if it is new.
-    pub fn insert(&mut self, member: &[u8], limits: &Limits) -> bool {
+    pub fn insert(&mut self, member: &[u8], limits: &EncodingLimits) -> bool {
         if self.is_empty() && !matches!(self.repr, Repr::Table(_)) {
             self.choose(member, 1, limits);
         }
@@ -306,7 +306,7 @@ impl SetValue {
     }
 
     /// Adds a member. Keeps the encoding if possible.
-    fn insert_as_is(&mut self, member: &[u8], limits: &Limits) -> bool {
+    fn insert_as_is(&mut self, member: &[u8], limits: &EncodingLimits) -> bool {
         if let Repr::Intset(ints) = &mut self.repr {
             if let Some(value) = parse_i64(member) {
                 let is_new = ints.insert(value);
@@ -373,12 +373,12 @@ impl SetValue {
         }
     }
 
-    pub fn iter(&self) -> Members<'_> {
-        Members(match &self.repr {
-            Repr::Intset(ints) => MembersRepr::Intset(ints, 0),
-            Repr::FlatRecords(flat) => MembersRepr::FlatRecords(flat.iter()),
-            Repr::Table(table) => MembersRepr::Table(table.iter()),
-            Repr::Fields(fields) => MembersRepr::Fields(fields.iter()),
+    pub fn iter(&self) -> MemberIter<'_> {
+        MemberIter(match &self.repr {
+            Repr::Intset(ints) => MemberIterRepr::Intset(ints, 0),
+            Repr::FlatRecords(flat) => MemberIterRepr::FlatRecords(flat.iter()),
+            Repr::Table(table) => MemberIterRepr::Table(table.iter()),
+            Repr::Fields(fields) => MemberIterRepr::Fields(fields.iter()),
         })
     }
 
@@ -396,27 +396,27 @@ impl SetValue {
 }
 
 /// An iterator over the members of a set.
-pub struct Members<'a>(MembersRepr<'a>);
+pub struct MemberIter<'a>(MemberIterRepr<'a>);
 
-enum MembersRepr<'a> {
+enum MemberIterRepr<'a> {
     Intset(&'a Intset, usize),
     FlatRecords(flat::Iter<'a, 1>),
     Table(packed::Iter<'a, 1>),
-    Fields(Pairs<'a>),
+    Fields(PairIter<'a>),
 }
 
-impl<'a> Iterator for Members<'a> {
+impl<'a> Iterator for MemberIter<'a> {
     type Item = Element<'a>;
 
     fn next(&mut self) -> Option<Element<'a>> {
         match &mut self.0 {
-            MembersRepr::Intset(ints, index) => {
+            MemberIterRepr::Intset(ints, index) => {
                 *index += 1;
                 ints.get(*index - 1).map(Element::Int)
             }
-            MembersRepr::FlatRecords(iter) => iter.next().map(|[member]| member),
-            MembersRepr::Table(iter) => iter.next().map(|[member]| Element::Bytes(member)),
-            MembersRepr::Fields(iter) => iter.next().map(|(member, _)| member),
+            MemberIterRepr::FlatRecords(iter) => iter.next().map(|[member]| member),
+            MemberIterRepr::Table(iter) => iter.next().map(|[member]| Element::Bytes(member)),
+            MemberIterRepr::Fields(iter) => iter.next().map(|(member, _)| member),
         }
     }
 }

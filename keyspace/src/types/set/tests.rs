@@ -3,12 +3,12 @@ use crate::types::test_config;
 use proptest::prelude::*;
 use std::collections::BTreeSet as Model;
 
-fn tight() -> Limits {
-    Limits {
+fn tight() -> EncodingLimits {
+    EncodingLimits {
         set_max_intset_entries: 8,
         set_max_listpack_entries: 5,
         set_max_listpack_value_bytes: 8,
-        ..Limits::default()
+        ..EncodingLimits::default()
     }
 }
 
@@ -101,7 +101,7 @@ proptest! {
 
 #[test]
 fn the_encoding_depends_on_the_members() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let numbers = |count: i64| -> Vec<String> { (0..count).map(|value| value.to_string()).collect() };
     let made_of = |members: &[String]| {
         let mut set = SetValue::new();
@@ -139,7 +139,7 @@ fn the_encoding_depends_on_the_members() {
 
 #[test]
 fn popping_nearly_all_of_a_table_leaves_a_listpack() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut rng = fastrand::Rng::with_seed(3);
     let members: Vec<String> = (0..1000).map(|value| format!("m{value}")).collect();
     let mut set = SetValue::new();
@@ -152,7 +152,7 @@ fn popping_nearly_all_of_a_table_leaves_a_listpack() {
 
 #[test]
 fn random_selection_and_scan_reach_all_members() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut rng = fastrand::Rng::with_seed(11);
     let mut set = SetValue::new();
     for value in 0..2000 {

@@ -1,13 +1,13 @@
 //! Sets with expiring members, stored as the fields of a hash with empty values.
 
-use super::{Members, MembersRepr, Repr, SetValue};
-use crate::types::hash::{HashValue, LiveFields, Pair};
+use super::{MemberIter, MemberIterRepr, Repr, SetValue};
+use crate::types::hash::{FieldValuePair, HashValue, LiveFields};
 use crate::types::listpack::Element;
-use crate::types::{ExpiringFields, Limits};
+use crate::types::{EncodingLimits, ExpiringFields};
 
 /// Returns the encoding limits for the hash that backs a set.
-pub(super) fn of_fields(limits: &Limits) -> Limits {
-    Limits {
+pub(super) fn of_fields(limits: &EncodingLimits) -> EncodingLimits {
+    EncodingLimits {
         hash_max_listpack_entries: limits.set_max_listpack_entries,
         hash_max_listpack_value_bytes: limits.set_max_listpack_value_bytes,
         ..*limits
@@ -27,7 +27,7 @@ impl SetValue {
         self.live(i64::MIN)
     }
 
-    fn convert_to_fields(&mut self, limits: &Limits) {
+    fn convert_to_fields(&mut self, limits: &EncodingLimits) {
         let limits = &of_fields(limits);
         let mut fields = HashValue::for_loading(self.len(), limits);
         for member in self.iter() {
@@ -50,7 +50,12 @@ impl ExpiringFields for SetValue {
         }
     }
 
-    fn set_expiry(&mut self, member: &[u8], at_ms: Option<i64>, limits: &Limits) -> Option<Option<i64>> {
+    fn set_expiry(
+        &mut self,
+        member: &[u8],
+        at_ms: Option<i64>,
+        limits: &EncodingLimits,
+    ) -> Option<Option<i64>> {
         if at_ms.is_some() && !matches!(self.repr, Repr::Fields(_)) && self.contains(member) {
             self.convert_to_fields(limits);
         }
@@ -79,7 +84,7 @@ pub struct LiveMembers<'a> {
     now_ms: i64,
 }
 
-fn names(pairs: Vec<Pair<'_>>) -> Vec<Element<'_>> {
+fn names(pairs: Vec<FieldValuePair<'_>>) -> Vec<Element<'_>> {
     pairs.into_iter().map(|(name, _)| name).collect()
 }
 
@@ -115,8 +120,9 @@ impl<'a> LiveMembers<'a> {
         self.fields()?.get_with_expiry(member)?.1
     }
 
-    pub fn iter(self) -> Members<'a> {
-        self.fields().map_or_else(|| self.set.iter(), |fields| Members(MembersRepr::Fields(fields.iter())))
+    pub fn iter(self) -> MemberIter<'a> {
+        self.fields()
+            .map_or_else(|| self.set.iter(), |fields| MemberIter(MemberIterRepr::Fields(fields.iter())))
     }
 
     pub fn scan(self, cursor: u64, mut visit: impl FnMut(Element<'_>)) -> u64 {

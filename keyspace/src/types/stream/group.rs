@@ -21,7 +21,7 @@ const UNKNOWN: i64 = -1;
 /// **Invariant:** each pending entry is either released, or owned by exactly one consumer and listed in that consumer's
 /// `pending`.
 #[derive(Clone, Default, Debug)]
-pub struct Group {
+pub struct ConsumerGroup {
     pub(super) last_id: StreamId,
     /// The number of stream entries up to and including `last_id`, or [`UNKNOWN`].
     entries_read: i64,
@@ -78,9 +78,9 @@ impl Consumer {
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     pub(super) fn new(last_id: StreamId, entries_read: Option<i64>) -> Self {
-        Group { last_id, entries_read: entries_read.unwrap_or(UNKNOWN), ..Group::default() }
+        ConsumerGroup { last_id, entries_read: entries_read.unwrap_or(UNKNOWN), ..ConsumerGroup::default() }
     }
 
     /// Returns the ID of the last delivered entry.
@@ -102,7 +102,7 @@ impl Group {
 
 // ---- Consumers -------------------------------------------------------------------------------------------
 
-impl Group {
+impl ConsumerGroup {
     pub fn consumer_count(&self) -> usize {
         self.names.len()
     }
@@ -175,7 +175,7 @@ impl Group {
 
 // ---- Pending entries -------------------------------------------------------------------------------------
 
-impl Group {
+impl ConsumerGroup {
     /// Returns the number of pending entries.
     pub fn pending_len(&self) -> usize {
         self.pending.len()
@@ -313,7 +313,7 @@ impl Group {
 /// Builds a group from an RDB file. The file lists all pending entries, then the consumers with the entries they own,
 /// and finally the released entries.
 pub struct GroupLoader {
-    group: Group,
+    group: ConsumerGroup,
     /// The delivery time and delivery count of each pending entry that has not been assigned or released yet.
     unowned: BTreeMap<StreamId, (i64, u64)>,
 }
@@ -332,7 +332,7 @@ pub enum GroupLoadError {
 
 impl GroupLoader {
     pub fn new(last_id: StreamId, entries_read: Option<i64>) -> Self {
-        GroupLoader { group: Group::new(last_id, entries_read), unowned: BTreeMap::new() }
+        GroupLoader { group: ConsumerGroup::new(last_id, entries_read), unowned: BTreeMap::new() }
     }
 
     pub fn pending(
@@ -383,12 +383,12 @@ impl GroupLoader {
         })
     }
 
-    pub fn finish(self) -> Result<Group, GroupLoadError> {
+    pub fn finish(self) -> Result<ConsumerGroup, GroupLoadError> {
         if self.unowned.is_empty() { Ok(self.group) } else { Err(GroupLoadError::Unowned) }
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     /// Defragments one leaf of the B+ trees (`OrderedMap`s) that track the group's pending entries. `index` selects the
     /// tree and `rank` an item in it, starting at (0, 0). Returns the next such position, or `None` when done.
     pub(super) fn defragment_leaf(

@@ -135,7 +135,7 @@ impl std::error::Error for IdError {}
 
 /// The ID argument of XADD.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NewId {
+pub enum XaddIdSpec {
     /// `*`: the current time, or the successor of the stream's last ID if the clock has not moved past that ID.
     Auto,
     /// `ms-*`: the given time, with the next free sequence number.
@@ -143,14 +143,14 @@ pub enum NewId {
     Exact(StreamId),
 }
 
-impl NewId {
+impl XaddIdSpec {
     pub fn parse(text: &[u8]) -> Option<Self> {
         if text == b"*" {
-            return Some(NewId::Auto);
+            return Some(XaddIdSpec::Auto);
         }
         match split(text)? {
-            (ms, Some(b"*")) => parse_u64(ms).map(NewId::AutoSeq),
-            _ => StreamId::parse(text, 0).map(NewId::Exact),
+            (ms, Some(b"*")) => parse_u64(ms).map(XaddIdSpec::AutoSeq),
+            _ => StreamId::parse(text, 0).map(XaddIdSpec::Exact),
         }
     }
 }
@@ -256,12 +256,12 @@ mod tests {
 
     #[test]
     fn new_ids() {
-        assert_eq!(NewId::parse(b"*"), Some(NewId::Auto));
-        assert_eq!(NewId::parse(b"12-*"), Some(NewId::AutoSeq(12)));
-        assert_eq!(NewId::parse(b"12"), Some(NewId::Exact(id(12, 0))));
-        assert_eq!(NewId::parse(b"12-3"), Some(NewId::Exact(id(12, 3))));
+        assert_eq!(XaddIdSpec::parse(b"*"), Some(XaddIdSpec::Auto));
+        assert_eq!(XaddIdSpec::parse(b"12-*"), Some(XaddIdSpec::AutoSeq(12)));
+        assert_eq!(XaddIdSpec::parse(b"12"), Some(XaddIdSpec::Exact(id(12, 0))));
+        assert_eq!(XaddIdSpec::parse(b"12-3"), Some(XaddIdSpec::Exact(id(12, 3))));
         for text in ["-", "+", "*-1", "12-**", ""] {
-            assert_eq!(NewId::parse(text.as_bytes()), None, "{text}");
+            assert_eq!(XaddIdSpec::parse(text.as_bytes()), None, "{text}");
         }
     }
 

@@ -55,7 +55,7 @@ pub struct IdmpState {
     limits: IdmpLimits,
     counters: IdmpCounters,
     /// The producers by name, shared copy-on-write with clones of the stream. Every producer has at least one record.
-    producers: BTreeMap<Arc<[u8]>, Arc<Producer>>,
+    producers: BTreeMap<Arc<[u8]>, Arc<IdmpProducer>>,
     /// A min-heap with one entry per producer, keyed by the time of its oldest record or an earlier time, such as
     /// [`JUST_LOADED`].
     by_age: BinaryHeap<Reverse<(u64, Arc<[u8]>)>>,
@@ -68,13 +68,13 @@ pub struct IdmpState {
 }
 
 #[derive(Clone, Default, Debug)]
-pub struct Producer {
+pub struct IdmpProducer {
     entries: HashMap<Arc<[u8]>, StreamId>,
     /// The keys of `entries`, oldest first, each with the time from which its age is measured.
     order: VecDeque<(Arc<[u8]>, u64)>,
 }
 
-impl Producer {
+impl IdmpProducer {
     /// Returns each idempotent ID with its stream entry ID, oldest first.
     pub fn records(&self) -> impl ExactSizeIterator<Item = (&[u8], StreamId)> {
         self.order.iter().map(|(name, _)| (&name[..], self.entries[name]))
@@ -131,7 +131,7 @@ impl IdmpState {
     }
 
     /// Returns the producers, sorted by name.
-    pub fn producers(&self) -> impl ExactSizeIterator<Item = (&[u8], &Producer)> {
+    pub fn producers(&self) -> impl ExactSizeIterator<Item = (&[u8], &IdmpProducer)> {
         self.producers.iter().map(|(name, producer)| (&name[..], &**producer))
     }
 
@@ -226,7 +226,7 @@ impl IdmpState {
         const TEXT: usize = size_of::<Arc<[u8]>>();
         const RECORD: usize =
             (2 * TEXT + size_of::<StreamId>() + size_of::<u64>()) * 3 / 2 + size_of::<usize>();
-        const PRODUCER: usize = size_of::<Producer>() + 6 * TEXT + 2 * RECORD;
+        const PRODUCER: usize = size_of::<IdmpProducer>() + 6 * TEXT + 2 * RECORD;
         size_of::<Self>() + self.text_bytes + self.records * RECORD + self.producers.len() * PRODUCER
     }
 }

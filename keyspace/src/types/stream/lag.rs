@@ -7,7 +7,7 @@
 //! **Invariant:** the lag is either unknown or equal to the number of entries that the group can still read. The one
 //! exception is a wrong ENTRIESREAD argument, which skews the lag until the group has read the last entry.
 
-use super::{Group, StreamId, StreamInner, StreamMetadata, StreamValue, forward};
+use super::{ConsumerGroup, StreamId, StreamInner, StreamMetadata, StreamValue, forward};
 
 impl StreamValue {
     /// Returns the position of an ID, if it is known without counting.
@@ -16,7 +16,7 @@ impl StreamValue {
     }
 
     /// Returns the number of entries that a group has not read, if it is known without counting.
-    pub fn lag(&self, group: &Group) -> Option<i64> {
+    pub fn lag(&self, group: &ConsumerGroup) -> Option<i64> {
         if self.last_entry().is_none_or(|last| last.id <= group.last_id) {
             return Some(0);
         }
@@ -44,7 +44,7 @@ impl StreamValue {
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     /// Records that the group has read its next `count` entries, of which `id` is the last.
     pub(super) fn advance(&mut self, id: StreamId, count: usize, marks: &StreamMetadata) {
         let position = if id == marks.last_id {

@@ -1,7 +1,7 @@
 //! Streams.
 //!
 //! Entries are stored in [`node`]s of up to `stream-node-max-entries` entries. A tree indexes the nodes by their
-//! *master ID*, the ID of the first entry added to each. Consumer groups ([`Group`]) hold only IDs. See [`read`] for
+//! *master ID*, the ID of the first entry added to each. Consumer groups ([`ConsumerGroup`]) hold only IDs. See [`read`] for
 //! reading and claiming, [`lag`] for group lag, [`references`] for group-aware deletion, and [`idempotency`] for
 //! deduplicating messages.
 //!
@@ -19,14 +19,14 @@ mod radix;
 mod read;
 mod references;
 
-pub use group::{Consumer, ConsumerId, Group, GroupLoadError, GroupLoader, PendingEntry};
-pub use id::{IdError, NewId, StreamId};
+pub use group::{Consumer, ConsumerGroup, ConsumerId, GroupLoadError, GroupLoader, PendingEntry};
+pub use id::{IdError, StreamId, XaddIdSpec};
 pub use idempotency::{IdmpCounters, IdmpKey, IdmpLimits, IdmpState, content_id};
-pub use node::{Entry, Fields, Node};
+pub use node::{FieldIter, StreamEntry, StreamNode};
 pub use read::{AutoClaimOptions, AutoClaimResult, ClaimOptions, ClaimOutcome, DeletedEntry, NackMode};
 pub use references::{AcksByGroup, ReferencePolicy, TrimResult};
 
-use super::{Corrupt, Limits};
+use super::{CorruptEncoding, EncodingLimits};
 use crate::defragmenter::{Defragmenter, MAX_TREE_LEN};
 use crate::types::listpack::Listpack;
 use crate::types::value_type::ValueType;
@@ -56,7 +56,7 @@ struct StreamInner {
     nodes: NodeMap,
     /// The number of nodes that Redis' radix tree would have for this stream. Reported by XINFO STREAM.
     radix_nodes: u64,
-    groups: NameMap<Box<Group>>,
+    groups: NameMap<Box<ConsumerGroup>>,
     marks: StreamMetadata,
     /// The deduplication state for XADD IDMP. `None` means default limits and no records.
     idempotency: Option<Box<IdmpState>>,
@@ -129,7 +129,7 @@ impl TrimOptions {
     }
 
     /// Creates an approximate trim. As in Redis, `limit` defaults to the number of entries in 100 full nodes.
-    pub fn approximate(to: TrimStrategy, limit: Option<u64>, limits: &Limits) -> Self {
+    pub fn approximate(to: TrimStrategy, limit: Option<u64>, limits: &EncodingLimits) -> Self {
         let hundred_nodes = (limits.stream_node_max_entries as u64).saturating_mul(100);
         let default = if hundred_nodes == 0 { 10_000 } else { hundred_nodes.min(1_000_000) };
         TrimOptions { to, approximate: true, limit: limit.unwrap_or(default) }
@@ -161,7 +161,7 @@ impl fmt::Display for SetIdError {
 impl std::error::Error for SetIdError {}
 
 impl StreamInner {
-    fn insert_node(&mut self, master: StreamId, node: Node) {
+    fn insert_node(&mut self, master: StreamId, node: StreamNode) {
         self.radix_nodes += radix::nodes_for(&self.nodes, master);
         self.nodes.insert(master, Arc::new(node));
     }
@@ -210,22 +210,23 @@ impl ValueType for StreamValue {
         let nodes = &self.inner.nodes;
         let samples = nodes.values().take(SAMPLES).map(|node| node.memory_bytes());
         let (count, bytes) = samples.fold((0, 0), |(count, bytes), node| (count + 1, bytes + node));
-        let per_node = size_of::<(StreamId, Arc<Node>)>() * 4 / 3 + size_of::<usize>() + size_of::<Node>();
+        let per_node =
+            size_of::<(StreamId, Arc<StreamNode>)>() * 4 / 3 + size_of::<usize>() + size_of::<StreamNode>();
         let groups = self.inner.groups.iter();
         size_of::<StreamInner>()
             + self.idempotency().map_or(0, IdmpState::memory_bytes)
             + nodes.len() * per_node
             + bytes * nodes.len() / usize::max(count, 1)
             + groups
-                .map(|(name, group)| name.len() + size_of::<Group>() + group.memory_bytes())
+                .map(|(name, group)| name.len() + size_of::<ConsumerGroup>() + group.memory_bytes())
                 .sum::<usize>()
     }
 
     fn unshared_bytes(&self) -> usize {
         let nodes = &self.inner.nodes;
         let unshared = nodes.values().filter(|node| node.is_unique());
-        nodes.len() * size_of::<(StreamId, Arc<Node>)>() * 3 / 2
-            + unshared.map(|node| size_of::<Node>() + node.memory_bytes()).sum::<usize>()
+        nodes.len() * size_of::<(StreamId, Arc<StreamNode>)>() * 3 / 2
+            + unshared.map(|node| size_of::<StreamNode>() + node.memory_bytes()).sum::<usize>()
             + self.inner.groups.values().map(|group| group.unshared_bytes()).sum::<usize>()
     }
 
@@ -268,20 +269,22 @@ impl ValueType for StreamValue {
 
 impl StreamValue {
     /// Resolves XADD's ID argument to the ID that an entry appended at `now_ms` would get.
-    pub fn resolve(&self, id: NewId, now_ms: u64) -> Result<StreamId, AppendError> {
+    pub fn resolve(&self, id: XaddIdSpec, now_ms: u64) -> Result<StreamId, AppendError> {
         let last = self.inner.marks.last_id;
-        if id == NewId::Exact(StreamId::MIN) {
+        if id == XaddIdSpec::Exact(StreamId::MIN) {
             return Err(AppendError::Zero);
         }
         if last == StreamId::MAX {
             return Err(AppendError::Exhausted);
         }
         let resolved = match id {
-            NewId::Exact(id) => Some(id),
-            NewId::AutoSeq(ms) if ms == last.ms => last.seq.checked_add(1).map(|seq| StreamId { ms, seq }),
-            NewId::AutoSeq(ms) => Some(StreamId { ms, seq: 0 }),
-            NewId::Auto if now_ms > last.ms => Some(StreamId { ms: now_ms, seq: 0 }),
-            NewId::Auto => last.next(),
+            XaddIdSpec::Exact(id) => Some(id),
+            XaddIdSpec::AutoSeq(ms) if ms == last.ms => {
+                last.seq.checked_add(1).map(|seq| StreamId { ms, seq })
+            }
+            XaddIdSpec::AutoSeq(ms) => Some(StreamId { ms, seq: 0 }),
+            XaddIdSpec::Auto if now_ms > last.ms => Some(StreamId { ms: now_ms, seq: 0 }),
+            XaddIdSpec::Auto => last.next(),
         };
         resolved.filter(|&id| id > last).ok_or(AppendError::NotGreater)
     }
@@ -289,10 +292,10 @@ impl StreamValue {
     /// Appends an entry.
     pub fn append<F: AsRef<[u8]>, V: AsRef<[u8]>>(
         &mut self,
-        id: NewId,
+        id: XaddIdSpec,
         fields: &[(F, V)],
         now_ms: u64,
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) -> Result<StreamId, AppendError> {
         let id = self.resolve(id, now_ms)?;
         let lens = fields.iter().map(|(name, value)| name.as_ref().len() + value.as_ref().len());
@@ -314,7 +317,7 @@ impl StreamValue {
                     }
                     capacity_bytes = full.memory_bytes().min(MAX_RESERVED_BYTES);
                 }
-                let mut node = Node::new(fields, capacity_bytes);
+                let mut node = StreamNode::new(fields, capacity_bytes);
                 node.append(id, id, fields);
                 self.inner.insert_node(id, node);
             }
@@ -448,21 +451,21 @@ impl StreamValue {
 
 impl StreamValue {
     /// Returns the entries from `start` to `end`, inclusive.
-    pub fn range(&self, start: StreamId, end: StreamId) -> Range<'_> {
-        Range { entries: forward(&self.inner.nodes, start), start, end }
+    pub fn range(&self, start: StreamId, end: StreamId) -> RangeIter<'_> {
+        RangeIter { entries: forward(&self.inner.nodes, start), start, end }
     }
 
     /// Returns the entries from `end` to `start`, inclusive, in reverse order.
-    pub fn range_back(&self, start: StreamId, end: StreamId) -> RevRange<'_> {
+    pub fn range_back(&self, start: StreamId, end: StreamId) -> RevRangeIter<'_> {
         let nodes = self.inner.nodes.range(..=end);
-        RevRange { nodes, current: None, start, end }
+        RevRangeIter { nodes, current: None, start, end }
     }
 
     pub fn contains(&self, id: StreamId) -> bool {
         self.get(id).is_some()
     }
 
-    pub fn get(&self, id: StreamId) -> Option<Entry<'_>> {
+    pub fn get(&self, id: StreamId) -> Option<StreamEntry<'_>> {
         self.range(id, id).next()
     }
 
@@ -471,11 +474,11 @@ impl StreamValue {
         EntryFinder::new(&self.inner.nodes)
     }
 
-    pub fn first_entry(&self) -> Option<Entry<'_>> {
+    pub fn first_entry(&self) -> Option<StreamEntry<'_>> {
         self.range(StreamId::MIN, StreamId::MAX).next()
     }
 
-    pub fn last_entry(&self) -> Option<Entry<'_>> {
+    pub fn last_entry(&self) -> Option<StreamEntry<'_>> {
         self.range_back(StreamId::MIN, StreamId::MAX).next()
     }
 
@@ -491,21 +494,21 @@ impl StreamValue {
 }
 
 /// Iterates over all entries, including deleted ones, from the beginning of the node that would contain `start`.
-fn forward(nodes: &NodeMap, start: StreamId) -> ForwardEntries<'_> {
+fn forward(nodes: &NodeMap, start: StreamId) -> ForwardEntryIter<'_> {
     let holder = nodes.range(..=start).next_back().map_or(Bound::Unbounded, |(&id, _)| Bound::Included(id));
-    ForwardEntries { nodes: nodes.range((holder, Bound::Unbounded)), current: None }
+    ForwardEntryIter { nodes: nodes.range((holder, Bound::Unbounded)), current: None }
 }
 
-struct ForwardEntries<'a> {
+struct ForwardEntryIter<'a> {
     nodes: NodeRange<'a>,
-    current: Option<node::Entries<'a>>,
+    current: Option<node::NodeEntryIter<'a>>,
 }
 
-impl<'a> Iterator for ForwardEntries<'a> {
-    type Item = Entry<'a>;
+impl<'a> Iterator for ForwardEntryIter<'a> {
+    type Item = StreamEntry<'a>;
 
     #[inline(always)]
-    fn next(&mut self) -> Option<Entry<'a>> {
+    fn next(&mut self) -> Option<StreamEntry<'a>> {
         loop {
             if let Some(entry) = self.current.as_mut().and_then(Iterator::next) {
                 return Some(entry);
@@ -521,7 +524,7 @@ impl<'a> Iterator for ForwardEntries<'a> {
 pub struct EntryFinder<'a> {
     nodes: &'a NodeMap,
     /// The rest of the current node.
-    entries: Option<Peekable<node::Entries<'a>>>,
+    entries: Option<Peekable<node::NodeEntryIter<'a>>>,
     /// The range of IDs that `entries` can contain.
     ids: (Bound<StreamId>, Bound<StreamId>),
 }
@@ -531,7 +534,7 @@ impl<'a> EntryFinder<'a> {
         EntryFinder { nodes, entries: None, ids: (Bound::Unbounded, Bound::Unbounded) }
     }
 
-    pub fn find(&mut self, id: StreamId) -> Option<Entry<'a>> {
+    pub fn find(&mut self, id: StreamId) -> Option<StreamEntry<'a>> {
         if self.entries.is_none() || !self.ids.contains(&id) {
             let (&master, node) = self.nodes.range(..=id).next_back()?;
             let next = self.nodes.range((Bound::Excluded(master), Bound::Unbounded)).next();
@@ -546,33 +549,33 @@ impl<'a> EntryFinder<'a> {
 }
 
 /// An iterator over entries. See [`StreamValue::range`].
-pub struct Range<'a> {
-    entries: ForwardEntries<'a>,
+pub struct RangeIter<'a> {
+    entries: ForwardEntryIter<'a>,
     start: StreamId,
     end: StreamId,
 }
 
-impl<'a> Iterator for Range<'a> {
-    type Item = Entry<'a>;
+impl<'a> Iterator for RangeIter<'a> {
+    type Item = StreamEntry<'a>;
 
-    fn next(&mut self) -> Option<Entry<'a>> {
+    fn next(&mut self) -> Option<StreamEntry<'a>> {
         let entry = self.entries.find(|entry| entry.id >= self.start && !entry.is_deleted())?;
         (entry.id <= self.end).then_some(entry)
     }
 }
 
 /// An iterator over entries in reverse order. See [`StreamValue::range_back`].
-pub struct RevRange<'a> {
+pub struct RevRangeIter<'a> {
     nodes: NodeRange<'a>,
-    current: Option<Rev<node::Entries<'a>>>,
+    current: Option<Rev<node::NodeEntryIter<'a>>>,
     start: StreamId,
     end: StreamId,
 }
 
-impl<'a> Iterator for RevRange<'a> {
-    type Item = Entry<'a>;
+impl<'a> Iterator for RevRangeIter<'a> {
+    type Item = StreamEntry<'a>;
 
-    fn next(&mut self) -> Option<Entry<'a>> {
+    fn next(&mut self) -> Option<StreamEntry<'a>> {
         loop {
             let entries = self.current.iter_mut().flatten();
             if let Some(entry) = { entries }.find(|entry| entry.id <= self.end && !entry.is_deleted()) {
@@ -592,30 +595,30 @@ impl StreamValue {
     }
 
     /// Returns the groups, sorted by name.
-    pub fn groups(&self) -> impl Iterator<Item = (&[u8], &Group)> {
+    pub fn groups(&self) -> impl Iterator<Item = (&[u8], &ConsumerGroup)> {
         self.inner.groups.iter().map(|(name, group)| (name, &**group))
     }
 
     /// Returns the groups, sorted by name.
-    pub fn groups_mut(&mut self) -> impl Iterator<Item = &mut Group> {
+    pub fn groups_mut(&mut self) -> impl Iterator<Item = &mut ConsumerGroup> {
         self.inner.groups.values_mut().map(Box::as_mut)
     }
 
-    pub fn group(&self, name: &[u8]) -> Option<&Group> {
+    pub fn group(&self, name: &[u8]) -> Option<&ConsumerGroup> {
         self.inner.groups.get(name).map(Box::as_ref)
     }
 
-    pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut Group> {
+    pub fn group_mut(&mut self, name: &[u8]) -> Option<&mut ConsumerGroup> {
         self.inner.groups.get_mut(name).map(Box::as_mut)
     }
 
     /// Adds a group. Returns `false` if the name is already taken.
     pub fn create_group(&mut self, name: &[u8], last_id: StreamId, entries_read: Option<i64>) -> bool {
-        self.insert_group(name, Group::new(last_id, entries_read))
+        self.insert_group(name, ConsumerGroup::new(last_id, entries_read))
     }
 
     /// Adds a loaded group. Returns `false` if the name is already taken.
-    pub fn insert_group(&mut self, name: &[u8], group: Group) -> bool {
+    pub fn insert_group(&mut self, name: &[u8], group: ConsumerGroup) -> bool {
         self.inner.groups.insert(name, Box::new(group))
     }
 
@@ -629,7 +632,7 @@ impl StreamValue {
 
 impl StreamValue {
     /// Applies the currently configured IDMP limits to a new stream.
-    pub fn inherit_idmp_limits(&mut self, limits: &Limits) {
+    pub fn inherit_idmp_limits(&mut self, limits: &EncodingLimits) {
         let duration_seconds = limits.stream_idmp_duration_seconds;
         let max_size = limits.stream_idmp_max_size;
         let limits =
@@ -699,28 +702,28 @@ impl StreamValue {
     ///
     /// Fails if a node's entry count is wrong, or if an ID is out of order or greater than `last_id`.
     pub fn from_nodes(
-        nodes: impl IntoIterator<Item = (StreamId, Node)>,
+        nodes: impl IntoIterator<Item = (StreamId, StreamNode)>,
         last_id: StreamId,
         marks: Option<StreamMetadata>,
-    ) -> Result<Self, Corrupt> {
+    ) -> Result<Self, CorruptEncoding> {
         let mut stream = StreamValue::new();
         let mut newest = None;
         for (master, node) in nodes {
             let mut live = 0;
             for entry in node.entries(master).filter(|entry| !entry.is_deleted()) {
                 if newest >= Some(entry.id) || entry.id > last_id {
-                    return Err(Corrupt { offset: 0 });
+                    return Err(CorruptEncoding { offset: 0 });
                 }
                 newest = Some(entry.id);
                 live += 1;
             }
             if live != node.live() {
-                return Err(Corrupt { offset: 0 });
+                return Err(CorruptEncoding { offset: 0 });
             }
             stream.inner.marks.len += live;
             let is_behind = stream.inner.nodes.range(master..).next().is_none();
             if !is_behind {
-                return Err(Corrupt { offset: 0 });
+                return Err(CorruptEncoding { offset: 0 });
             }
             stream.inner.insert_node(master, node);
         }

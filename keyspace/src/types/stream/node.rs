@@ -1,4 +1,4 @@
-//! The nodes of a stream. In memory, a node is a [`Chunk`] with a string for each entry:
+//! The nodes of a stream. In memory, a node is an [`ElementChunk`] with a string for each entry:
 //!
 //! ```text
 //! master entry       │ fields │ field … field │
@@ -16,9 +16,9 @@
 
 use super::StreamId;
 use crate::defragmenter::Defragmenter;
-use crate::types::chunk::{self, Chunk, Pos, take_element, write_element};
+use crate::types::chunk::{self, ChunkPosition, ElementChunk, take_element, write_element};
 use crate::types::listpack::{self, Element, Listpack, int_entry_len};
-use crate::types::{Corrupt, Limits, varint};
+use crate::types::{CorruptEncoding, EncodingLimits, varint};
 
 const DELETED: u8 = 1;
 const SAME_FIELDS: u8 = 2;
@@ -26,8 +26,8 @@ const SAME_FIELDS: u8 = 2;
 const MAX_NODE_BYTES: usize = 1 << 30;
 
 #[derive(Clone, Default, Debug)]
-pub struct Node {
-    chunk: Chunk,
+pub struct StreamNode {
+    chunk: ElementChunk,
     live: u32,
     deleted: u32,
     /// The node's size as a listpack, excluding the `live` and `deleted` counts.
@@ -36,7 +36,7 @@ pub struct Node {
 
 /// A stream entry, possibly marked as deleted.
 #[derive(Clone)]
-pub struct Entry<'a> {
+pub struct StreamEntry<'a> {
     pub id: StreamId,
     flags: u8,
     /// The node's encoded master entry, which holds the shared field names.
@@ -45,7 +45,7 @@ pub struct Entry<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Entry<'a> {
+impl<'a> StreamEntry<'a> {
     /// Returns the number of fields.
     pub fn len(&self) -> usize {
         self.fields().left
@@ -61,23 +61,23 @@ impl<'a> Entry<'a> {
 
     /// Returns the fields and values in their original order.
     #[inline]
-    pub fn fields(&self) -> Fields<'a> {
+    pub fn fields(&self) -> FieldIter<'a> {
         let mut names = (self.flags & SAME_FIELDS != 0).then_some(self.master);
         let mut values = self.rest;
         let left = take_count(names.as_mut().unwrap_or(&mut values));
-        Fields { names, values, left }
+        FieldIter { names, values, left }
     }
 }
 
 /// An iterator over the fields and values of an entry.
-pub struct Fields<'a> {
+pub struct FieldIter<'a> {
     /// The names in the master entry, if this entry has the same fields.
     names: Option<&'a [u8]>,
     values: &'a [u8],
     left: usize,
 }
 
-impl<'a> Iterator for Fields<'a> {
+impl<'a> Iterator for FieldIter<'a> {
     type Item = (Element<'a>, Element<'a>);
 
     #[inline]
@@ -107,17 +107,17 @@ fn from_zigzag(number: u64) -> i64 {
 
 // ---- Lookup ----------------------------------------------------------------------------------------------
 
-impl Node {
+impl StreamNode {
     /// Returns the number of entries that are not deleted.
     pub fn live(&self) -> u64 {
         self.live.into()
     }
 
     /// Returns all entries, including deleted ones.
-    pub fn entries(&self, master_id: StreamId) -> Entries<'_> {
+    pub fn entries(&self, master_id: StreamId) -> NodeEntryIter<'_> {
         let mut rest = self.chunk.iter();
         let Some(Element::Bytes(master)) = rest.next() else { unreachable!("each node has a master entry") };
-        Entries { master_id, master, rest }
+        NodeEntryIter { master_id, master, rest }
     }
 
     /// Returns the size of the node's allocation in bytes.
@@ -127,34 +127,34 @@ impl Node {
 }
 
 /// An iterator over the entries of a node, in both directions.
-pub struct Entries<'a> {
+pub struct NodeEntryIter<'a> {
     master_id: StreamId,
     master: &'a [u8],
     rest: chunk::Iter<'a>,
 }
 
-impl<'a> Entries<'a> {
+impl<'a> NodeEntryIter<'a> {
     #[inline(always)]
-    fn decode(&self, element: Element<'a>) -> Option<Entry<'a>> {
+    fn decode(&self, element: Element<'a>) -> Option<StreamEntry<'a>> {
         let Element::Bytes(mut rest) = element else { return None };
         let flags = *rest.split_off_first()?;
         let ms = self.master_id.ms.wrapping_add(varint::take(&mut rest)?);
         let seq = self.master_id.seq.wrapping_add_signed(from_zigzag(varint::take(&mut rest)?));
-        Some(Entry { id: StreamId { ms, seq }, flags, master: self.master, rest })
+        Some(StreamEntry { id: StreamId { ms, seq }, flags, master: self.master, rest })
     }
 }
 
-impl<'a> Iterator for Entries<'a> {
-    type Item = Entry<'a>;
+impl<'a> Iterator for NodeEntryIter<'a> {
+    type Item = StreamEntry<'a>;
 
     #[inline(always)]
-    fn next(&mut self) -> Option<Entry<'a>> {
+    fn next(&mut self) -> Option<StreamEntry<'a>> {
         let element = self.rest.next()?;
         self.decode(element)
     }
 }
 
-impl DoubleEndedIterator for Entries<'_> {
+impl DoubleEndedIterator for NodeEntryIter<'_> {
     #[inline]
     fn next_back(&mut self) -> Option<Self::Item> {
         let element = self.rest.next_back()?;
@@ -214,7 +214,7 @@ impl<'a> EntryWriter<'a> {
 
     /// Appends the entry to `node` and resets the writer. `final_count` is the integer that would end the entry in a
     /// listpack; it is needed only to track the listpack's size.
-    fn finish(&mut self, node: &mut Node, final_count: usize) {
+    fn finish(&mut self, node: &mut StreamNode, final_count: usize) {
         let long_bytes: usize = self.long.iter().map(|(_, text)| text.len()).sum();
         let mut out = node.chunk.push_string(self.bytes.len() + long_bytes);
         let mut copied = 0;
@@ -233,10 +233,10 @@ impl<'a> EntryWriter<'a> {
     }
 }
 
-impl Node {
+impl StreamNode {
     /// Creates a node with a master entry for these fields, but without entries.
     pub fn new<F: AsRef<[u8]>, V>(fields: &[(F, V)], capacity_bytes: usize) -> Self {
-        let mut node = Node::with_capacity(capacity_bytes);
+        let mut node = StreamNode::with_capacity(capacity_bytes);
         let mut master = EntryWriter::new();
         master.field_count(fields.len());
         fields.iter().for_each(|(name, _)| master.element(Element::of(name.as_ref())));
@@ -244,9 +244,9 @@ impl Node {
         node
     }
 
-    fn with_capacity(bytes: usize) -> Node {
-        Node {
-            chunk: Chunk::with_capacity(bytes),
+    fn with_capacity(bytes: usize) -> StreamNode {
+        StreamNode {
+            chunk: ElementChunk::with_capacity(bytes),
             live: 0,
             deleted: 0,
             listpack_bytes: listpack::EMPTY_BYTES,
@@ -254,7 +254,7 @@ impl Node {
     }
 
     /// Whether the node is too full to accept an entry of `bytes` bytes.
-    pub fn is_full_for(&self, bytes: usize, limits: &Limits) -> bool {
+    pub fn is_full_for(&self, bytes: usize, limits: &EncodingLimits) -> bool {
         let max_bytes = match limits.stream_node_max_bytes {
             0 => MAX_NODE_BYTES,
             bytes => bytes.min(MAX_NODE_BYTES),
@@ -300,7 +300,7 @@ impl Node {
         let mut pos = self.chunk.after(self.chunk.start(), 1);
         for &id in ids {
             let rest = self.chunk.range(pos..self.chunk.end());
-            let mut entries = Entries { master_id: master, master: &[], rest };
+            let mut entries = NodeEntryIter { master_id: master, master: &[], rest };
             let Some(index) = entries.position(|entry| entry.id == id && !entry.is_deleted()) else { return };
             pos = self.chunk.after(pos, index);
             self.mark_deleted(pos);
@@ -309,7 +309,7 @@ impl Node {
 
     /// Marks leading entries as deleted while the predicate `goes` returns true, and returns how many were newly
     /// marked. The predicate also sees entries that are already deleted.
-    pub fn delete_front(&mut self, master: StreamId, goes: impl FnMut(&Entry<'_>) -> bool) -> u64 {
+    pub fn delete_front(&mut self, master: StreamId, goes: impl FnMut(&StreamEntry<'_>) -> bool) -> u64 {
         let mut pos = self.chunk.start();
         let mut deleted = 0;
         for _ in 0..self.entries(master).take_while(goes).count() {
@@ -320,7 +320,7 @@ impl Node {
     }
 
     /// Marks the entry at `pos` as deleted. Returns `false` if it already was.
-    fn mark_deleted(&mut self, pos: Pos) -> bool {
+    fn mark_deleted(&mut self, pos: ChunkPosition) -> bool {
         let flags = &mut self.chunk.data_from(pos)[0];
         if *flags & DELETED != 0 {
             return false;
@@ -339,7 +339,7 @@ impl Node {
 
 // ---- Storing and loading ---------------------------------------------------------------------------------
 
-impl Node {
+impl StreamNode {
     fn listpack_len(&self) -> usize {
         self.listpack_bytes + int_entry_len(self.live.into()) + int_entry_len(self.deleted.into())
     }
@@ -359,7 +359,7 @@ impl Node {
         pack.push_ints([self.live.into(), self.deleted.into(), take_count(&mut names) as i64]);
         elements(names).for_each(|name| pack.push(name));
         pack.push_ints([0]);
-        for Entry { id, flags, mut rest, .. } in entries {
+        for StreamEntry { id, flags, mut rest, .. } in entries {
             let before = pack.count();
             pack.push_ints([flags.into(), id.ms as i64, id.seq as i64]);
             if flags & SAME_FIELDS == 0 {
@@ -376,17 +376,17 @@ impl Node {
     }
 
     /// Checks and converts an untrusted listpack.
-    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, Corrupt> {
-        Node::from_listpack(&Listpack::from_bytes(bytes)?).ok_or(Corrupt { offset: 0 })
+    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, CorruptEncoding> {
+        StreamNode::from_listpack(&Listpack::from_bytes(bytes)?).ok_or(CorruptEncoding { offset: 0 })
     }
 
-    fn from_listpack(pack: &Listpack) -> Option<Node> {
+    fn from_listpack(pack: &Listpack) -> Option<StreamNode> {
         // Reject listpacks that could overflow a chunk's 4 GB limit. In a corrupt listpack, Δms can be negative, which
         // takes ten bytes as a varint, so the node can be 1.5 times as large as the listpack.
         if pack.byte_len() > 2 * MAX_NODE_BYTES {
             return None;
         }
-        let mut node = Node::with_capacity(pack.byte_len());
+        let mut node = StreamNode::with_capacity(pack.byte_len());
         let mut entry = EntryWriter::new();
         let iter = &mut pack.iter();
         (node.live, node.deleted) = (unsigned(iter)?, unsigned(iter)?);
@@ -438,7 +438,7 @@ fn copy<'a>(iter: &mut listpack::Iter<'a>, count: usize, entry: &mut EntryWriter
     Some(())
 }
 
-impl Node {
+impl StreamNode {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         self.chunk.defragment(defragmenter);
     }

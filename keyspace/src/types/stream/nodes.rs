@@ -1,21 +1,23 @@
 //! A stream's nodes, indexed by master ID (the first ID added to each node). The last node is stored outside the
 //! `BTreeMap`, so the common single-node stream avoids the map's minimum allocation of eleven items.
 
-use super::{Node, StreamId};
+use super::{StreamId, StreamNode};
 use crate::defragmenter::Defragmenter;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Chain;
 use std::ops::RangeBounds;
 use triomphe::Arc;
 
-pub(super) type NodeRange<'a> =
-    Chain<btree_map::Range<'a, StreamId, Arc<Node>>, std::option::IntoIter<(&'a StreamId, &'a Arc<Node>)>>;
+pub(super) type NodeRange<'a> = Chain<
+    btree_map::Range<'a, StreamId, Arc<StreamNode>>,
+    std::option::IntoIter<(&'a StreamId, &'a Arc<StreamNode>)>,
+>;
 
 /// **Invariant:** `last` is the node with the greatest ID.
 #[derive(Clone, Default, Debug)]
 pub(super) struct NodeMap {
-    earlier: BTreeMap<StreamId, Arc<Node>>,
-    last: Option<(StreamId, Arc<Node>)>,
+    earlier: BTreeMap<StreamId, Arc<StreamNode>>,
+    last: Option<(StreamId, Arc<StreamNode>)>,
 }
 
 impl NodeMap {
@@ -31,35 +33,35 @@ impl NodeMap {
     pub(super) fn range_mut(
         &mut self,
         ids: impl RangeBounds<StreamId>,
-    ) -> impl DoubleEndedIterator<Item = (&StreamId, &mut Arc<Node>)> {
+    ) -> impl DoubleEndedIterator<Item = (&StreamId, &mut Arc<StreamNode>)> {
         let last = self.last.as_mut().filter(|(id, _)| ids.contains(id)).map(|(id, node)| (&*id, node));
         self.earlier.range_mut(ids).chain(last)
     }
 
-    pub(super) fn values(&self) -> impl Iterator<Item = &Arc<Node>> {
+    pub(super) fn values(&self) -> impl Iterator<Item = &Arc<StreamNode>> {
         self.range(..).map(|(_, node)| node)
     }
 
-    pub(super) fn first(&self) -> Option<(&StreamId, &Arc<Node>)> {
+    pub(super) fn first(&self) -> Option<(&StreamId, &Arc<StreamNode>)> {
         self.earlier.first_key_value().or(self.last.as_ref().map(|(id, node)| (id, node)))
     }
 
-    pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut Arc<Node>)> {
+    pub(super) fn last_mut(&mut self) -> Option<(StreamId, &mut Arc<StreamNode>)> {
         self.last.as_mut().map(|(id, node)| (*id, node))
     }
 
-    pub(super) fn get_mut(&mut self, id: &StreamId) -> Option<&mut Arc<Node>> {
+    pub(super) fn get_mut(&mut self, id: &StreamId) -> Option<&mut Arc<StreamNode>> {
         self.range_mut(*id..=*id).next().map(|(_, node)| node)
     }
 
-    pub(super) fn insert(&mut self, id: StreamId, node: Arc<Node>) {
+    pub(super) fn insert(&mut self, id: StreamId, node: Arc<StreamNode>) {
         match &self.last {
             Some((last, _)) if id < *last => drop(self.earlier.insert(id, node)),
             _ => self.earlier.extend(self.last.replace((id, node)).filter(|(last, _)| *last != id)),
         }
     }
 
-    pub(super) fn remove(&mut self, id: &StreamId) -> Option<Arc<Node>> {
+    pub(super) fn remove(&mut self, id: &StreamId) -> Option<Arc<StreamNode>> {
         let removed = match self.last.take_if(|(last, _)| last == id) {
             Some((_, node)) => {
                 self.last = self.earlier.pop_last();

@@ -9,18 +9,18 @@ use crate::types::ordered::OrderedMap;
 
 /// The sort key of a pending entry in the queue. Field order determines the derived ordering.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct QueueKey {
+pub(super) struct ClaimQueueKey {
     is_owned: bool,
     pub delivery_time_ms: i64,
     sequence: u32,
     pub id: StreamId,
 }
 
-impl QueueKey {
-    fn of(id: StreamId, pending: &PendingEntry) -> QueueKey {
+impl ClaimQueueKey {
+    fn of(id: StreamId, pending: &PendingEntry) -> ClaimQueueKey {
         let is_owned = !pending.is_released();
         let delivery_time_ms = pending.delivery_time_ms;
-        QueueKey { is_owned, delivery_time_ms, sequence: pending.sequence, id }
+        ClaimQueueKey { is_owned, delivery_time_ms, sequence: pending.sequence, id }
     }
 }
 
@@ -28,9 +28,9 @@ impl QueueKey {
 /// other pending entry.
 #[derive(Clone, Default, Debug)]
 pub(super) struct ClaimQueue {
-    waiting: OrderedMap<QueueKey>,
+    waiting: OrderedMap<ClaimQueueKey>,
     /// Entries that were found to be deleted from the stream. They stay pending, but CLAIM does not visit them again.
-    deleted: OrderedMap<QueueKey>,
+    deleted: OrderedMap<ClaimQueueKey>,
     has_owned: bool,
     last_sequence: u32,
     released: usize,
@@ -41,7 +41,7 @@ impl ClaimQueue {
     pub(super) fn add_owned(&mut self, all: &OrderedMap<StreamId, PendingEntry>) {
         if !std::mem::replace(&mut self.has_owned, true) {
             let mut places = Vec::with_capacity(all.len());
-            places.extend(all.iter().map(|(id, pending)| (QueueKey::of(id, pending), ())));
+            places.extend(all.iter().map(|(id, pending)| (ClaimQueueKey::of(id, pending), ())));
             // The stable sort is fast here, because most entries are already in order.
             places.sort();
             self.waiting = OrderedMap::from_sorted(&places);
@@ -65,7 +65,7 @@ impl ClaimQueue {
         let before = all.insert(id, pending).inspect(|before| self.remove(id, before));
         self.released += usize::from(pending.is_released());
         if self.has_owned || pending.is_released() {
-            self.waiting.insert(QueueKey::of(id, &pending), ());
+            self.waiting.insert(ClaimQueueKey::of(id, &pending), ());
         }
         before
     }
@@ -74,7 +74,7 @@ impl ClaimQueue {
     #[cold]
     fn renumber(&mut self, pending: &mut OrderedMap<StreamId, PendingEntry>) {
         self.add_owned(pending);
-        let places: Vec<QueueKey> = self.all().collect();
+        let places: Vec<ClaimQueueKey> = self.all().collect();
         (self.waiting, self.deleted, self.last_sequence) = (OrderedMap::default(), OrderedMap::default(), 0);
         for place in places {
             let sequence = self.last_sequence;
@@ -83,12 +83,12 @@ impl ClaimQueue {
                 renumbered.sequence = sequence;
                 pending.insert(place.id, renumbered);
             }
-            self.waiting.insert(QueueKey { sequence, ..place }, ());
+            self.waiting.insert(ClaimQueueKey { sequence, ..place }, ());
         }
     }
 
     /// Returns the entries of `waiting` and `deleted`, merged in queue order.
-    fn all(&self) -> impl Iterator<Item = QueueKey> {
+    fn all(&self) -> impl Iterator<Item = ClaimQueueKey> {
         let mut waiting = self.waiting().peekable();
         let mut deleted = self.deleted.iter().map(|(place, ())| place).peekable();
         std::iter::from_fn(move || {
@@ -101,19 +101,19 @@ impl ClaimQueue {
 
     pub(super) fn remove(&mut self, id: StreamId, pending: &PendingEntry) {
         self.released -= usize::from(pending.is_released());
-        let place = QueueKey::of(id, pending);
+        let place = ClaimQueueKey::of(id, pending);
         if self.waiting.remove(place).is_none() {
             self.deleted.remove(place);
         }
     }
 
     /// Returns the entries that may be claimed, in order.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = QueueKey> {
+    pub(super) fn waiting(&self) -> impl Iterator<Item = ClaimQueueKey> {
         self.waiting.iter().map(|(place, ())| place)
     }
 
     /// Records that an entry has been deleted from the stream, so that CLAIM skips it.
-    pub(super) fn set_aside(&mut self, place: QueueKey) {
+    pub(super) fn set_aside(&mut self, place: ClaimQueueKey) {
         self.waiting.remove(place);
         self.deleted.insert(place, ());
     }
@@ -136,19 +136,19 @@ impl ClaimQueue {
     }
 
     /// Returns `waiting` and `deleted`, for defragmentation.
-    pub(super) fn sets_mut(&mut self) -> [&mut OrderedMap<QueueKey>; 2] {
+    pub(super) fn sets_mut(&mut self) -> [&mut OrderedMap<ClaimQueueKey>; 2] {
         [&mut self.waiting, &mut self.deleted]
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Group;
+    use super::super::ConsumerGroup;
     use super::*;
 
     #[test]
     fn owned_entries_join_the_queue_at_the_first_claim() {
-        let (mut group, id) = (Group::new(StreamId::MIN, None), |ms| StreamId::new(ms, 0));
+        let (mut group, id) = (ConsumerGroup::new(StreamId::MIN, None), |ms| StreamId::new(ms, 0));
         (1..=5000).for_each(|ms| group.assign(id(ms), 0, 10_000 - ms as i64, 1));
         let bytes_before = group.memory_bytes();
         group.release(id(1), 1);
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_order_stays_when_the_turns_are_used_up() {
-        let mut group = Group::new(StreamId::MIN, None);
+        let mut group = ConsumerGroup::new(StreamId::MIN, None);
         group.queue().last_sequence = u32::MAX - 2;
         let order = [5, 3, 9, 1, 4];
         order.into_iter().for_each(|ms| group.release(StreamId::new(ms, 0), 1));

@@ -52,7 +52,7 @@ fn shared_bytes(a: StreamId, b: StreamId) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Node;
+    use super::super::StreamNode;
     use super::*;
     use triomphe::Arc;
 
@@ -104,7 +104,7 @@ mod tests {
         }
     }
 
-    fn node() -> Arc<Node> {
-        Arc::new(Node::new::<&[u8], &[u8]>(&[], 0))
+    fn node() -> Arc<StreamNode> {
+        Arc::new(StreamNode::new::<&[u8], &[u8]>(&[], 0))
     }
 }

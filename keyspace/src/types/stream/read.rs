@@ -3,8 +3,8 @@
 //! These commands are propagated to the AOF and replicas by their effects, mostly as XCLAIM commands. Each operation
 //! therefore reports all entries that it has changed.
 
-use super::group::{ConsumerId, Group};
-use super::{Entry, EntryFinder, MAX_COUNT, PendingEntry, StreamId, StreamInner, StreamValue, forward};
+use super::group::{ConsumerGroup, ConsumerId};
+use super::{EntryFinder, MAX_COUNT, PendingEntry, StreamEntry, StreamId, StreamInner, StreamValue, forward};
 
 /// XAUTOCLAIM checks at most this many pending entries for each entry that it may return.
 const ATTEMPTS_PER_ENTRY: usize = 10;
@@ -118,7 +118,7 @@ impl StreamValue {
         latest_ms: i64,
         count: usize,
         now_ms: i64,
-        mut visit: impl FnMut(&Entry<'_>, &PendingEntry) -> bool,
+        mut visit: impl FnMut(&StreamEntry<'_>, &PendingEntry) -> bool,
     ) -> Option<Vec<StreamId>> {
         let StreamInner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
@@ -161,8 +161,8 @@ impl StreamValue {
         count: usize,
         ack: bool,
         now_ms: i64,
-        mut visit: impl FnMut(&Entry<'_>) -> bool,
-    ) -> Option<&Group> {
+        mut visit: impl FnMut(&StreamEntry<'_>) -> bool,
+    ) -> Option<&ConsumerGroup> {
         let StreamInner { nodes, groups, marks, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
         let consumer = group.id_of(consumer)?;
@@ -200,7 +200,7 @@ impl StreamValue {
         after: StreamId,
         count: usize,
         now_ms: i64,
-        mut visit: impl FnMut(StreamId, Option<&Entry<'_>>) -> bool,
+        mut visit: impl FnMut(StreamId, Option<&StreamEntry<'_>>) -> bool,
     ) -> Option<usize> {
         let StreamInner { nodes, groups, .. } = &mut *self.inner;
         let group = groups.get_mut(group)?;
@@ -273,7 +273,7 @@ impl StreamValue {
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     /// Assigns a pending entry to another consumer. `is_there` says whether the stream still contains it.
     fn claim(
         &mut self,

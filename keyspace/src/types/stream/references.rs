@@ -2,7 +2,7 @@
 //!
 //! A group *refers* to an entry if the entry is in its pending list or has not been delivered to it yet.
 
-use super::{Group, StreamId, StreamValue, TrimOptions, TrimStrategy};
+use super::{ConsumerGroup, StreamId, StreamValue, TrimOptions, TrimStrategy};
 use std::ops::Bound;
 use triomphe::Arc;
 
@@ -37,7 +37,7 @@ impl TrimResult {
     }
 }
 
-impl Group {
+impl ConsumerGroup {
     fn refers_to(&self, id: StreamId) -> bool {
         id > self.last_id || self.pending(id).is_some()
     }

@@ -6,20 +6,20 @@ fn id(ms: u64, seq: u64) -> StreamId {
     StreamId::new(ms, seq)
 }
 
-fn tight() -> Limits {
-    Limits { stream_node_max_entries: 4, ..Limits::default() }
+fn tight() -> EncodingLimits {
+    EncodingLimits { stream_node_max_entries: 4, ..EncodingLimits::default() }
 }
 
 type Row = (StreamId, Vec<(Vec<u8>, Vec<u8>)>);
 
-fn row(entry: &Entry<'_>) -> Row {
+fn row(entry: &StreamEntry<'_>) -> Row {
     let fields = entry.fields().map(|(name, value)| (name.to_vec(), value.to_vec()));
     (entry.id, fields.collect())
 }
 
 #[derive(Clone, Debug)]
 enum Op {
-    Append(NewId, u64, Vec<(Vec<u8>, Vec<u8>)>),
+    Append(XaddIdSpec, u64, Vec<(Vec<u8>, Vec<u8>)>),
     Delete(Vec<StreamId>),
     Trim(TrimOptions),
 }
@@ -40,8 +40,11 @@ fn fields() -> impl Strategy<Value = Vec<(Vec<u8>, Vec<u8>)>> {
 }
 
 fn op() -> impl Strategy<Value = Op> {
-    let new_id =
-        prop_oneof![Just(NewId::Auto), (0u64..60).prop_map(NewId::AutoSeq), any_id().prop_map(NewId::Exact),];
+    let new_id = prop_oneof![
+        Just(XaddIdSpec::Auto),
+        (0u64..60).prop_map(XaddIdSpec::AutoSeq),
+        any_id().prop_map(XaddIdSpec::Exact),
+    ];
     let to = prop_oneof![(0u64..20).prop_map(TrimStrategy::MaxLen), any_id().prop_map(TrimStrategy::MinId)];
     let trim = (to, any::<bool>(), 0u64..8).prop_map(|(to, approximate, limit)| match approximate {
         true => TrimOptions { to, approximate, limit },
@@ -77,7 +80,8 @@ fn check(stream: &StreamValue, model: &[Row], seen: &[StreamId]) {
         assert_eq!(finder.find(id).map(|entry| row(&entry)), stream.get(id).map(|entry| row(&entry)));
     }
     // Saving and loading does not change the stream.
-    let stored = stream.nodes().map(|(id, pack)| (id, Node::from_bytes(pack.as_bytes().to_vec()).unwrap()));
+    let stored =
+        stream.nodes().map(|(id, pack)| (id, StreamNode::from_bytes(pack.as_bytes().to_vec()).unwrap()));
     let loaded = StreamValue::from_nodes(stored, marks.last_id, Some(*marks)).unwrap();
     assert_eq!(loaded.marks(), marks);
     assert_eq!(loaded.radix_node_count(), stream.radix_node_count());
@@ -130,7 +134,7 @@ proptest! {
     fn mutated_nodes_never_panic(rows in prop::collection::vec(fields(), 1..6), changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
         let mut stream = StreamValue::new();
         for fields in &rows {
-            stream.append(NewId::Auto, fields, 5, &Limits::default()).unwrap();
+            stream.append(XaddIdSpec::Auto, fields, 5, &EncodingLimits::default()).unwrap();
         }
         let mut bytes = stream.nodes().next().unwrap().1.as_bytes().to_vec();
         for (at, byte) in changes {
@@ -138,11 +142,11 @@ proptest! {
             bytes[index] = byte;
         }
         // Either of the two checks can fail.
-        let stream = Node::from_bytes(bytes).and_then(|node| StreamValue::from_nodes([(id(5, 0), node)], id(9, 9), None));
+        let stream = StreamNode::from_bytes(bytes).and_then(|node| StreamValue::from_nodes([(id(5, 0), node)], id(9, 9), None));
         if let Ok(mut stream) = stream {
             let ids: Vec<_> = stream.range(StreamId::MIN, StreamId::MAX).map(|entry| row(&entry).0).collect();
             stream.range_back(StreamId::MIN, StreamId::MAX).for_each(|entry| drop(row(&entry)));
-            let _ = stream.append(NewId::Auto, &[("f", "v")], 50, &Limits::default());
+            let _ = stream.append(XaddIdSpec::Auto, &[("f", "v")], 50, &EncodingLimits::default());
             stream.delete_all(&ids);
             stream.trim(&TrimOptions::exact(TrimStrategy::MaxLen(0)));
         }
@@ -151,15 +155,15 @@ proptest! {
 
 #[test]
 fn nodes_are_limited_by_entries_and_bytes() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut stream = StreamValue::new();
     for ms in 1..=250 {
-        stream.append(NewId::Exact(id(ms, 0)), &[("field", "value")], 0, &limits).unwrap();
+        stream.append(XaddIdSpec::Exact(id(ms, 0)), &[("field", "value")], 0, &limits).unwrap();
     }
     assert_eq!(stream.node_count(), 3);
     let value = "x".repeat(1500);
     for _ in 0..4 {
-        stream.append(NewId::Auto, &[("field", &value)], 1000, &limits).unwrap();
+        stream.append(XaddIdSpec::Auto, &[("field", &value)], 1000, &limits).unwrap();
     }
     assert_eq!(stream.node_count(), 4);
     assert_eq!(stream.trim(&TrimOptions::approximate(TrimStrategy::MaxLen(60), None, &limits)), 100);
@@ -169,28 +173,28 @@ fn nodes_are_limited_by_entries_and_bytes() {
 
 #[test]
 fn invalid_new_ids() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut stream = StreamValue::new();
     let mut add = |new_id, now_ms| stream.append(new_id, &[("f", "v")], now_ms, &limits);
-    assert_eq!(add(NewId::Exact(StreamId::MIN), 0), Err(AppendError::Zero));
-    assert_eq!(add(NewId::AutoSeq(0), 0), Ok(id(0, 1)));
-    assert_eq!(add(NewId::Auto, 0), Ok(id(0, 2)));
-    assert_eq!(add(NewId::Auto, 7), Ok(id(7, 0)));
-    assert_eq!(add(NewId::Auto, 3), Ok(id(7, 1)));
-    assert_eq!(add(NewId::AutoSeq(6), 9), Err(AppendError::NotGreater));
-    assert_eq!(add(NewId::Exact(id(7, 1)), 9), Err(AppendError::NotGreater));
-    assert_eq!(add(NewId::Exact(id(8, u64::MAX)), 9), Ok(id(8, u64::MAX)));
-    assert_eq!(add(NewId::AutoSeq(8), 9), Err(AppendError::NotGreater));
-    assert_eq!(add(NewId::Auto, 2), Ok(id(9, 0)));
-    assert_eq!(add(NewId::Exact(StreamId::MAX), 9), Ok(StreamId::MAX));
-    assert_eq!(add(NewId::Auto, 9), Err(AppendError::Exhausted));
+    assert_eq!(add(XaddIdSpec::Exact(StreamId::MIN), 0), Err(AppendError::Zero));
+    assert_eq!(add(XaddIdSpec::AutoSeq(0), 0), Ok(id(0, 1)));
+    assert_eq!(add(XaddIdSpec::Auto, 0), Ok(id(0, 2)));
+    assert_eq!(add(XaddIdSpec::Auto, 7), Ok(id(7, 0)));
+    assert_eq!(add(XaddIdSpec::Auto, 3), Ok(id(7, 1)));
+    assert_eq!(add(XaddIdSpec::AutoSeq(6), 9), Err(AppendError::NotGreater));
+    assert_eq!(add(XaddIdSpec::Exact(id(7, 1)), 9), Err(AppendError::NotGreater));
+    assert_eq!(add(XaddIdSpec::Exact(id(8, u64::MAX)), 9), Ok(id(8, u64::MAX)));
+    assert_eq!(add(XaddIdSpec::AutoSeq(8), 9), Err(AppendError::NotGreater));
+    assert_eq!(add(XaddIdSpec::Auto, 2), Ok(id(9, 0)));
+    assert_eq!(add(XaddIdSpec::Exact(StreamId::MAX), 9), Ok(StreamId::MAX));
+    assert_eq!(add(XaddIdSpec::Auto, 9), Err(AppendError::Exhausted));
 }
 
 #[test]
 fn setting_the_last_id() {
     let mut stream = StreamValue::new();
     for ms in 1..=3 {
-        stream.append(NewId::Exact(id(ms, 0)), &[("f", "v")], 0, &Limits::default()).unwrap();
+        stream.append(XaddIdSpec::Exact(id(ms, 0)), &[("f", "v")], 0, &EncodingLimits::default()).unwrap();
     }
     stream.delete_all(&[id(3, 0)]);
     assert_eq!(stream.set_id(id(2, 5), None, None), Err(SetIdError::BelowMaxDeleted));
@@ -198,7 +202,7 @@ fn setting_the_last_id() {
     assert_eq!(stream.set_id(id(9, 0), Some(20), Some(id(4, 0))), Ok(true));
     let marks = stream.marks();
     assert_eq!((marks.last_id, marks.entries_added, marks.max_deleted_id), (id(9, 0), 20, id(4, 0)));
-    assert_eq!(stream.append(NewId::Auto, &[("f", "v")], 5, &Limits::default()), Ok(id(9, 1)));
+    assert_eq!(stream.append(XaddIdSpec::Auto, &[("f", "v")], 5, &EncodingLimits::default()), Ok(id(9, 1)));
 }
 
 #[test]
@@ -206,7 +210,7 @@ fn entries_before_a_future_last_id_are_no_lag() {
     let mut stream = StreamValue::new();
     assert!(stream.create_group(b"g", StreamId::MIN, None) && stream.advance_group(b"g", id(1, 0)));
     for ms in 1..=3 {
-        stream.append(NewId::Exact(id(ms, 0)), &[("f", "v")], 0, &Limits::default()).unwrap();
+        stream.append(XaddIdSpec::Exact(id(ms, 0)), &[("f", "v")], 0, &EncodingLimits::default()).unwrap();
     }
     assert_eq!(stream.lag(stream.group(b"g").unwrap()), Some(2));
 }
@@ -215,7 +219,7 @@ fn entries_before_a_future_last_id_are_no_lag() {
 fn with_group() -> StreamValue {
     let mut stream = StreamValue::new();
     for ms in 1..=5 {
-        stream.append(NewId::Exact(id(ms, 0)), &[("f", "v")], 0, &tight()).unwrap();
+        stream.append(XaddIdSpec::Exact(id(ms, 0)), &[("f", "v")], 0, &tight()).unwrap();
     }
     assert!(stream.create_group(b"g", StreamId::MIN, Some(0)));
     assert!(!stream.create_group(b"g", StreamId::MIN, None));
@@ -235,7 +239,7 @@ fn pending(stream: &StreamValue) -> Vec<(u64, String, i64, u64)> {
 
 fn delivered(stream: &mut StreamValue, consumer: &str, count: usize, ack: bool, now_ms: i64) -> Vec<u64> {
     let mut ids = Vec::new();
-    let visit = |entry: &Entry<'_>| {
+    let visit = |entry: &StreamEntry<'_>| {
         ids.push(entry.id.ms);
         true
     };
@@ -292,7 +296,7 @@ fn delivering_again() {
     let mut seen = Vec::new();
     let mut again = |stream: &mut StreamValue, after, count| {
         seen.clear();
-        let visit = |id: StreamId, entry: Option<&Entry<'_>>| {
+        let visit = |id: StreamId, entry: Option<&StreamEntry<'_>>| {
             seen.push((id.ms, entry.is_some()));
             true
         };
@@ -388,7 +392,7 @@ fn loading_a_group() {
 fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentation() {
     let mut stream = StreamValue::new();
     for _ in 0..5_000 {
-        stream.append(NewId::Auto, &[("f", "v")], 1, &Limits::default()).unwrap();
+        stream.append(XaddIdSpec::Auto, &[("f", "v")], 1, &EncodingLimits::default()).unwrap();
     }
     for name in [b"a", b"b"] {
         stream.create_group(name, StreamId::MIN, None);
@@ -406,7 +410,7 @@ fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentatio
     stream.group_mut(b"a").unwrap().deliver_again(StreamId::new(1, 2_500), 7);
     assert!((1..100).contains(&moved_since(addresses(&snapshot), &stream)));
     drop(snapshot);
-    let (mut from, mut moved) = (Some(crate::defragmenter::ResumePoint::default()), 0);
+    let (mut from, mut moved) = (Some(crate::defragmenter::DefragResumePoint::default()), 0);
     while let Some(bookmark) = from {
         let before = addresses(&stream);
         from =
@@ -421,8 +425,10 @@ fn pending_entries_are_shared_with_a_clone_and_otherwise_moved_by_defragmentatio
 #[test]
 fn a_new_entry_does_not_copy_the_full_node_of_a_snapshot() {
     let mut stream = StreamValue::new();
-    stream.append(NewId::Exact(id(1, 0)), &[(b"f", vec![b'x'; 100_000])], 0, &Limits::default()).unwrap();
+    stream
+        .append(XaddIdSpec::Exact(id(1, 0)), &[(b"f", vec![b'x'; 100_000])], 0, &EncodingLimits::default())
+        .unwrap();
     let snapshot = stream.clone();
-    stream.append(NewId::Exact(id(2, 0)), &[(b"f", b"1")], 0, &Limits::default()).unwrap();
+    stream.append(XaddIdSpec::Exact(id(2, 0)), &[(b"f", b"1")], 0, &EncodingLimits::default()).unwrap();
     assert!(snapshot.unshared_bytes() < 10_000, "{}", snapshot.unshared_bytes());
 }

@@ -2,7 +2,7 @@
 //! unchanged original plus copies of the modified blocks).
 
 use super::{PatchedString, StringValue};
-use crate::dictionary::Compressed;
+use crate::dictionary::CompressedStringRef;
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
@@ -15,7 +15,7 @@ pub struct StringRef<'a>(StringRepr<'a>);
 enum StringRepr<'a> {
     Plain(&'a [u8]),
     Patched(&'a PatchedString),
-    Compressed(Compressed<'a>),
+    Compressed(CompressedStringRef<'a>),
 }
 
 impl<'a> StringRef<'a> {
@@ -32,7 +32,7 @@ impl<'a> StringRef<'a> {
         self.as_compressed().map_or(self.len(), |string| string.0.len())
     }
 
-    pub(crate) fn as_compressed(self) -> Option<Compressed<'a>> {
+    pub(crate) fn as_compressed(self) -> Option<CompressedStringRef<'a>> {
         match self.0 {
             StringRepr::Compressed(string) => Some(string),
             _ => None,
@@ -100,9 +100,9 @@ impl<'a> From<&'a [u8]> for StringRef<'a> {
     }
 }
 
-impl<'a> From<Compressed<'a>> for StringRef<'a> {
+impl<'a> From<CompressedStringRef<'a>> for StringRef<'a> {
     #[inline]
-    fn from(string: Compressed<'a>) -> Self {
+    fn from(string: CompressedStringRef<'a>) -> Self {
         StringRef(StringRepr::Compressed(string))
     }
 }

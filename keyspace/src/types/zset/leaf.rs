@@ -39,20 +39,20 @@ pub(super) struct Leaf {
 }
 
 /// A member that is about to be inserted.
-pub(super) enum Member<'a> {
+pub(super) enum NewMember<'a> {
     Short(&'a [u8]),
     Long(ThinBytes),
 }
 
-impl Member<'_> {
-    pub(super) fn new(bytes: &[u8]) -> Member<'_> {
-        if bytes.len() > MAX_SHORT_BYTES { Member::Long(bytes.into()) } else { Member::Short(bytes) }
+impl NewMember<'_> {
+    pub(super) fn new(bytes: &[u8]) -> NewMember<'_> {
+        if bytes.len() > MAX_SHORT_BYTES { NewMember::Long(bytes.into()) } else { NewMember::Short(bytes) }
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
         match self {
-            Member::Short(bytes) => bytes,
-            Member::Long(block) => block,
+            NewMember::Short(bytes) => bytes,
+            NewMember::Long(block) => block,
         }
     }
 }
@@ -153,10 +153,10 @@ impl Leaf {
         self.with_hash(hash).find(|&index| self.member(index) == member)
     }
 
-    pub(super) fn insert(&mut self, index: usize, score: f64, hash: u32, member: Member<'_>) {
+    pub(super) fn insert(&mut self, index: usize, score: f64, hash: u32, member: NewMember<'_>) {
         let (member, block) = match member {
-            Member::Short(bytes) => (bytes, None),
-            Member::Long(block) => (&[][..], Some(block)),
+            NewMember::Short(bytes) => (bytes, None),
+            NewMember::Long(block) => (&[][..], Some(block)),
         };
         if block.is_some() || self.long.is_some() {
             self.long_mut().insert(index, block);

@@ -17,19 +17,19 @@ mod tree;
 
 pub use range::{LexBound, LexRange, ScoreRange};
 
-use super::pairs::{Pairs, check_unique};
+use super::pairs::{ListpackPairIter, check_unique};
 use super::random::{at_indices, distinct_indices};
-use super::{Corrupt, Limits};
+use super::{CorruptEncoding, EncodingLimits};
 use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
-use crate::types::bytes::PackBytes;
+use crate::types::bytes::PackedBytes;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
-use tree::{Bound, ElementBound, MemberLocation, Tree};
+use tree::{ElementBound, MemberLocation, SearchBound, ZSetTree};
 
 #[derive(Clone, Debug)]
 pub struct ZSetValue {
@@ -39,12 +39,12 @@ pub struct ZSetValue {
 #[derive(Clone, Debug)]
 enum Repr {
     Listpack(Listpack),
-    Tree(Box<Tree>),
+    Tree(Box<ZSetTree>),
 }
 
-/// A view of a sorted set's encoded data, for writing RDB files. For `Tree`, use [`ZSetValue::iter`] to read the
+/// A view of a sorted set's encoded data, for writing RDB files. For `ZSetTree`, use [`ZSetValue::iter`] to read the
 /// elements.
-pub enum ZSetEncoding<'a> {
+pub enum ZSetEncodingView<'a> {
     Listpack(&'a Listpack),
     Tree,
 }
@@ -107,7 +107,7 @@ impl ZSetValue {
 
     /// Creates an empty sorted set with an encoding suitable for `len` members of up to `longest_bytes` bytes each (0
     /// if unknown).
-    pub fn with_hints(len: usize, longest_bytes: usize, limits: &Limits) -> Self {
+    pub fn with_hints(len: usize, longest_bytes: usize, limits: &EncodingLimits) -> Self {
         let mut zset = ZSetValue::new();
         if len > limits.zset_max_listpack_entries || longest_bytes > limits.zset_max_listpack_value_bytes {
             zset.convert_to_tree();
@@ -115,10 +115,10 @@ impl ZSetValue {
         zset
     }
 
-    pub fn encoding(&self) -> ZSetEncoding<'_> {
+    pub fn encoding(&self) -> ZSetEncodingView<'_> {
         match &self.repr {
-            Repr::Listpack(pack) => ZSetEncoding::Listpack(pack),
-            Repr::Tree(_) => ZSetEncoding::Tree,
+            Repr::Listpack(pack) => ZSetEncodingView::Listpack(pack),
+            Repr::Tree(_) => ZSetEncodingView::Tree,
         }
     }
 
@@ -154,7 +154,7 @@ impl ValueType for ZSetValue {
     fn memory_bytes(&self) -> usize {
         match &self.repr {
             Repr::Listpack(pack) => pack.capacity(),
-            Repr::Tree(tree) => size_of::<Tree>() + tree.memory_bytes(),
+            Repr::Tree(tree) => size_of::<ZSetTree>() + tree.memory_bytes(),
         }
     }
 
@@ -188,7 +188,7 @@ impl ValueType for ZSetValue {
 }
 
 impl FromPack for ZSetValue {
-    fn from_pack(_: Packing, bytes: PackBytes) -> Self {
+    fn from_pack(_: Packing, bytes: PackedBytes) -> Self {
         ZSetValue { repr: Repr::Listpack(Listpack::from_valid(bytes)) }
     }
 }
@@ -198,14 +198,14 @@ impl FromPack for ZSetValue {
 impl ZSetValue {
     /// Creates a set from an untrusted listpack. A duplicate member, an odd number of elements, an empty
     /// listpack, or a score that is NaN is an error. Unsorted elements are sorted.
-    pub fn from_listpack(pack: Listpack, limits: &Limits) -> Result<Self, Corrupt> {
+    pub fn from_listpack(pack: Listpack, limits: &EncodingLimits) -> Result<Self, CorruptEncoding> {
         check_unique(&pack, 2)?;
         let (mut in_order, mut last) = (true, None::<(f64, Cow<'_, [u8]>)>);
-        for (member, score) in Pairs::of(&pack) {
+        for (member, score) in ListpackPairIter::of(&pack) {
             let member = member.to_text();
             let score = pack::score_of(score);
             if score.is_nan() {
-                return Err(Corrupt { offset: 0 });
+                return Err(CorruptEncoding { offset: 0 });
             }
             let at = ElementBound(score, &member);
             in_order &= last.as_ref().is_none_or(|(before, held)| at.is_before(*before, || held));
@@ -222,7 +222,7 @@ impl ZSetValue {
     }
 
     /// Prepares to add `count` members: converts to a tree if that many would not fit in a listpack.
-    pub fn expect(&mut self, count: usize, limits: &Limits) {
+    pub fn expect(&mut self, count: usize, limits: &EncodingLimits) {
         if count > limits.zset_max_listpack_entries {
             self.convert_to_tree();
         }
@@ -230,8 +230,8 @@ impl ZSetValue {
 
     fn convert_to_tree(&mut self) {
         let Repr::Listpack(pack) = &self.repr else { return };
-        let mut tree = Box::<Tree>::default();
-        for (member, score) in Pairs::of(pack) {
+        let mut tree = Box::<ZSetTree>::default();
+        for (member, score) in ListpackPairIter::of(pack) {
             let member = member.to_text();
             tree.insert(pack::score_of(score), short_hash(&member), &member);
         }
@@ -240,7 +240,7 @@ impl ZSetValue {
 
     /// Converts to a listpack if the set is within the listpack limits. Used after building a set, as in ZUNIONSTORE or
     /// loading.
-    pub fn compact(&mut self, limits: &Limits) {
+    pub fn compact(&mut self, limits: &EncodingLimits) {
         let Repr::Tree(tree) = &self.repr else { return };
         if tree.len() > limits.zset_max_listpack_entries {
             return;
@@ -305,7 +305,7 @@ impl ZSetValue {
         member: &[u8],
         score: f64,
         options: AddOptions,
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) -> Result<AddOutcome, NotANumber> {
         if score.is_nan() {
             return Err(NotANumber);
@@ -335,14 +335,14 @@ impl ZSetValue {
     }
 
     /// Adds a member or changes its score, which must not be NaN. Returns `true` if the member is new.
-    pub fn insert(&mut self, member: &[u8], score: f64, limits: &Limits) -> bool {
+    pub fn insert(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) -> bool {
         matches!(self.add(member, score, AddOptions::default(), limits), Ok(AddOutcome::New(_)))
     }
 
     /// Like [`ZSetValue::insert`], without a search.
     ///
     /// Requires: the member is new, and sorts after all existing elements.
-    pub fn push(&mut self, member: &[u8], score: f64, limits: &Limits) {
+    pub fn push(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) {
         self.insert_new(member, score, limits, pack::push);
     }
 
@@ -350,7 +350,7 @@ impl ZSetValue {
         &mut self,
         member: &[u8],
         score: f64,
-        limits: &Limits,
+        limits: &EncodingLimits,
         insert_in_pack: impl FnOnce(&mut Listpack, &[u8], f64),
     ) {
         if let Repr::Listpack(pack) = &mut self.repr {
@@ -393,7 +393,7 @@ impl ZSetValue {
     pub fn rank(&self, member: &[u8]) -> Option<(usize, f64)> {
         match &self.repr {
             Repr::Listpack(pack) => {
-                let rank = Pairs::of(pack).position(|(held, _)| held.is(member))?;
+                let rank = ListpackPairIter::of(pack).position(|(held, _)| held.is(member))?;
                 Some((rank, self.score(member)?))
             }
             Repr::Tree(tree) => {
@@ -407,7 +407,7 @@ impl ZSetValue {
 // ---- Ranges ----------------------------------------------------------------------------------------------
 
 impl ZSetValue {
-    fn rank_of(&self, bound: &impl Bound) -> usize {
+    fn rank_of(&self, bound: &impl SearchBound) -> usize {
         match &self.repr {
             Repr::Listpack(pack) => pack::rank_of(pack, bound),
             Repr::Tree(tree) => tree.rank_of(bound),
@@ -468,7 +468,8 @@ impl ZSetValue {
     ) -> u64 {
         match &self.repr {
             Repr::Listpack(pack) => {
-                Pairs::of(pack).for_each(|(member, score)| visit(member, StoredScore::Text(score)));
+                ListpackPairIter::of(pack)
+                    .for_each(|(member, score)| visit(member, StoredScore::Text(score)));
                 0
             }
             Repr::Tree(tree) => tree.scan(cursor, count, |member, score| {
@@ -490,7 +491,7 @@ pub struct Iter<'a>(IterRepr<'a>);
 
 #[derive(Clone)]
 enum IterRepr<'a> {
-    Listpack(Pairs<'a>),
+    Listpack(ListpackPairIter<'a>),
     Tree(tree::Iter<'a>),
 }
 
@@ -524,7 +525,7 @@ impl ZSetValue {
     /// Returns `count` random elements, which can include duplicates.
     pub fn random_with_repeats(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<ScoredMember<'_>> {
         if let Repr::Listpack(pack) = &self.repr {
-            let pairs: Vec<_> = Pairs::of(pack).collect();
+            let pairs: Vec<_> = ListpackPairIter::of(pack).collect();
             return (0..count).filter_map(|_| rng.choice(&pairs).copied()).map(pack::scored).collect();
         }
         (0..count).filter_map(|_| self.random(rng)).collect()
@@ -534,7 +535,9 @@ impl ZSetValue {
     pub fn random_distinct(&self, count: usize, rng: &mut fastrand::Rng) -> Vec<ScoredMember<'_>> {
         let chosen = distinct_indices(self.len(), count, rng);
         match &self.repr {
-            Repr::Listpack(pack) => at_indices(Pairs::of(pack), chosen).map(pack::scored).collect(),
+            Repr::Listpack(pack) => {
+                at_indices(ListpackPairIter::of(pack), chosen).map(pack::scored).collect()
+            }
             Repr::Tree(_) if chosen.len() >= self.len() / 16 => at_indices(self.iter(), chosen).collect(),
             Repr::Tree(_) => chosen.into_iter().filter_map(|rank| self.by_rank(rank)).collect(),
         }

@@ -1,9 +1,9 @@
 //! Small sorted sets: member, score, member, score … in order, in one listpack.
 
-use super::tree::{Bound, ElementBound};
-use crate::types::listpack::{Element, Listpack, Pos};
+use super::tree::{ElementBound, SearchBound};
+use crate::types::listpack::{Element, EntryOffset, Listpack};
 use crate::types::number::{double_as_i64, double_text, parse_stored_double};
-use crate::types::pairs::Pairs;
+use crate::types::pairs::ListpackPairIter;
 use std::ops::Range;
 
 /// Returns the score in a listpack element.
@@ -20,7 +20,7 @@ pub(super) fn scored<'a>((member, score): (Element<'a>, Element<'a>)) -> (Elemen
 }
 
 /// Returns the position of a member, and its score.
-pub(super) fn find(pack: &Listpack, member: &[u8]) -> Option<(Pos, f64)> {
+pub(super) fn find(pack: &Listpack, member: &[u8]) -> Option<(EntryOffset, f64)> {
     let pos = pack.find(member, 2)?;
     Some((pos, score_of(pack.at(pack.next(pos)?))))
 }
@@ -31,7 +31,7 @@ pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
     if pack.iter().next_back().is_some_and(|last| score_of(last) < score) {
         return push(pack, member, score);
     }
-    let mut pairs = Pairs::of(pack);
+    let mut pairs = ListpackPairIter::of(pack);
     let at = ElementBound(score, member);
     let after = loop {
         let Some((pos, held, held_score)) = pairs.next_with_pos() else { break None };
@@ -71,12 +71,12 @@ fn with_element<R>(score: f64, write: impl FnOnce(Element<'_>) -> R) -> R {
 }
 
 /// Returns the number of elements before a bound.
-pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
+pub(super) fn rank_of(pack: &Listpack, bound: &impl SearchBound) -> usize {
     let is_before = |(member, score): (Element<'_>, Element<'_>)| {
         let mut buffer = itoa::Buffer::new();
         bound.is_before(score_of(score), || member.text(&mut buffer))
     };
-    let mut rest = Pairs::of(pack);
+    let mut rest = ListpackPairIter::of(pack);
     let mut skipped = 0;
     // Skipping an element is cheaper than parsing its score, so for a score bound, test only every `STEP`th element.
     // This does not work for a lexicographic bound: if scores differ, the members are not in lexicographic order, so
@@ -96,6 +96,6 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl Bound) -> usize {
 }
 
 /// Returns the elements with these ranks.
-pub(super) fn iter(pack: &Listpack, ranks: Range<usize>) -> Pairs<'_> {
-    Pairs::over(pack.range(2 * ranks.start..2 * ranks.end))
+pub(super) fn iter(pack: &Listpack, ranks: Range<usize>) -> ListpackPairIter<'_> {
+    ListpackPairIter::over(pack.range(2 * ranks.start..2 * ranks.end))
 }

@@ -1,6 +1,6 @@
 //! Score ranges and lexicographic ranges for sorted sets.
 
-use super::tree::Bound;
+use super::tree::SearchBound;
 use crate::types::number::parse_double_bound;
 
 /// Scores from `min` to `max`.
@@ -52,7 +52,7 @@ pub(super) struct ScoreBound {
     after_equal: bool,
 }
 
-impl Bound for ScoreBound {
+impl SearchBound for ScoreBound {
     fn score(&self) -> Option<f64> {
         Some(self.score)
     }
@@ -132,7 +132,7 @@ impl MemberBound<'_> {
     }
 }
 
-impl Bound for MemberBound<'_> {
+impl SearchBound for MemberBound<'_> {
     fn score(&self) -> Option<f64> {
         None
     }

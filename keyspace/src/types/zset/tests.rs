@@ -3,8 +3,12 @@ use crate::types::test_config;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-fn limits(entries: usize) -> Limits {
-    Limits { zset_max_listpack_entries: entries, zset_max_listpack_value_bytes: 8, ..Limits::default() }
+fn limits(entries: usize) -> EncodingLimits {
+    EncodingLimits {
+        zset_max_listpack_entries: entries,
+        zset_max_listpack_value_bytes: 8,
+        ..EncodingLimits::default()
+    }
 }
 
 /// A simple implementation of a sorted set.
@@ -234,7 +238,7 @@ fn invalid_bounds() {
 
 #[test]
 fn many_members_are_added_and_removed() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut rng = fastrand::Rng::with_seed(1);
     let (mut zset, mut model) = (ZSetValue::new(), Model::default());
     for round in 0..100_000u32 {
@@ -331,7 +335,7 @@ fn new_scores_do_not_copy_the_long_members_of_a_snapshot() {
 
 #[test]
 fn conversion_happens_at_the_limits() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let mut zset = ZSetValue::new();
     for index in 0..128u32 {
         zset.insert(index.to_string().as_bytes(), 1.0, &limits);
@@ -356,7 +360,7 @@ fn conversion_happens_at_the_limits() {
 
 #[test]
 fn loaded_listpacks_are_checked() {
-    let limits = Limits::default();
+    let limits = EncodingLimits::default();
     let pack = |texts: &[&str]| {
         let mut pack = Listpack::new();
         texts.iter().for_each(|text| pack.push_back(text.as_bytes()));

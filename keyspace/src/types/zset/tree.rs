@@ -11,7 +11,7 @@
 //! each member's leaf ID instead of a second copy of the member.
 
 use super::index::{LeafId, MemberIndex};
-use super::leaf::{Leaf, Member};
+use super::leaf::{Leaf, NewMember};
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::types::part_with_rank;
@@ -23,8 +23,8 @@ const MAX_LEAVES: usize = 256;
 /// Number of leaf pointers per segment, the unit of copy-on-write during a snapshot.
 const SEGMENT: usize = 256;
 
-/// A search bound in the sort order. [`is_before`](Bound::is_before) returns true for the elements that precede it.
-pub(super) trait Bound {
+/// A search bound in the sort order. [`is_before`](SearchBound::is_before) returns true for the elements that precede it.
+pub(super) trait SearchBound {
     /// Returns the bound's score, or `None` for a lexicographic bound. An element with a different score can be ordered
     /// without comparing its member.
     fn score(&self) -> Option<f64>;
@@ -70,7 +70,7 @@ pub(super) trait Bound {
 /// The bound just before the element with this score and member.
 pub(super) struct ElementBound<'m>(pub f64, pub &'m [u8]);
 
-impl Bound for ElementBound<'_> {
+impl SearchBound for ElementBound<'_> {
     fn score(&self) -> Option<f64> {
         Some(self.0)
     }
@@ -96,7 +96,7 @@ struct Branch {
 /// **Invariants:** no leaf or branch is empty. Each branch's `firsts` and `counts` match its leaves. `index` has
 /// exactly one entry per member, which points to that member's leaf.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Tree {
+pub(super) struct ZSetTree {
     branches: Vec<Branch>,
     leaves: LeafArena,
     index: MemberIndex,
@@ -121,7 +121,7 @@ struct TreePath {
 
 // ---- Lookup ----------------------------------------------------------------------------------------------
 
-impl Tree {
+impl ZSetTree {
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -157,7 +157,7 @@ impl Tree {
         self.leaves.get(self.branches[place.branch].leaves[place.slot])
     }
 
-    /// Prefetches the memory that [`Tree::find`] will read for these hashes, so that their cache misses overlap.
+    /// Prefetches the memory that [`ZSetTree::find`] will read for these hashes, so that their cache misses overlap.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u32>) {
         let mut hashes = hashes.inspect(|&hash| self.index.prefetch(hash));
         let hashes: [_; super::ZSetValue::PREFETCHED] = std::array::from_fn(|_| hashes.next());
@@ -181,7 +181,7 @@ impl Tree {
     }
 
     /// Returns the number of elements before a bound.
-    pub(super) fn rank_of(&self, bound: &impl Bound) -> usize {
+    pub(super) fn rank_of(&self, bound: &impl SearchBound) -> usize {
         let Some(place) = self.locate(bound) else { return 0 };
         let branch = &self.branches[place.branch];
         let before: usize = self.branches[..place.branch].iter().map(|branch| branch.len).sum();
@@ -190,7 +190,7 @@ impl Tree {
 
     /// Returns the path to `bound`, or `None` if the tree is empty. A bound between two leaves resolves to the end of
     /// the earlier leaf.
-    fn locate(&self, bound: &impl Bound) -> Option<TreePath> {
+    fn locate(&self, bound: &impl SearchBound) -> Option<TreePath> {
         // Fast path for loading: RDB files list members in descending order, so each is inserted at the front.
         let first = TreePath { branch: 0, slot: 0, offset: 0 };
         if bound.score().is_some()
@@ -205,7 +205,7 @@ impl Tree {
 
     /// Returns the path to the start of the leaf that `bound` falls in, or `None` if the tree is empty. A bound between
     /// two leaves resolves to the earlier leaf.
-    fn locate_leaf(&self, bound: &impl Bound) -> Option<TreePath> {
+    fn locate_leaf(&self, bound: &impl SearchBound) -> Option<TreePath> {
         let begin = |leaf: LeafId| self.leaves.get(leaf).member(0);
         let is_behind = |branch: &Branch| bound.is_before(branch.firsts[0], || begin(branch.leaves[0]));
         let branch_index = self.branches.partition_point(is_behind).saturating_sub(1);
@@ -304,7 +304,7 @@ impl Tree {
 /// An iterator over elements, in both directions.
 #[derive(Clone)]
 pub(super) struct Iter<'a> {
-    tree: &'a Tree,
+    tree: &'a ZSetTree,
     front: TreePath,
     /// The position after the last element.
     back: TreePath,
@@ -345,14 +345,14 @@ impl DoubleEndedIterator for Iter<'_> {
 
 // ---- Changes ---------------------------------------------------------------------------------------------
 
-impl Tree {
+impl ZSetTree {
     /// Adds a new member.
     pub(super) fn insert(&mut self, score: f64, hash: u32, member: &[u8]) {
-        self.put_in(score, hash, Member::new(member), None);
+        self.put_in(score, hash, NewMember::new(member), None);
     }
 
     /// Inserts a member into its leaf. If the member is already indexed, `was_in` is the leaf that the index points to.
-    fn put_in(&mut self, score: f64, hash: u32, member: Member<'_>, was_in: Option<LeafId>) {
+    fn put_in(&mut self, score: f64, hash: u32, member: NewMember<'_>, was_in: Option<LeafId>) {
         let place =
             self.locate(&ElementBound(score, member.bytes())).unwrap_or_else(|| self.add_first_leaf());
         let id = self.branches[place.branch].leaves[place.slot];
@@ -386,7 +386,7 @@ impl Tree {
         // once.
         if let Some(place) = self.place_of(spot, member) {
             let block = self.leaves.get(spot.leaf).long_member(spot.offset).cloned();
-            let member = block.map_or(Member::Short(member), Member::Long);
+            let member = block.map_or(NewMember::Short(member), NewMember::Long);
             self.take_out(place, 1);
             self.put_in(score, spot.hash, member, Some(spot.leaf));
         }
@@ -595,7 +595,7 @@ impl LeafArena {
 }
 
 #[cfg(test)]
-impl Tree {
+impl ZSetTree {
     /// Checks all invariants.
     pub(super) fn check(&self) {
         let mut len = 0;
@@ -626,7 +626,7 @@ impl Tree {
     }
 }
 
-impl Tree {
+impl ZSetTree {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
         defragmenter.once(|defragmenter| {
             defragmenter.vec(&mut self.branches);

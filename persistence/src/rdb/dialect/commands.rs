@@ -6,7 +6,7 @@ use crate::rdb::{backlens_in_payload, version_of};
 use protocol::number::parse_u64;
 
 /// The condition under which a command needs a newer dialect.
-enum Condition {
+enum NewerDialectCondition {
     Always,
     /// The options, which start at this position, include one of these words.
     Options(usize, &'static [&'static str]),
@@ -30,44 +30,44 @@ const VALKEY: &[Dialect] = &[Valkey9];
 const REFERENCES: &[&str] = &["KEEPREF", "DELREF", "ACKED", "IDMP", "IDMPAUTO"];
 
 /// The replicated command forms that Redis 7.0 lacks, each with the oldest dialects that support it.
-const TABLE: &[(&str, Condition, &[Dialect])] = &[
-    ("HPEXPIREAT", Condition::Always, FIELD_EXPIRY),
-    ("HPEXPIREAT", Condition::AfterFields(1), REDIS),
-    ("HPEXPIREAT", Condition::LateTime, VALKEY),
-    ("HPERSIST", Condition::Always, FIELD_EXPIRY),
-    ("HPERSIST", Condition::OtherKeyword, VALKEY),
-    ("HSETEX", Condition::Always, BOTH),
-    ("HSETEX", Condition::Options(2, &["NX", "XX"]), VALKEY),
-    ("HSETEX", Condition::AfterFields(2), REDIS),
-    ("HSETEX", Condition::LateTime, VALKEY),
-    ("HGETDEL", Condition::Always, BOTH),
-    ("HGETDEL", Condition::OtherKeyword, VALKEY),
-    ("MSETEX", Condition::Always, BOTH),
-    ("SET", Condition::Options(3, &["IFEQ"]), BOTH),
-    ("SET", Condition::Options(3, &["IFNE", "IFDEQ", "IFDNE"]), REDIS),
-    ("DELEX", Condition::Always, REDIS),
-    ("BITOP", Condition::Argument(1, &["DIFF", "DIFF1", "ANDOR", "ONE"]), REDIS),
-    ("ZUNIONSTORE", Condition::Options(5, &["COUNT"]), REDIS),
-    ("ZINTERSTORE", Condition::Options(5, &["COUNT"]), REDIS),
-    ("XADD", Condition::Options(2, REFERENCES), REDIS),
-    ("XTRIM", Condition::Options(2, REFERENCES), REDIS),
-    ("XDELEX", Condition::Always, REDIS),
-    ("XACKDEL", Condition::Always, REDIS),
-    ("XNACK", Condition::Always, REDIS),
-    ("XCFGSET", Condition::Always, REDIS),
-    ("XIDMPRECORD", Condition::Always, REDIS),
-    ("TRIMSLOTS", Condition::Always, REDIS),
-    ("BITCONVERT", Condition::Always, &[Redis812]),
-    ("BITROAROP", Condition::Always, &[Redis812]),
-    ("SADDEX", Condition::Always, &[Redis812]),
-    ("SPEXPIREAT", Condition::Always, &[Redis812]),
-    ("SPERSIST", Condition::Always, &[Redis812]),
-    ("LMOVEM", Condition::Always, &[Redis812]),
-    ("ZMOVE", Condition::Always, &[Redis812]),
-    ("ZMOVEMEMBER", Condition::Always, &[Redis812]),
-    ("MOVE", Condition::Argument(3, &["REPLACE"]), &[Valkey92]),
-    ("GEOSEARCHSTORE", Condition::Options(3, &["BYPOLYGON"]), VALKEY),
-    ("CLUSTER", Condition::Argument(1, &["FLUSHSLOT"]), VALKEY),
+const TABLE: &[(&str, NewerDialectCondition, &[Dialect])] = &[
+    ("HPEXPIREAT", NewerDialectCondition::Always, FIELD_EXPIRY),
+    ("HPEXPIREAT", NewerDialectCondition::AfterFields(1), REDIS),
+    ("HPEXPIREAT", NewerDialectCondition::LateTime, VALKEY),
+    ("HPERSIST", NewerDialectCondition::Always, FIELD_EXPIRY),
+    ("HPERSIST", NewerDialectCondition::OtherKeyword, VALKEY),
+    ("HSETEX", NewerDialectCondition::Always, BOTH),
+    ("HSETEX", NewerDialectCondition::Options(2, &["NX", "XX"]), VALKEY),
+    ("HSETEX", NewerDialectCondition::AfterFields(2), REDIS),
+    ("HSETEX", NewerDialectCondition::LateTime, VALKEY),
+    ("HGETDEL", NewerDialectCondition::Always, BOTH),
+    ("HGETDEL", NewerDialectCondition::OtherKeyword, VALKEY),
+    ("MSETEX", NewerDialectCondition::Always, BOTH),
+    ("SET", NewerDialectCondition::Options(3, &["IFEQ"]), BOTH),
+    ("SET", NewerDialectCondition::Options(3, &["IFNE", "IFDEQ", "IFDNE"]), REDIS),
+    ("DELEX", NewerDialectCondition::Always, REDIS),
+    ("BITOP", NewerDialectCondition::Argument(1, &["DIFF", "DIFF1", "ANDOR", "ONE"]), REDIS),
+    ("ZUNIONSTORE", NewerDialectCondition::Options(5, &["COUNT"]), REDIS),
+    ("ZINTERSTORE", NewerDialectCondition::Options(5, &["COUNT"]), REDIS),
+    ("XADD", NewerDialectCondition::Options(2, REFERENCES), REDIS),
+    ("XTRIM", NewerDialectCondition::Options(2, REFERENCES), REDIS),
+    ("XDELEX", NewerDialectCondition::Always, REDIS),
+    ("XACKDEL", NewerDialectCondition::Always, REDIS),
+    ("XNACK", NewerDialectCondition::Always, REDIS),
+    ("XCFGSET", NewerDialectCondition::Always, REDIS),
+    ("XIDMPRECORD", NewerDialectCondition::Always, REDIS),
+    ("TRIMSLOTS", NewerDialectCondition::Always, REDIS),
+    ("BITCONVERT", NewerDialectCondition::Always, &[Redis812]),
+    ("BITROAROP", NewerDialectCondition::Always, &[Redis812]),
+    ("SADDEX", NewerDialectCondition::Always, &[Redis812]),
+    ("SPEXPIREAT", NewerDialectCondition::Always, &[Redis812]),
+    ("SPERSIST", NewerDialectCondition::Always, &[Redis812]),
+    ("LMOVEM", NewerDialectCondition::Always, &[Redis812]),
+    ("ZMOVE", NewerDialectCondition::Always, &[Redis812]),
+    ("ZMOVEMEMBER", NewerDialectCondition::Always, &[Redis812]),
+    ("MOVE", NewerDialectCondition::Argument(3, &["REPLACE"]), &[Valkey92]),
+    ("GEOSEARCHSTORE", NewerDialectCondition::Options(3, &["BYPOLYGON"]), VALKEY),
+    ("CLUSTER", NewerDialectCondition::Argument(1, &["FLUSHSLOT"]), VALKEY),
 ];
 
 impl Dialect {
@@ -85,19 +85,19 @@ impl Dialect {
         let mut lacking =
             TABLE.iter().filter(|(row, _, have)| is_one_of(name, &[row]) && !self.reads_any(have));
         !lacking.any(|(row, new, _)| match *new {
-            Condition::Always => true,
-            Condition::Argument(at, new) => is_one_of(word(at), new),
-            Condition::Options(at, new) => {
+            NewerDialectCondition::Always => true,
+            NewerDialectCondition::Argument(at, new) => is_one_of(word(at), new),
+            NewerDialectCondition::Options(at, new) => {
                 options(row, words.clone().skip(at)).any(|word| is_one_of(word, new))
             }
-            Condition::OtherKeyword => !is_one_of(word(2), &["FIELDS"]),
-            Condition::AfterFields(width) => {
+            NewerDialectCondition::OtherKeyword => !is_one_of(word(2), &["FIELDS"]),
+            NewerDialectCondition::AfterFields(width) => {
                 let mut list = words.clone().skip(2).skip_while(|word| !is_one_of(word, &["FIELDS"])).skip(1);
                 let count = list.next().and_then(parse_u64);
                 count.is_some_and(|count| list.count() as u64 > count.saturating_mul(width))
             }
             // Any numeric option is an expiry in milliseconds, because masters always replicate it in that unit.
-            Condition::LateTime => {
+            NewerDialectCondition::LateTime => {
                 options(row, words.clone().skip(2)).filter_map(parse_u64).any(|ms| ms >= LATE_MS)
             }
         })

@@ -14,26 +14,26 @@ mod zset;
 
 /// Names that every codec imports.
 mod prelude {
-    pub(super) use super::Codec;
-    pub(super) use crate::rdb::decode::{Decoder, RdbType, Value};
+    pub(super) use super::ValueCodec;
+    pub(super) use crate::rdb::decode::{DecodedValue, Decoder, RdbType};
     pub(super) use crate::rdb::format::kind;
-    pub(super) use crate::rdb::{Dialect, Encoder, Feature, RdbError};
+    pub(super) use crate::rdb::{Dialect, DialectFeature, Encoder, RdbError};
     pub(super) use crate::streaming_buffer::StreamingBuffer;
     pub(super) use std::io::Read;
 }
 
 use super::input::ChecksumReader;
 use keyspace::ValueType;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use prelude::*;
 
 /// Serializes and deserializes one value type, for files and other servers.
-pub(crate) trait Codec: ValueType {
+pub(crate) trait ValueCodec: ValueType {
     /// The features of this type that only some dialects support.
-    const FEATURES: &'static [Feature] = &[];
+    const FEATURES: &'static [DialectFeature] = &[];
 
-    /// Returns the feature from [`Codec::FEATURES`] that this value uses, if any.
-    fn feature(&self) -> Option<&'static Feature> {
+    /// Returns the feature from [`ValueCodec::FEATURES`] that this value uses, if any.
+    fn feature(&self) -> Option<&'static DialectFeature> {
         None
     }
 
@@ -50,8 +50,8 @@ pub(crate) trait Codec: ValueType {
     /// Decodes and validates a value. Returns `None` for an empty collection, which old versions of Redis could save because
     /// of a bug.
     ///
-    /// Requires: [`Codec::decodes`] returns true for `form`.
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError>;
+    /// Requires: [`ValueCodec::decodes`] returns true for `form`.
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError>;
 
     /// Appends the commands that create the value, for an AOF without the RDB preamble.
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]);
@@ -63,7 +63,11 @@ pub(crate) trait Codec: ValueType {
     }
 
     /// Reads a supplement, and applies it to the decoded value.
-    fn read_supplement(&mut self, _: &mut ChecksumReader<impl Read>, _: &Limits) -> Result<(), RdbError> {
+    fn read_supplement(
+        &mut self,
+        _: &mut ChecksumReader<impl Read>,
+        _: &EncodingLimits,
+    ) -> Result<(), RdbError> {
         Ok(())
     }
 

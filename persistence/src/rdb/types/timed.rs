@@ -5,7 +5,7 @@ use crate::aof::commands::command;
 use crate::rdb::EncodeOptions;
 use crate::rdb::dump::append_footer;
 use crate::rdb::encode::put_len;
-use keyspace::types::hash::{Field, HashValue};
+use keyspace::types::hash::{HashField, HashValue};
 
 /// Exclusive upper bound on a field's expire time, which Redis' encodings limit to 48 bits.
 pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
@@ -15,7 +15,7 @@ pub(super) const EXPIRY_LIMIT_MS: u64 = 1 << 48;
 pub(super) fn encode(
     out: &mut StreamingBuffer<'_, '_>,
     fields: &HashValue,
-    append: impl Fn(&mut Vec<u8>, Field<'_>),
+    append: impl Fn(&mut Vec<u8>, HashField<'_>),
 ) {
     // Clamp the expire times, because Valkey allows values that this format cannot represent.
     let fitted = |at_ms: i64| at_ms.clamp(1, EXPIRY_LIMIT_MS as i64 - 1);

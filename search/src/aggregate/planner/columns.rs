@@ -1,18 +1,18 @@
 //! Assigns a column to each property, and decides whether to read it from the index or from the key.
 
-use crate::aggregate::column_usage::FirstUse;
-use crate::aggregate::inputs::{ColumnSources, IndexSource, KeyColumn, KeySource};
+use crate::aggregate::column_usage::ColumnFirstUse;
+use crate::aggregate::inputs::{ColumnSources, IndexColumnSource, KeyColumn, KeyColumnSource};
 use crate::aggregate::syntax::bare;
 use crate::aggregate::table::ReplyColumn;
 use crate::aggregate::top::SortKey;
-use crate::arguments::{Args, Cursor};
-use crate::definition::{Definition, FieldKind, FieldPath, KeyType};
+use crate::arguments::{ArgCursor, Args};
+use crate::definition::{FieldKind, FieldPath, IndexDefinition, KeyType};
 use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeMap;
 
 pub(super) struct ColumnResolver<'a> {
-    definition: &'a Definition,
+    definition: &'a IndexDefinition,
     /// Whether the reply shows all matches of a JSON path, as in DIALECT 3 and later. The pipeline still uses only the
     /// first match.
     shows_arrays: bool,
@@ -22,7 +22,7 @@ pub(super) struct ColumnResolver<'a> {
     pub list: Vec<ReplyColumn>,
     by_name: BTreeMap<Vec<u8>, usize>,
     /// Properties that are not schema fields, such as `__key`.
-    pub special: BTreeMap<&'a [u8], IndexSource>,
+    pub special: BTreeMap<&'a [u8], IndexColumnSource>,
     loads_all: bool,
     /// Whether the rows represent groups rather than documents.
     is_grouped: bool,
@@ -31,7 +31,7 @@ pub(super) struct ColumnResolver<'a> {
 }
 
 impl<'a> ColumnResolver<'a> {
-    pub(super) fn new(definition: &'a Definition, returns_arrays: bool) -> ColumnResolver<'a> {
+    pub(super) fn new(definition: &'a IndexDefinition, returns_arrays: bool) -> ColumnResolver<'a> {
         ColumnResolver {
             definition,
             shows_arrays: returns_arrays && definition.key_type() == KeyType::Json,
@@ -39,7 +39,7 @@ impl<'a> ColumnResolver<'a> {
             inputs: ColumnSources::default(),
             list: Vec::new(),
             by_name: BTreeMap::new(),
-            special: BTreeMap::from([(&b"__key"[..], IndexSource::Key)]),
+            special: BTreeMap::from([(&b"__key"[..], IndexColumnSource::Key)]),
             loads_all: false,
             is_grouped: false,
             collected: 0,
@@ -55,16 +55,24 @@ impl<'a> ColumnResolver<'a> {
         Ok(self.list.len() - 1)
     }
 
-    pub(super) fn add_from_index(&mut self, column: ReplyColumn, input: IndexSource) -> Result<usize, Error> {
+    pub(super) fn add_from_index(
+        &mut self,
+        column: ReplyColumn,
+        input: IndexColumnSource,
+    ) -> Result<usize, Error> {
         self.add(column).inspect(|&column| self.inputs.from_index.push((column, input)))
     }
 
-    pub(super) fn add_from_key(&mut self, column: ReplyColumn, from: KeySource) -> Result<usize, Error> {
+    pub(super) fn add_from_key(
+        &mut self,
+        column: ReplyColumn,
+        from: KeyColumnSource,
+    ) -> Result<usize, Error> {
         if self.is_grouped {
             return Err(Error::LoadAfterGroups);
         }
         self.add(column).inspect(|&column| {
-            self.inputs.from_key.push(KeyColumn { column, from, need: FirstUse::default() })
+            self.inputs.from_key.push(KeyColumn { column, from, need: ColumnFirstUse::default() })
         })
     }
 
@@ -112,7 +120,7 @@ impl<'a> ColumnResolver<'a> {
         for name in self.normalized.clone().into_keys() {
             self.load(&name, &name)?;
         }
-        self.add_from_key(ReplyColumn::Pairs, KeySource::All).map(drop)
+        self.add_from_key(ReplyColumn::Pairs, KeyColumnSource::All).map(drop)
     }
 
     /// Adds a column that is read from the document. A SORTABLE field can be read from the index, but the index
@@ -136,7 +144,7 @@ impl<'a> ColumnResolver<'a> {
                     if field.kind != FieldKind::Numeric && !field.is_unnormalized {
                         self.normalized.insert(name.to_vec(), self.list.len());
                     }
-                    return self.add_from_index(column, IndexSource::Field(place));
+                    return self.add_from_index(column, IndexColumnSource::Field(place));
                 }
                 (field.location.clone(), field.kind == FieldKind::Numeric)
             }
@@ -149,10 +157,11 @@ impl<'a> ColumnResolver<'a> {
             },
         };
         if !self.shows_arrays {
-            return self.add_from_key(column, KeySource::Field { location, is_numeric });
+            return self.add_from_key(column, KeyColumnSource::Field { location, is_numeric });
         }
-        self.add_from_key(column, KeySource::Matches(location.clone()))?;
-        let first = self.add_from_key(ReplyColumn::Hidden, KeySource::Field { location, is_numeric })?;
+        self.add_from_key(column, KeyColumnSource::Matches(location.clone()))?;
+        let first =
+            self.add_from_key(ReplyColumn::Hidden, KeyColumnSource::Field { location, is_numeric })?;
         self.by_name.insert(name.to_vec(), first);
         Ok(first)
     }
@@ -171,7 +180,7 @@ impl<'a> ColumnResolver<'a> {
 
     /// Parses a list of properties, each optionally followed by ASC or DESC.
     pub(super) fn sort_keys(&mut self, args: Args<'_>) -> Result<Vec<SortKey>, Error> {
-        let mut cursor = Cursor(args);
+        let mut cursor = ArgCursor(args);
         let mut keys = Vec::new();
         while let Some(name) = cursor.next() {
             if keys.len() == limits::SORT_KEYS {

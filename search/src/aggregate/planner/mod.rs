@@ -5,20 +5,20 @@ mod columns;
 mod reduce;
 
 use super::groups::GroupByClause;
-use super::inputs::{IndexSource, KeySource};
-use super::stage::{Stage, Step, TerminalStep};
-use super::syntax::{AggregateArgs, Clause, ReduceClause, alias, bare};
+use super::inputs::{IndexColumnSource, KeyColumnSource};
+use super::stage::{PipelineStage, RowStep, TerminalStep};
+use super::syntax::{AggregateArgs, AggregateClause, ReduceClause, alias, bare};
 use super::table::ReplyColumn;
 use super::top::{SortAndLimit, SortKey};
-use super::{Aggregation, column_usage};
-use crate::arguments::{Args, Cursor};
-use crate::definition::Definition;
+use super::{AggregationPlan, column_usage};
+use crate::arguments::{ArgCursor, Args};
+use crate::definition::IndexDefinition;
 use crate::error::Error;
-use crate::expression::{Expression, Operand, UnresolvedName, Value};
+use crate::expression::{Expression, ResolvedOperand, UnresolvedName, Value};
 use crate::limits;
 use crate::node_options::check_limit;
-use crate::options::Options;
-use crate::request::Request;
+use crate::options::ParsedSearchOptions;
+use crate::request::SearchRequest;
 use crate::scoring::Scorer;
 use columns::ColumnResolver;
 use std::collections::BTreeMap;
@@ -26,24 +26,27 @@ use std::collections::BTreeMap;
 /// The number of rows that FT.HYBRID and SORTBY return when there is no MAX, LIMIT or cursor.
 const DEFAULT_LIMIT: usize = 10;
 
-struct Planner<'a> {
+struct AggregationPlanner<'a> {
     columns: ColumnResolver<'a>,
     parameters: BTreeMap<&'a [u8], &'a [u8]>,
     /// The total size in bytes of the expressions parsed so far, including the values of their parameters.
     expression_bytes: usize,
     max_results: usize,
-    stages: Vec<Stage>,
+    stages: Vec<PipelineStage>,
     /// The steps of the stage being built.
-    steps: Vec<Step>,
+    steps: Vec<RowStep>,
 }
 
-pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Result<Aggregation, Error> {
+pub(super) fn plan(
+    definition: &IndexDefinition,
+    mut syntax: AggregateArgs<'_>,
+) -> Result<AggregationPlan, Error> {
     let round = syntax.round.take();
     let syntax = &syntax;
-    let request = Request::parse(definition, &syntax.search)?;
-    let mut planner = Planner {
+    let request = SearchRequest::parse(definition, &syntax.search)?;
+    let mut planner = AggregationPlanner {
         columns: ColumnResolver::new(definition, request.returns_arrays),
-        parameters: Options::parse(definition, &syntax.search[1..])?.context.parameters,
+        parameters: ParsedSearchOptions::parse(definition, &syntax.search[1..])?.context.parameters,
         expression_bytes: 0,
         max_results: request.node.max_results.unwrap_or(usize::MAX),
         stages: Vec::new(),
@@ -51,11 +54,11 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
     };
     planner.begin(&request, syntax)?;
     let mut clauses = Vec::from_iter(&syntax.clauses);
-    // A LIMIT written right before the first SORTBY must apply after the sort. `Planner::sort` normally achieves this
+    // A LIMIT written right before the first SORTBY must apply after the sort. `AggregationPlanner::sort` normally achieves this
     // by merging the two clauses, but only if no earlier stage has sorted the rows. KNN and FT.HYBRID add such a stage
     // implicitly, so swap the clauses in that case.
-    if let Some(at @ 1..) = clauses.iter().position(|clause| matches!(clause, Clause::Sort(..)))
-        && matches!(clauses[at - 1], Clause::Limit { .. })
+    if let Some(at @ 1..) = clauses.iter().position(|clause| matches!(clause, AggregateClause::Sort(..)))
+        && matches!(clauses[at - 1], AggregateClause::Limit { .. })
         && !planner.stages.is_empty()
     {
         clauses.swap(at - 1, at);
@@ -70,7 +73,8 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
         planner.limit(0, usize::MAX)?;
     }
     planner.set_widths();
-    let Planner { columns: ColumnResolver { mut inputs, list: columns, .. }, stages, .. } = planner;
+    let AggregationPlanner { columns: ColumnResolver { mut inputs, list: columns, .. }, stages, .. } =
+        planner;
     inputs.fields = request.fields(definition);
     inputs.schedule(&column_usage::of_columns(&stages, |column| {
         !matches!(columns.get(column), Some(ReplyColumn::Hidden))
@@ -79,7 +83,7 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
         .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
     let is_counted =
         syntax.is_counted || matches!(stages[0].end, TerminalStep::Select(SortAndLimit { end: 0, .. }));
-    let mut whole = Aggregation {
+    let mut whole = AggregationPlan {
         request,
         inputs,
         stages,
@@ -98,26 +102,28 @@ pub(super) fn plan(definition: &Definition, mut syntax: AggregateArgs<'_>) -> Re
 }
 
 fn has_default_limit(syntax: &AggregateArgs<'_>) -> bool {
-    let mut last = syntax.clauses.iter().rev().take_while(|clause| !matches!(clause, Clause::Group(..)));
-    (syntax.fused.is_some() || last.clone().any(|clause| matches!(clause, Clause::Sort(..))))
-        && !last.any(|clause| matches!(clause, Clause::Sort(_, Some(_)) | Clause::Limit { .. }))
+    let mut last =
+        syntax.clauses.iter().rev().take_while(|clause| !matches!(clause, AggregateClause::Group(..)));
+    (syntax.fused.is_some() || last.clone().any(|clause| matches!(clause, AggregateClause::Sort(..))))
+        && !last
+            .any(|clause| matches!(clause, AggregateClause::Sort(_, Some(_)) | AggregateClause::Limit { .. }))
         && syntax.cursor.is_none()
 }
 
-impl<'a> Planner<'a> {
+impl<'a> AggregationPlanner<'a> {
     /// Adds the implicit columns (scores and distances) and the implicit sort for KNN or FT.HYBRID.
-    fn begin(&mut self, request: &'a Request, syntax: &AggregateArgs<'a>) -> Result<(), Error> {
+    fn begin(&mut self, request: &'a SearchRequest, syntax: &AggregateArgs<'a>) -> Result<(), Error> {
         for (place, to) in request.query.similarities().enumerate() {
             if let Some(name) = &to.alias {
-                self.show(name, IndexSource::Distance(place))?;
+                self.show(name, IndexColumnSource::Distance(place))?;
             }
         }
         if syntax.adds_scores {
-            self.show(b"__score", IndexSource::Score)?;
+            self.show(b"__score", IndexColumnSource::Score)?;
         }
         // Each shard finds its own K neighbors, so select the global top K before any other step.
         if let Some(knn) = &request.query.knn {
-            self.sort_by(IndexSource::Distance(0), knn.k)?;
+            self.sort_by(IndexColumnSource::Distance(0), knn.k)?;
         }
         let Some((names, ranked)) = syntax.fused.and_then(<[_]>::split_first_chunk::<3>) else {
             return Ok(());
@@ -128,25 +134,29 @@ impl<'a> Planner<'a> {
         }
         self.columns
             .special
-            .extend([&b"__score"[..], b"__combined_score"].map(|name| (name, IndexSource::Fused(2))));
-        if !syntax.clauses.iter().any(|clause| matches!(clause, Clause::Load(_) | Clause::LoadAll)) {
+            .extend([&b"__score"[..], b"__combined_score"].map(|name| (name, IndexColumnSource::Fused(2))));
+        if !syntax
+            .clauses
+            .iter()
+            .any(|clause| matches!(clause, AggregateClause::Load(_) | AggregateClause::LoadAll))
+        {
             self.columns.find(b"__key")?;
             if names[2].is_empty() {
                 self.columns.find(b"__score")?;
             }
         }
         for (place, name) in names.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
-            self.show(name, IndexSource::Fused(place))?;
+            self.show(name, IndexColumnSource::Fused(place))?;
         }
-        self.sort_by(IndexSource::Fused(3), usize::MAX)
+        self.sort_by(IndexColumnSource::Fused(3), usize::MAX)
     }
 
-    fn show(&mut self, name: &'a [u8], input: IndexSource) -> Result<(), Error> {
+    fn show(&mut self, name: &'a [u8], input: IndexColumnSource) -> Result<(), Error> {
         self.columns.special.insert(name, input);
         self.columns.find(name).map(drop)
     }
 
-    fn sort_by(&mut self, input: IndexSource, end: usize) -> Result<(), Error> {
+    fn sort_by(&mut self, input: IndexColumnSource, end: usize) -> Result<(), Error> {
         let column = self.columns.add_from_index(ReplyColumn::Hidden, input)?;
         self.end_stage(TerminalStep::Select(SortAndLimit::first(
             end,
@@ -154,26 +164,26 @@ impl<'a> Planner<'a> {
         )))
     }
 
-    fn add(&mut self, clause: &Clause<'_>) -> Result<(), Error> {
+    fn add(&mut self, clause: &AggregateClause<'_>) -> Result<(), Error> {
         match *clause {
-            Clause::LoadAll => self.columns.load_all()?,
-            Clause::Load(list) => {
-                let mut list = Cursor(list);
+            AggregateClause::LoadAll => self.columns.load_all()?,
+            AggregateClause::Load(list) => {
+                let mut list = ArgCursor(list);
                 while let Some(identifier) = list.next().map(bare) {
                     self.columns.load(identifier, alias(&mut list)?.unwrap_or(identifier))?;
                 }
             }
-            Clause::Apply { expression, name } => {
-                let step = Step::Apply(self.expression(expression)?, self.columns.assign(name)?);
+            AggregateClause::Apply { expression, name } => {
+                let step = RowStep::Apply(self.expression(expression)?, self.columns.assign(name)?);
                 self.steps.push(step);
             }
-            Clause::Filter(expression) => {
-                let step = Step::Filter(self.expression(expression)?);
+            AggregateClause::Filter(expression) => {
+                let step = RowStep::Filter(self.expression(expression)?);
                 self.steps.push(step);
             }
-            Clause::Group(keys, ref reducers) => self.group(keys, reducers)?,
-            Clause::Sort(keys, max) => self.sort(keys, max.unwrap_or(usize::MAX))?,
-            Clause::Limit { start, end } => {
+            AggregateClause::Group(keys, ref reducers) => self.group(keys, reducers)?,
+            AggregateClause::Sort(keys, max) => self.sort(keys, max.unwrap_or(usize::MAX))?,
+            AggregateClause::Limit { start, end } => {
                 check_limit((start, end - start), self.max_results)?;
                 self.limit(start, end)?;
             }
@@ -184,13 +194,14 @@ impl<'a> Planner<'a> {
     fn expression(&mut self, text: &[u8]) -> Result<Expression, Error> {
         self.count_bytes(text)?;
         Expression::parse(text, &mut |name| match name {
-            UnresolvedName::Property(name) => self.columns.find(name).map(Operand::Column),
-            UnresolvedName::MatchedTerms => {
-                self.columns.add_from_key(ReplyColumn::Hidden, KeySource::MatchedTerms).map(Operand::Column)
-            }
+            UnresolvedName::Property(name) => self.columns.find(name).map(ResolvedOperand::Column),
+            UnresolvedName::MatchedTerms => self
+                .columns
+                .add_from_key(ReplyColumn::Hidden, KeyColumnSource::MatchedTerms)
+                .map(ResolvedOperand::Column),
             UnresolvedName::Parameter(name) => {
                 let value = *self.parameters.get(name).ok_or_else(|| Error::NoParameter(name.into()))?;
-                self.count_bytes(value).map(|()| Operand::Constant(Value::Text(value.to_vec())))
+                self.count_bytes(value).map(|()| ResolvedOperand::Constant(Value::Text(value.to_vec())))
             }
         })
     }
@@ -227,11 +238,11 @@ impl<'a> Planner<'a> {
         match &mut self.stages[..] {
             // A LIMIT on unordered rows is free to choose which rows it keeps, so fold this sort into the preceding
             // LIMIT and keep the top rows.
-            [Stage { end: TerminalStep::Select(limit), .. }]
+            [PipelineStage { end: TerminalStep::Select(limit), .. }]
             | [
                 ..,
-                Stage { end: TerminalStep::Group(_), .. },
-                Stage { end: TerminalStep::Select(limit), .. },
+                PipelineStage { end: TerminalStep::Group(_), .. },
+                PipelineStage { end: TerminalStep::Select(limit), .. },
             ] if limit.keys.is_empty() && self.steps.is_empty() => {
                 (limit.keys, limit.end) = (keys, limit.end.min(limit.start.saturating_add(max)));
                 Ok(())
@@ -242,8 +253,8 @@ impl<'a> Planner<'a> {
 
     fn limit(&mut self, start: usize, end: usize) -> Result<(), Error> {
         // Push the limit down into the previous stage, unless a FILTER in between may drop rows.
-        if let Some(Stage { end: TerminalStep::Select(before), .. }) = self.stages.last_mut()
-            && !self.steps.iter().any(|step| matches!(step, Step::Filter(_)))
+        if let Some(PipelineStage { end: TerminalStep::Select(before), .. }) = self.stages.last_mut()
+            && !self.steps.iter().any(|step| matches!(step, RowStep::Filter(_)))
         {
             before.end = before.end.min(before.start.saturating_add(end));
         }
@@ -254,7 +265,7 @@ impl<'a> Planner<'a> {
         if self.stages.len() == limits::STAGES {
             return Err(Error::Limit { what: "steps with GROUPBY, SORTBY or LIMIT", limit: limits::STAGES });
         }
-        self.stages.push(Stage { width: 0, steps: std::mem::take(&mut self.steps), end });
+        self.stages.push(PipelineStage { width: 0, steps: std::mem::take(&mut self.steps), end });
         Ok(())
     }
 

@@ -1,11 +1,11 @@
 //! Parses the arguments of a REDUCE clause.
 
 use super::columns::ColumnResolver;
-use crate::aggregate::reducers::{PickOutput, Reducer};
+use crate::aggregate::reducers::{PickedRowsFormat, Reducer};
 use crate::aggregate::syntax::{ReduceClause, bare};
 use crate::aggregate::table::ReplyColumn;
 use crate::aggregate::top::{SortAndLimit, SortKey};
-use crate::arguments::{Cursor, keyword};
+use crate::arguments::{ArgCursor, keyword};
 use crate::error::Error;
 use crate::limits;
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ impl ReduceClause<'_> {
     }
 
     pub(super) fn plan(&self, columns: &mut ColumnResolver<'_>) -> Result<Reducer, Error> {
-        let mut cursor = Cursor(self.args);
+        let mut cursor = ArgCursor(self.args);
         let mut column = || columns.find(bare(cursor.value("REDUCE")?));
         let reducer = match keyword(self.function).as_str() {
             "COUNT" => Reducer::Count,
@@ -41,13 +41,17 @@ impl ReduceClause<'_> {
                     cursor.count("RANDOM_SAMPLE")?,
                     vec![SortKey { column: 1, is_descending: false }],
                 ),
-                shape: PickOutput::Sample,
+                shape: PickedRowsFormat::Sample,
             },
             "FIRST_VALUE" => {
                 let value = column()?;
                 let by =
                     if cursor.0.len() > 1 && cursor.flag("BY") { std::mem::take(&mut cursor.0) } else { &[] };
-                pick(vec![value], SortAndLimit::first(1, columns.sort_keys(by)?), PickOutput::FirstValue)
+                pick(
+                    vec![value],
+                    SortAndLimit::first(1, columns.sort_keys(by)?),
+                    PickedRowsFormat::FirstValue,
+                )
             }
             "COLLECT" => collect(&mut cursor, columns)?,
             _ => return Err(Error::UnknownReducer(self.function.into())),
@@ -57,14 +61,14 @@ impl ReduceClause<'_> {
 }
 
 /// Creates a [`Reducer::Pick`], appending the sort columns to the picked columns.
-fn pick(mut columns: Vec<usize>, mut selection: SortAndLimit, shape: PickOutput) -> Reducer {
+fn pick(mut columns: Vec<usize>, mut selection: SortAndLimit, shape: PickedRowsFormat) -> Reducer {
     for key in &mut selection.keys {
         columns.push(std::mem::replace(&mut key.column, columns.len()));
     }
     Reducer::Pick { columns, selection, shape }
 }
 
-fn collect(cursor: &mut Cursor<'_>, columns: &mut ColumnResolver<'_>) -> Result<Reducer, Error> {
+fn collect(cursor: &mut ArgCursor<'_>, columns: &mut ColumnResolver<'_>) -> Result<Reducer, Error> {
     if !cursor.flag("FIELDS") {
         return Err(Error::MissingArgument("FIELDS"));
     }
@@ -95,5 +99,5 @@ fn collect(cursor: &mut Cursor<'_>, columns: &mut ColumnResolver<'_>) -> Result<
             _ => return Err(Error::UnknownArgument(option.into())),
         }
     }
-    Ok(pick(picked, selection, PickOutput::Maps(names)))
+    Ok(pick(picked, selection, PickedRowsFormat::Maps(names)))
 }

@@ -4,7 +4,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::common::score;
 use crate::exec::permissions::database_scope;
-use acl::{AllowedDatabases, DatabaseScope, Rules, Selector, User, explain};
+use acl::{AclRules, AllowedDatabases, DatabaseContext, Selector, User, explain};
 use command_table::secrets::{self, SecretArgs};
 use command_table::{Acl, Command, table};
 use protocol::ArgVec;
@@ -124,7 +124,7 @@ fn acl_digest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Adds the root selector's fields and the `selectors` field to the reply. The caller writes the map header.
-fn reply_selectors(cx: &mut Cx<'_>, rules: &Rules, shows_databases: bool) {
+fn reply_selectors(cx: &mut Cx<'_>, rules: &AclRules, shows_databases: bool) {
     reply_selector(cx, &rules.root, shows_databases);
     cx.reply.text("selectors");
     cx.reply.array(rules.others.len());
@@ -371,7 +371,7 @@ const ACL: &[CommandSpec] = &[
     .summary("Deletes roles that are not assigned to any user.")
     .complexity("O(N) for N users.")
     .syntax("rolename...")
-    .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+    .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server(
         "deluser",
         -3,
@@ -383,7 +383,7 @@ const ACL: &[CommandSpec] = &[
     .summary("Deletes users and closes their connections.")
     .complexity("O(N) for N connections, which are searched for those users.")
     .syntax("username...")
-    .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+    .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server(
         "digest",
         2,
@@ -460,7 +460,7 @@ const ACL: &[CommandSpec] = &[
         .since("6.0.0")
         .summary("Writes the users to the ACL file.")
         .complexity("O(R) for the R rules of all users.")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server(
         "setrole",
         -3,
@@ -472,7 +472,7 @@ const ACL: &[CommandSpec] = &[
     .complexity("O(R) for R rules.")
     .secrets(SecretArgs::UserRules)
     .syntax("rolename [rule...]")
-    .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+    .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server(
         "setuser",
         -3,
@@ -484,7 +484,7 @@ const ACL: &[CommandSpec] = &[
     .summary("Creates or changes a user.")
     .complexity("O(R) for R rules.")
     .syntax("username [rule...]")
-    .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+    .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server(
         "users",
         2,
@@ -527,7 +527,7 @@ fn receives_forbidden_data(session: &Session) -> bool {
         command.is_none_or(|command| {
             session
                 .user()
-                .is_none_or(|user| user.check(command, argv.as_argv(), DatabaseScope::FIRST).is_ok())
+                .is_none_or(|user| user.check(command, argv.as_argv(), DatabaseContext::FIRST).is_ok())
         })
     };
     let is_broadcast = session.tracking().is_some_and(|tracking| tracking.is_broadcast);
@@ -559,7 +559,7 @@ fn disconnect_forbidden_subscribers(
     cx: &mut Cx<'_>,
     proof: ExclusiveProof<'_>,
     user: &Arc<User>,
-    old: &Rules,
+    old: &AclRules,
 ) {
     let new = user.rules();
     if new.selectors().any(|s| s.all_channels) {

@@ -31,12 +31,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .since("3.0.0")
         .summary("Returns all nodes as this node sees them.")
         .complexity("O(N) for N nodes.")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("info", 2, flags!(STALE), views::info)
         .since("3.0.0")
         .summary("Returns the state of the cluster, with counts of slots, nodes and messages.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("myid", 2, flags!(STALE), views::myid)
         .since("3.0.0")
         .summary("Returns the ID of this node.")
@@ -49,7 +49,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Carries the messages of an atomic slot migration between nodes.")
         .complexity("O(1)")
         .syntax("message...")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("migrateslots", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::migrateslots)
         .databases(DatabaseSpec::All)
         .since("9.0.0")
@@ -75,23 +75,23 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .since("7.2.0")
         .summary("Returns the ID of this node's shard.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("slots", 2, flags!(LOADING | STALE), views::slots)
         .since("3.0.0")
         .deprecated("7.0.0", "`CLUSTER SHARDS`")
         .summary("Returns the slot ranges and the nodes that serve them.")
         .complexity("O(N+R) for N nodes and R slot ranges.")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("shards", 2, flags!(LOADING | STALE), views::shards)
         .since("7.0.0")
         .summary("Returns the slots and the nodes of each shard.")
         .complexity("O(N+R) for N nodes and R slot ranges.")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("links", 2, flags!(STALE), views::links)
         .since("7.0.0")
         .summary("Returns the cluster bus connections of this node.")
         .complexity("O(N) for N nodes.")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("keyslot", 3, flags!(STALE), keys::keyslot)
         .since("3.0.0")
         .summary("Returns the hash slot of a key.")
@@ -107,7 +107,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Returns key names from a slot.")
         .complexity("O(N) for N returned keys. Each slot has its own table.")
         .syntax("slot:integer count:integer")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("flushslot", -3, flags!(WRITE | NO_ASYNC_LOADING | ADMIN | EXCLUSIVE), keys::flushslot)
         .databases(DatabaseSpec::All)
         .acl(acl!(KEYSPACE))
@@ -168,7 +168,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Returns the replicas of a master.")
         .complexity("O(N) for N nodes.")
         .syntax("node-id")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("forget", 3, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::forget)
         .since("3.0.0")
         .summary("Removes a node from this node's view of the cluster.")
@@ -188,7 +188,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .since("3.0.0")
         .summary("Increases this node's configuration epoch.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster(
         "set-config-epoch",
         3,
@@ -213,7 +213,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
     .summary("Returns the number of failure reports about a node.")
     .complexity("O(N) for N reports.")
     .syntax("node-id")
-    .tips(&[Tip::NondeterministicOutput]),
+    .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("help", 2, flags!(LOADING | STALE), help)
         .since("5.0.0")
         .summary("Lists the subcommands.")
@@ -224,7 +224,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Returns the replicas of a master.")
         .complexity("O(N) for N nodes.")
         .syntax("node-id")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
 ];
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[

@@ -2,7 +2,7 @@
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use stats::LogKind;
+use stats::CommandLogKind;
 
 /// The number of entries that SLOWLOG GET returns by default.
 const COUNT_DEFAULT: usize = 10;
@@ -14,18 +14,18 @@ fn parse_count(args: &mut Args<'_>) -> Result<usize, ReplyError> {
     Ok(usize::try_from(count).unwrap_or(usize::MAX))
 }
 
-fn parse_kind(args: &mut Args<'_>) -> Result<LogKind, ReplyError> {
+fn parse_kind(args: &mut Args<'_>) -> Result<CommandLogKind, ReplyError> {
     let kinds = [
-        ("SLOW", LogKind::Slow),
-        ("LARGE-REQUEST", LogKind::LargeRequest),
-        ("LARGE-REPLY", LogKind::LargeReply),
+        ("SLOW", CommandLogKind::Slow),
+        ("LARGE-REQUEST", CommandLogKind::LargeRequest),
+        ("LARGE-REPLY", CommandLogKind::LargeReply),
     ];
     let named = kinds.into_iter().find(|(name, _)| args.flag(name)).map(|(_, kind)| kind);
     named
         .ok_or(ReplyError::fixed("ERR type should be one of the following: slow, large-request, large-reply"))
 }
 
-fn reply_entries(cx: &mut Cx<'_>, kind: LogKind, count: usize) -> HandlerResult {
+fn reply_entries(cx: &mut Cx<'_>, kind: CommandLogKind, count: usize) -> HandlerResult {
     let reply = &mut cx.reply;
     cx.server.stats.commandlog.read(kind, |entries| {
         reply.array(count.min(entries.len()));
@@ -43,12 +43,12 @@ fn reply_entries(cx: &mut Cx<'_>, kind: LogKind, count: usize) -> HandlerResult 
     Ok(())
 }
 
-fn reply_len(cx: &mut Cx<'_>, kind: LogKind) -> HandlerResult {
+fn reply_len(cx: &mut Cx<'_>, kind: CommandLogKind) -> HandlerResult {
     cx.reply.integer(cx.server.stats.commandlog.read(kind, |entries| entries.len()) as i64);
     Ok(())
 }
 
-fn reset(cx: &mut Cx<'_>, kind: LogKind) -> HandlerResult {
+fn reset(cx: &mut Cx<'_>, kind: CommandLogKind) -> HandlerResult {
     cx.server.stats.commandlog.reset(kind);
     cx.reply.ok();
     Ok(())
@@ -84,18 +84,18 @@ fn commandlog_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 fn slowlog_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match args.left() {
-        0 => reply_entries(cx, LogKind::Slow, COUNT_DEFAULT),
-        1 => reply_entries(cx, LogKind::Slow, parse_count(args)?),
+        0 => reply_entries(cx, CommandLogKind::Slow, COUNT_DEFAULT),
+        1 => reply_entries(cx, CommandLogKind::Slow, parse_count(args)?),
         _ => Err(ReplyError::subcommand_syntax(cx.argv.get(0), cx.argv.get(1))),
     }
 }
 
 fn slowlog_len(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    reply_len(cx, LogKind::Slow)
+    reply_len(cx, CommandLogKind::Slow)
 }
 
 fn slowlog_reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    reset(cx, LogKind::Slow)
+    reset(cx, CommandLogKind::Slow)
 }
 
 fn slowlog_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -119,19 +119,19 @@ const COMMANDLOG: &[CommandSpec] = &[
         .summary("Returns the latest entries of a log.")
         .complexity("O(N) for N returned entries.")
         .syntax("count:integer type(SLOW|LARGE-REQUEST|LARGE-REPLY)")
-        .tips(&[Tip::ToAllNodes, Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::NondeterministicOutput]),
     row::server("len", 3, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), commandlog_len)
         .since("8.1.0")
         .summary("Returns the number of entries in a log.")
         .complexity("O(1)")
         .syntax("type(SLOW|LARGE-REQUEST|LARGE-REPLY)")
-        .tips(&[Tip::ToAllNodes, Tip::SumOfReplies, Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::SumOfReplies, CommandTip::NondeterministicOutput]),
     row::server("reset", 3, flags!(ADMIN | LOADING | STALE), commandlog_reset)
         .since("8.1.0")
         .summary("Clears a log.")
         .complexity("O(N) for N entries.")
         .syntax("type(SLOW|LARGE-REQUEST|LARGE-REPLY)")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), commandlog_help)
         .since("8.1.0")
         .summary("Lists the subcommands.")
@@ -144,17 +144,17 @@ const SLOWLOG: &[CommandSpec] = &[
         .summary("Returns the latest slow commands.")
         .complexity("O(N) for N returned entries.")
         .syntax("[count:integer]")
-        .tips(&[Tip::ToAllNodes, Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::NondeterministicOutput]),
     row::server("len", 2, flags!(ADMIN | LOADING | STALE | CHANGES_NOTHING), slowlog_len)
         .since("2.2.12")
         .summary("Returns the length of the slow log.")
         .complexity("O(1)")
-        .tips(&[Tip::ToAllNodes, Tip::SumOfReplies, Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::SumOfReplies, CommandTip::NondeterministicOutput]),
     row::server("reset", 2, flags!(ADMIN | LOADING | STALE), slowlog_reset)
         .since("2.2.12")
         .summary("Clears the slow log.")
         .complexity("O(N) for N entries.")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), slowlog_help)
         .since("6.2.0")
         .summary("Lists the subcommands.")

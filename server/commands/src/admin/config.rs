@@ -115,14 +115,14 @@ fn sensitive_values(argv: Argv<'_>) -> Vec<usize> {
 }
 
 /// A parameter's index in `PARAMS`, the name or alias that the client used, and the new value.
-type Assignment<'a> = (usize, &'a [u8], &'a [u8]);
+type ParamAssignment<'a> = (usize, &'a [u8], &'a [u8]);
 
 /// Parses the name-value pairs of CONFIG SET. Fails on the first parameter that is unknown, repeated or not settable.
-fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<Assignment<'a>>, ReplyError> {
+fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<ParamAssignment<'a>>, ReplyError> {
     if !args.left().is_multiple_of(2) {
         return Err(ReplyError::SYNTAX);
     }
-    let mut rows: Vec<Assignment<'a>> = Vec::new();
+    let mut rows: Vec<ParamAssignment<'a>> = Vec::new();
     while let (Some(name), Some(value)) = (args.next_opt(), args.next_opt()) {
         let Some(row) = std::str::from_utf8(name).ok().and_then(row_of) else {
             let text = [b"ERR Unknown option or number of arguments for CONFIG SET - '", name, b"'"].concat();
@@ -244,17 +244,17 @@ const CONFIG: &[CommandSpec] = &[
         .summary("Changes directives atomically.")
         .complexity("O(N) for N directives, plus the work that a change triggers.")
         .syntax("data{parameter value}...")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server("resetstat", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_resetstat)
         .since("2.0.0")
         .summary("Resets the statistics that INFO reports.")
         .complexity("O(1)")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server("rewrite", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE), config_rewrite)
         .since("2.8.0")
         .summary("Writes the current settings to the configuration file.")
         .complexity("O(N) for N lines and directives.")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::server("help", 2, flags!(LOADING | STALE), config_help)
         .since("5.0.0")
         .summary("Lists the subcommands.")

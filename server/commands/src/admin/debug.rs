@@ -6,23 +6,23 @@ use crate::common::digest::Digest;
 use crate::common::help::help;
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{access, with_value};
-use protocol::Resp;
+use protocol::RespVersion;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-type Handler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
+type DebugHandler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
 
 /// A subcommand: its name, the minimum and maximum number of arguments, and its handler.
 struct DebugSubcommand {
     name: &'static str,
     args: (usize, usize),
-    run: Handler,
+    run: DebugHandler,
 }
 
-const fn subcommand(name: &'static str, least: usize, most: usize, run: Handler) -> DebugSubcommand {
+const fn subcommand(name: &'static str, least: usize, most: usize, run: DebugHandler) -> DebugSubcommand {
     DebugSubcommand { name, args: (least, most), run }
 }
 
@@ -351,7 +351,7 @@ fn protocol(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             }
         }
         b"attrib" => {
-            if reply.resp == Resp::V3 {
+            if reply.resp == RespVersion::V3 {
                 reply.attribute(1);
                 reply.text("key-popularity");
                 reply.array(2);
@@ -361,7 +361,7 @@ fn protocol(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             reply.text("Some real reply following the attribute");
         }
         b"push" => {
-            if reply.resp == Resp::V2 {
+            if reply.resp == RespVersion::V2 {
                 return Err(ReplyError::fixed("ERR RESP2 is not supported by this command"));
             }
             // As in Redis, the push message comes after the reply.

@@ -4,7 +4,7 @@
 use crate::common::digest::Digest;
 use crate::common::prelude::Identity;
 use crate::common::type_commands::TypeCommands;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::types::content::ContentItem;
 use keyspace::types::number::shortest_double_text;
 use keyspace::{Entry, Keyspace, ValueRef, with_type};
@@ -104,15 +104,15 @@ mod tests {
     /// A key of every type, in database 0, and one in database 3; the digests are a stock server's.
     #[test]
     fn every_type_digests_as_in_stock() {
-        use keyspace::types::Limits;
+        use keyspace::types::EncodingLimits;
         use keyspace::types::hash::HashValue;
-        use keyspace::types::list::{End, ListValue};
+        use keyspace::types::list::{ListEnd, ListValue};
         use keyspace::types::set::SetValue;
         use keyspace::types::zset::ZSetValue;
 
-        let limits = Limits::default();
+        let limits = EncodingLimits::default();
         let mut list = ListValue::new();
-        list.push_all(End::Tail, &["a", "2", "ccc"], &limits);
+        list.push_all(ListEnd::Tail, &["a", "2", "ccc"], &limits);
         let (mut ints, mut set) = (SetValue::new(), SetValue::new());
         ints.insert_all(&["1", "2", "3"], &limits);
         set.insert_all(&["a", "b", "3"], &limits);

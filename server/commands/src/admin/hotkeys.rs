@@ -4,8 +4,8 @@ use super::cluster::arguments::slot;
 use crate::common::help::help;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use protocol::{Reply, SLOT_COUNT, Slot};
-use stats::hotkeys::{Options, Recording};
+use protocol::{ReplyWriter, SLOT_COUNT, Slot};
+use stats::hotkeys::{HotKeysOptions, HotKeysRecording};
 
 /// The number of hot keys to report if COUNT is omitted.
 const COUNT_DEFAULT: usize = 10;
@@ -62,10 +62,16 @@ fn parse_slots(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<SlotSet, ReplyError> 
     Ok(slots)
 }
 
-fn parse_options(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Options, ReplyError> {
+fn parse_options(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<HotKeysOptions, ReplyError> {
     let (by_cpu, by_net) = parse_metrics(args)?;
-    let mut options =
-        Options { by_cpu, by_net, count: COUNT_DEFAULT, duration_ms: None, sample_ratio: 1, slots: None };
+    let mut options = HotKeysOptions {
+        by_cpu,
+        by_net,
+        count: COUNT_DEFAULT,
+        duration_ms: None,
+        sample_ratio: 1,
+        slots: None,
+    };
     while args.left() >= 2 {
         if args.flag("COUNT") {
             options.count = parse_positive(args, 64, "ERR COUNT must be between 1 and 64")? as usize;
@@ -89,7 +95,7 @@ fn parse_options(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Options, ReplyError
 
 fn start(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let hotkeys = &cx.server.stats.hotkeys;
-    if hotkeys.recording(cx.real_ms()).as_ref().is_some_and(Recording::is_running) {
+    if hotkeys.recording(cx.real_ms()).as_ref().is_some_and(HotKeysRecording::is_running) {
         return Err(ReplyError::fixed("ERR hotkey tracking session already in progress"));
     }
     hotkeys.start(parse_options(cx, args)?, cx.real_ms(), cx.keys.rng().u64(..));
@@ -115,8 +121,8 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Returns the summary fields of HOTKEYS GET, which come between the slot list and the key lists.
-fn metrics(recording: &Recording, now_ms: i64) -> Vec<(&'static str, u64)> {
-    let Recording { options, all, selected, sampled, .. } = recording;
+fn metrics(recording: &HotKeysRecording, now_ms: i64) -> Vec<(&'static str, u64)> {
+    let HotKeysRecording { options, all, selected, sampled, .. } = recording;
     let has_slots = options.slots.is_some();
     let has_samples = has_slots && options.sample_ratio > 1;
     let (duration_ms, cpu) = recording.elapsed(now_ms);
@@ -136,7 +142,7 @@ fn metrics(recording: &Recording, now_ms: i64) -> Vec<(&'static str, u64)> {
     metrics.into_iter().filter(|(is_shown, ..)| *is_shown).map(|(_, name, value)| (name, value)).collect()
 }
 
-fn reply_ranges(reply: &mut Reply<'_>, slots: &SlotSet) {
+fn reply_ranges(reply: &mut ReplyWriter<'_>, slots: &SlotSet) {
     let ranges = slots.ranges();
     reply.array(ranges.len());
     for range in ranges {
@@ -146,7 +152,7 @@ fn reply_ranges(reply: &mut Reply<'_>, slots: &SlotSet) {
     }
 }
 
-fn reply_top(reply: &mut Reply<'_>, name: &str, keys: &[(&[u8], u64)], unit: u64) {
+fn reply_top(reply: &mut ReplyWriter<'_>, name: &str, keys: &[(&[u8], u64)], unit: u64) {
     reply.text(name);
     reply.array(keys.len() * 2);
     for (key, sum) in keys {
@@ -218,22 +224,22 @@ const HOTKEYS: &[CommandSpec] = &[
             "METRICS=metrics{count:integer [CPU] [NET]} [COUNT=k:integer] [DURATION=seconds:integer] \
              [SAMPLE=ratio:integer] [SLOTS=slots{count:integer slot:integer...}]",
         )
-        .tips(&[Tip::SpecialRequest]),
+        .tips(&[CommandTip::SpecialRequest]),
     row::server("stop", 2, flags!(ADMIN | NOSCRIPT), stop)
         .since("8.6.0")
         .summary("Stops tracking hot keys, and keeps the results.")
         .complexity("O(1)")
-        .tips(&[Tip::SpecialRequest]),
+        .tips(&[CommandTip::SpecialRequest]),
     row::server("get", 2, flags!(ADMIN | NOSCRIPT | CHANGES_NOTHING), get)
         .since("8.6.0")
         .summary("Returns the hot keys.")
         .complexity("O(N) for N tracked keys.")
-        .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::SpecialRequest, CommandTip::SpecialResponse]),
     row::server("reset", 2, flags!(ADMIN | NOSCRIPT), reset)
         .since("8.6.0")
         .summary("Discards the results.")
         .complexity("O(1)")
-        .tips(&[Tip::SpecialRequest]),
+        .tips(&[CommandTip::SpecialRequest]),
     row::server("help", 2, flags!(LOADING | STALE), hotkeys_help)
         .since("8.6.1")
         .summary("Lists the subcommands.")

@@ -14,7 +14,7 @@ use text::InfoWriter;
 /// Determines which INFO requests include a section. The levels are cumulative: a request that includes all sections of
 /// one level also includes those of later levels. Any section can be requested by name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum SectionLevel {
+enum SectionInclusion {
     ByName,
     /// Included by `INFO everything`.
     WithEverything,
@@ -24,9 +24,9 @@ enum SectionLevel {
 }
 
 /// An INFO section: its names, the level at which it is included without being named, and the function that writes it.
-struct Section {
+struct InfoSection {
     names: &'static [&'static str],
-    shown: SectionLevel,
+    shown: SectionInclusion,
     title: &'static str,
     write: SectionWriter,
 }
@@ -35,39 +35,39 @@ type SectionWriter = fn(&mut InfoWriter, &MetricsContext<'_>);
 
 const fn section(
     names: &'static [&'static str],
-    shown: SectionLevel,
+    shown: SectionInclusion,
     title: &'static str,
     write: SectionWriter,
-) -> Section {
-    Section { names, shown, title, write }
+) -> InfoSection {
+    InfoSection { names, shown, title, write }
 }
 
 #[rustfmt::skip]
-const SECTIONS: &[Section] = &[
-    section(&["server"], SectionLevel::ByDefault, "Server", |text, source| text.show([server::Process::read(source)])),
-    section(&["clients"], SectionLevel::ByDefault, "Clients", |text, source| text.show([clients::Clients::read(source)])),
-    section(&["memory"], SectionLevel::ByDefault, "Memory", |text, source| text.show([memory::Memory::read(source)])),
-    section(&["persistence"], SectionLevel::ByDefault, "Persistence", |text, source| text.show([persistence::Persistence::read(source)])),
-    section(&["stats"], SectionLevel::ByDefault, "Stats", |text, source| text.show([stats::Stats::read(source)])),
-    section(&["replication"], SectionLevel::ByDefault, "Replication", |text, source| text.show([replication::Replication::read(source)])),
-    section(&["cpu"], SectionLevel::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
-    section(&["hotkeys"], SectionLevel::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
-    section(&["modules", "module_list"], SectionLevel::ByDefault, "Modules", |text, _| text.modules()),
-    section(&["search"], SectionLevel::ByDefault, "Search", |text, source| text.show(search::Search::of(source))),
-    section(&["commandstats"], SectionLevel::WithAll, "Commandstats", |text, source| text.show(commands::CommandCalls::all(source))),
-    section(&["errorstats"], SectionLevel::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
-    section(&["latencystats"], SectionLevel::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
-    section(&["cluster"], SectionLevel::ByDefault, "Cluster", |text, source| text.show([cluster::Cluster::read(source)])),
-    section(&["migration"], SectionLevel::ByDefault, "Migration", |text, source| text.show(migration::Migration::of(source))),
-    section(&["bus"], SectionLevel::WithAll, "Bus", |text, source| text.show([cluster::Bus::read(source)])),
-    section(&["tls"], SectionLevel::WithAll, "TLS", |text, source| text.show([tls::Tls::read(source)])),
-    section(&["keyspace"], SectionLevel::ByDefault, "Keyspace", |text, source| text.show([keyspace::Keyspace::read(source)])),
-    section(&["sentinel"], SectionLevel::ByDefault, "Sentinel", |text, source| text.show(sentinel::Sentinel::of(source))),
-    section(&["debug"], SectionLevel::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
-    section(&["history"], SectionLevel::ByName, "History", |text, source| text.show(history::Sample::all(source))),
-    section(&["dashboard"], SectionLevel::ByName, "Dashboard", |text, source| text.show([history::Dashboard::read(source)])),
-    section(&["setup"], SectionLevel::ByName, "Setup", |text, source| text.show([setup::Setup::read(source)])),
-    section(&["users"], SectionLevel::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
+const SECTIONS: &[InfoSection] = &[
+    section(&["server"], SectionInclusion::ByDefault, "Server", |text, source| text.show([server::Process::read(source)])),
+    section(&["clients"], SectionInclusion::ByDefault, "Clients", |text, source| text.show([clients::Clients::read(source)])),
+    section(&["memory"], SectionInclusion::ByDefault, "Memory", |text, source| text.show([memory::Memory::read(source)])),
+    section(&["persistence"], SectionInclusion::ByDefault, "Persistence", |text, source| text.show([persistence::Persistence::read(source)])),
+    section(&["stats"], SectionInclusion::ByDefault, "Stats", |text, source| text.show([stats::Stats::read(source)])),
+    section(&["replication"], SectionInclusion::ByDefault, "Replication", |text, source| text.show([replication::Replication::read(source)])),
+    section(&["cpu"], SectionInclusion::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
+    section(&["hotkeys"], SectionInclusion::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
+    section(&["modules", "module_list"], SectionInclusion::ByDefault, "Modules", |text, _| text.modules()),
+    section(&["search"], SectionInclusion::ByDefault, "Search", |text, source| text.show(search::Search::of(source))),
+    section(&["commandstats"], SectionInclusion::WithAll, "Commandstats", |text, source| text.show(commands::CommandCalls::all(source))),
+    section(&["errorstats"], SectionInclusion::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
+    section(&["latencystats"], SectionInclusion::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
+    section(&["cluster"], SectionInclusion::ByDefault, "Cluster", |text, source| text.show([cluster::Cluster::read(source)])),
+    section(&["migration"], SectionInclusion::ByDefault, "Migration", |text, source| text.show(migration::Migration::of(source))),
+    section(&["bus"], SectionInclusion::WithAll, "Bus", |text, source| text.show([cluster::Bus::read(source)])),
+    section(&["tls"], SectionInclusion::WithAll, "TLS", |text, source| text.show([tls::Tls::read(source)])),
+    section(&["keyspace"], SectionInclusion::ByDefault, "Keyspace", |text, source| text.show([keyspace::Keyspace::read(source)])),
+    section(&["sentinel"], SectionInclusion::ByDefault, "Sentinel", |text, source| text.show(sentinel::Sentinel::of(source))),
+    section(&["debug"], SectionInclusion::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
+    section(&["history"], SectionInclusion::ByName, "History", |text, source| text.show(history::Sample::all(source))),
+    section(&["dashboard"], SectionInclusion::ByName, "Dashboard", |text, source| text.show([history::Dashboard::read(source)])),
+    section(&["setup"], SectionInclusion::ByName, "Setup", |text, source| text.show([setup::Setup::read(source)])),
+    section(&["users"], SectionInclusion::WithEverything, "Users", |text, source| text.show(users::User::all(source))),
 ];
 
 /// The sections available in Sentinel mode.
@@ -81,12 +81,12 @@ pub(super) fn info<'a>(
     let requested: Vec<Vec<u8>> = requested.map(<[u8]>::to_ascii_lowercase).collect();
     let is_requested = |name: &str| requested.iter().any(|word| word == name.as_bytes());
     let least = match () {
-        () if is_requested("everything") => Some(SectionLevel::WithEverything),
-        () if is_requested("all") => Some(SectionLevel::WithAll),
-        () if requested.is_empty() || is_requested("default") => Some(SectionLevel::ByDefault),
+        () if is_requested("everything") => Some(SectionInclusion::WithEverything),
+        () if is_requested("all") => Some(SectionInclusion::WithAll),
+        () if requested.is_empty() || is_requested("default") => Some(SectionInclusion::ByDefault),
         () => None,
     };
-    let is_shown = |section: &&Section| {
+    let is_shown = |section: &&InfoSection| {
         section.names.iter().any(|name| is_requested(name))
             || least.is_some_and(|least| section.shown >= least)
     };
@@ -103,7 +103,7 @@ pub(super) fn info<'a>(
         reader,
     };
     let mut text = InfoWriter::default();
-    let exists = |section: &&Section| match cx.server.sentinel {
+    let exists = |section: &&InfoSection| match cx.server.sentinel {
         Some(_) => SENTINEL_SECTIONS.contains(&section.names[0]),
         None => {
             section.names[0] != "sentinel"

@@ -7,7 +7,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use command_table::secrets::{self, SecretArgs};
 use command_table::{Acl, BeginSearch, Command, FindKeys, Flags, KeyFlags, table};
-use protocol::{ArgVec, Module, Reply, Resp, glob};
+use protocol::{ArgVec, Module, ReplyWriter, RespVersion, glob};
 use std::sync::OnceLock;
 
 /// The flags that COMMAND does not show.
@@ -24,11 +24,11 @@ fn command(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 
 /// Replies with all commands. The reply is cached, because it never changes and many cluster clients request it at
 /// startup.
-fn reply_all(reply: &mut Reply<'_>) {
+fn reply_all(reply: &mut ReplyWriter<'_>) {
     static BY_VERSION: [OnceLock<Box<[u8]>>; 2] = [const { OnceLock::new() }; 2];
-    let bytes = BY_VERSION[usize::from(reply.resp == Resp::V3)].get_or_init(|| {
+    let bytes = BY_VERSION[usize::from(reply.resp == RespVersion::V3)].get_or_init(|| {
         let mut bytes = Vec::new();
-        let mut all = Reply::new(&mut bytes, reply.resp);
+        let mut all = ReplyWriter::new(&mut bytes, reply.resp);
         all.array(table().iter().count());
         table().iter().for_each(|command| reply_info(&mut all, command));
         bytes.into()
@@ -57,7 +57,7 @@ fn command_info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Replies with the ten-element array that describes one command in COMMAND INFO.
-fn reply_info(reply: &mut Reply<'_>, command: &Command) {
+fn reply_info(reply: &mut ReplyWriter<'_>, command: &Command) {
     let (first, last, step, _) = legacy_range(command);
     reply.array(10);
     reply.text(&command.full_name);
@@ -79,13 +79,13 @@ fn reply_info(reply: &mut Reply<'_>, command: &Command) {
     }
 }
 
-fn reply_statuses(reply: &mut Reply<'_>, names: &[String]) {
+fn reply_statuses(reply: &mut ReplyWriter<'_>, names: &[String]) {
     reply.set(names.len());
     names.iter().for_each(|name| reply.simple(name));
 }
 
 /// Writes map entries for the fields that are `Some`.
-fn reply_texts(reply: &mut Reply<'_>, fields: &[(&str, Option<&str>)]) {
+fn reply_texts(reply: &mut ReplyWriter<'_>, fields: &[(&str, Option<&str>)]) {
     for (field, text) in fields {
         let Some(text) = text else { continue };
         reply.text(field);
@@ -144,7 +144,7 @@ fn legacy_range(command: &Command) -> (i64, i64, i64, bool) {
     }
 }
 
-fn reply_key_specs(reply: &mut Reply<'_>, specs: &[KeySpec]) {
+fn reply_key_specs(reply: &mut ReplyWriter<'_>, specs: &[KeySpec]) {
     reply.set(specs.len());
     for spec in specs {
         reply.map(3);
@@ -183,7 +183,7 @@ fn reply_key_specs(reply: &mut Reply<'_>, specs: &[KeySpec]) {
     }
 }
 
-fn reply_spec(reply: &mut Reply<'_>, kind: &str, numbers: &[(&str, i64)]) {
+fn reply_spec(reply: &mut ReplyWriter<'_>, kind: &str, numbers: &[(&str, i64)]) {
     reply.map(2);
     reply.text("type");
     reply.text(kind);
@@ -281,7 +281,7 @@ fn command_docs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn reply_docs(reply: &mut Reply<'_>, commands: &[&Command]) {
+fn reply_docs(reply: &mut ReplyWriter<'_>, commands: &[&Command]) {
     reply.map(commands.len());
     for command in commands {
         reply.text(&command.full_name);
@@ -295,7 +295,7 @@ fn reply_docs(reply: &mut Reply<'_>, commands: &[&Command]) {
 /// Returns the reply to COMMAND DOCS. Needs no running server.
 pub fn all_docs() -> Vec<u8> {
     let mut out = Vec::new();
-    reply_docs(&mut Reply::new(&mut out, Resp::default()), &table().iter().collect::<Vec<_>>());
+    reply_docs(&mut ReplyWriter::new(&mut out, RespVersion::default()), &table().iter().collect::<Vec<_>>());
     out
 }
 
@@ -333,14 +333,14 @@ const COMMAND: &[CommandSpec] = &[
         .summary("Returns the arity, flags and key positions of commands.")
         .complexity("O(N) for N returned commands.")
         .syntax("[command-name...]")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::server("list", -2, flags!(LOADING | STALE | SENTINEL), command_list)
         .acl(acl!(CONNECTION))
         .since("7.0.0")
         .summary("Lists command names.")
         .complexity("O(N) for N commands in the command table.")
         .syntax("[FILTERBY=filterby(MODULE=module-name|ACLCAT=category|PATTERN=pattern:pattern)]")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::server("getkeys", -3, flags!(LOADING | STALE | SENTINEL), command_getkeys)
         .acl(acl!(CONNECTION))
         .secrets(SecretArgs::At(|argv| secrets::of_inner(argv, 2)))
@@ -361,7 +361,7 @@ const COMMAND: &[CommandSpec] = &[
         .summary("Returns the documentation and the syntax of commands.")
         .complexity("O(N) for N returned commands.")
         .syntax("[command-name...]")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::server("help", 2, flags!(LOADING | STALE | SENTINEL), command_help)
         .acl(acl!(CONNECTION))
         .since("5.0.0")
@@ -376,4 +376,4 @@ pub(crate) const COMMANDS: &[CommandSpec] =
         .since("2.8.13")
         .summary("Returns the arity, flags and key positions of all commands.")
         .complexity("O(N) for N commands in the command table.")
-        .tips(&[Tip::NondeterministicOrder])];
+        .tips(&[CommandTip::NondeterministicOrder])];

@@ -3,7 +3,7 @@
 use crate::common::help::help;
 use crate::common::prelude::*;
 use command_table::{Command, table};
-use stats::latency::{Event, Sample, Series};
+use stats::latency::{LatencyEvent, LatencySample, LatencySeries};
 use std::collections::VecDeque;
 
 /// The width of LATENCY GRAPH in characters. `ROWS` is the maximum height of a bar.
@@ -17,7 +17,7 @@ fn latest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let has_totals = cx.settings.identity == Identity::Valkey;
     cx.reply.array(events.len());
     for (event, series) in events {
-        let last = series.samples.back().copied().unwrap_or(Sample { unix_seconds: 0, millis: 0 });
+        let last = series.samples.back().copied().unwrap_or(LatencySample { unix_seconds: 0, millis: 0 });
         cx.reply.array(if has_totals { 6 } else { 4 });
         cx.reply.text(event.into_str());
         cx.reply.integer(last.unix_seconds);
@@ -32,7 +32,7 @@ fn latest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 fn history(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let series = Event::named(args.bytes()?).and_then(|event| cx.server.stats.latency.of(event));
+    let series = LatencyEvent::named(args.bytes()?).and_then(|event| cx.server.stats.latency.of(event));
     let samples = series.map_or(VecDeque::new(), |series| series.samples);
     cx.reply.array(samples.len());
     for sample in samples {
@@ -48,7 +48,7 @@ fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let count = if args.is_empty() {
         latency.reset(None)
     } else {
-        args.rest().filter_map(Event::named).map(|event| latency.reset(Some(event))).sum()
+        args.rest().filter_map(LatencyEvent::named).map(|event| latency.reset(Some(event))).sum()
     };
     cx.reply.integer(count as i64);
     Ok(())
@@ -56,7 +56,7 @@ fn reset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn graph(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = args.bytes()?;
-    let found = Event::named(name).and_then(|event| Some((event, cx.server.stats.latency.of(event)?)));
+    let found = LatencyEvent::named(name).and_then(|event| Some((event, cx.server.stats.latency.of(event)?)));
     let Some((event, series)) = found else {
         return Err(ReplyError::new([b"ERR No samples available for event '", name, b"'"].concat()));
     };
@@ -65,7 +65,7 @@ fn graph(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn draw(event: Event, series: &Series, now_seconds: i64) -> String {
+fn draw(event: LatencyEvent, series: &LatencySeries, now_seconds: i64) -> String {
     let millis = || series.samples.iter().map(|sample| sample.millis);
     let (low, high) = (millis().min().unwrap_or(0), millis().max().unwrap_or(0));
     let mut text = format!(
@@ -74,7 +74,7 @@ fn draw(event: Event, series: &Series, now_seconds: i64) -> String {
         series.max_millis,
         "-".repeat(COLUMNS)
     );
-    let samples: Vec<Sample> = series.samples.iter().copied().collect();
+    let samples: Vec<LatencySample> = series.samples.iter().copied().collect();
     let parts: Vec<String> =
         samples.chunks(COLUMNS).map(|part| draw_part(part, low, high, now_seconds)).collect();
     text.push_str(&parts.join("\n"));
@@ -82,13 +82,14 @@ fn draw(event: Event, series: &Series, now_seconds: i64) -> String {
 }
 
 /// Draws up to `COLUMNS` bars side by side. Each sample's age is written vertically below its bar.
-fn draw_part(samples: &[Sample], low: u64, high: u64, now_seconds: i64) -> String {
+fn draw_part(samples: &[LatencySample], low: u64, high: u64, now_seconds: i64) -> String {
     let steps = HEIGHTS.len() * ROWS;
     let range = (high - low).max(1);
-    let step = |sample: &Sample| ((sample.millis - low) as usize * steps / range as usize).min(steps - 1);
+    let step =
+        |sample: &LatencySample| ((sample.millis - low) as usize * steps / range as usize).min(steps - 1);
     let mut lines: Vec<String> = Vec::new();
     for row in (0..ROWS).rev() {
-        let column = |sample: &Sample| match step(sample).checked_sub(row * HEIGHTS.len()) {
+        let column = |sample: &LatencySample| match step(sample).checked_sub(row * HEIGHTS.len()) {
             None => ' ',
             Some(over) => HEIGHTS.get(over).map_or('|', |&height| char::from(height)),
         };
@@ -191,36 +192,36 @@ const LATENCY: &[CommandSpec] = &[
         .since("2.8.13")
         .summary("Returns the latest sample of each event.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllNodes, CommandTip::SpecialResponse]),
     row::server("reset", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE), reset)
         .since("2.8.13")
         .summary("Deletes the samples of some or all events.")
         .complexity("O(1)")
         .syntax("[event...]")
-        .tips(&[Tip::ToAllNodes, Tip::SumOfReplies]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::SumOfReplies]),
     row::server("history", 3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), history)
         .since("2.8.13")
         .summary("Returns the samples of an event.")
         .complexity("O(1)")
         .syntax("event")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllNodes, CommandTip::SpecialResponse]),
     row::server("graph", 3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), graph)
         .since("2.8.13")
         .summary("Returns a text graph of the samples of an event.")
         .complexity("O(1)")
         .syntax("event")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllNodes, CommandTip::SpecialResponse]),
     row::server("histogram", -2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), histogram)
         .since("7.0.0")
         .summary("Returns latency histograms of commands.")
         .complexity("O(N) for N commands.")
         .syntax("[command...]")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllNodes, CommandTip::SpecialResponse]),
     row::server("doctor", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), doctor)
         .since("2.8.13")
         .summary("Returns a readable summary of the latency samples.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllNodes, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllNodes, CommandTip::SpecialResponse]),
     row::server("help", 2, flags!(LOADING | STALE), latency_help)
         .since("2.8.13")
         .summary("Lists the subcommands.")
@@ -237,9 +238,9 @@ mod tests {
     #[test]
     fn a_graph_has_a_column_for_each_sample() {
         let samples = [(100, 10), (130, 40), (159, 25)];
-        let samples = samples.map(|(unix_seconds, millis)| Sample { unix_seconds, millis });
-        let series = Series { samples: samples.into(), max_millis: 50, ..Series::default() };
-        let text = draw(Event::Command, &series, 160);
+        let samples = samples.map(|(unix_seconds, millis)| LatencySample { unix_seconds, millis });
+        let series = LatencySeries { samples: samples.into(), max_millis: 50, ..LatencySeries::default() };
+        let text = draw(LatencyEvent::Command, &series, 160);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "command - high 40 ms, low 10 ms (all time high 50 ms)");
         assert_eq!(lines[2..], [" # ", " |_", " ||", "_||", "   ", "131", "m0s", " s "]);

@@ -2,9 +2,9 @@
 
 use crate::common::help::help;
 use crate::common::prelude::*;
-use crate::metrics::memory::{Usage, functions_bytes};
+use crate::metrics::memory::{MemoryBreakdown, functions_bytes};
 use keyspace::types::number::double_text;
-use protocol::Reply;
+use protocol::ReplyWriter;
 use std::sync::atomic::Ordering::Relaxed;
 
 fn memory_usage(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -21,12 +21,12 @@ fn memory_usage(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn integer(reply: &mut Reply<'_>, name: &str, n: i64) {
+fn integer(reply: &mut ReplyWriter<'_>, name: &str, n: i64) {
     reply.text(name);
     reply.integer(n);
 }
 
-fn number(reply: &mut Reply<'_>, name: &str, n: f64) {
+fn number(reply: &mut ReplyWriter<'_>, name: &str, n: f64) {
     reply.text(name);
     reply.double_text(&double_text(n));
 }
@@ -44,7 +44,7 @@ const STATS_OF_VALKEY: &[&str] = &[
 ];
 
 fn memory_stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    let usage = Usage::now(cx.server);
+    let usage = MemoryBreakdown::now(cx.server);
     let dbs: Vec<_> = cx.server.data.keyspace().dbs().iter().filter(|db| !db.is_empty()).collect();
     let keys = cx.server.data.keyspace().len() as u64;
     let replicas = usage.replicas;
@@ -101,7 +101,7 @@ fn memory_doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     const LARGE_CLIENT_BYTES: u64 = 200 << 10;
     const LARGE_REPLICA_BYTES: u64 = 10 << 20;
     const MANY_SCRIPTS: usize = 1000;
-    let usage = Usage::now(cx.server);
+    let usage = MemoryBreakdown::now(cx.server);
     let connected = cx.server.stats.connected.load(Relaxed).max(1) as u64;
     let replicas = cx.server.replication.replicas().len().max(1) as u64;
     let findings = [
@@ -183,22 +183,22 @@ const MEMORY: &[CommandSpec] = &[
         .since("4.0.0")
         .summary("Returns a readable report of memory problems.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllShards, CommandTip::SpecialResponse]),
     row::server("stats", 2, flags!(), memory_stats)
         .since("4.0.0")
         .summary("Returns a breakdown of memory usage.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllShards, CommandTip::SpecialResponse]),
     row::server("purge", 2, flags!(), memory_purge)
         .since("4.0.0")
         .summary("Returns free memory to the operating system.")
         .complexity("Grows with the free memory that the allocator holds.")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::server("malloc-stats", 2, flags!(), memory_malloc_stats)
         .since("4.0.0")
         .summary("Returns allocator statistics.")
         .complexity("Set by the allocator. No keys are visited.")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllShards, CommandTip::SpecialResponse]),
     row::server("help", 2, flags!(LOADING | STALE), memory_help)
         .since("4.0.0")
         .summary("Lists the subcommands.")

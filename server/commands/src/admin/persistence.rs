@@ -65,9 +65,13 @@ fn cancel_bgsave(cx: &mut Cx<'_>) -> HandlerResult {
 
 fn bgrewriteaof(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     match cx.server.disk.aof().ask_for_rewrite(cx.in_transaction) {
-        disk::RewriteStatus::Started => cx.reply.simple("Background append only file rewriting started"),
-        disk::RewriteStatus::Scheduled => cx.reply.simple("Background append only file rewriting scheduled"),
-        disk::RewriteStatus::UnderWay => {
+        disk::RewriteRequestOutcome::Started => {
+            cx.reply.simple("Background append only file rewriting started")
+        }
+        disk::RewriteRequestOutcome::Scheduled => {
+            cx.reply.simple("Background append only file rewriting scheduled")
+        }
+        disk::RewriteRequestOutcome::UnderWay => {
             return Err(ReplyError::fixed("ERR Background append only file rewriting already in progress"));
         }
     }

@@ -5,8 +5,8 @@ use crate::common::prelude::*;
 use os::log;
 use persistence::{Dialect, ServerFamily};
 use protocol::number::{parse_i64, parse_u64};
-use replication::{FailoverPlan, Master, Replication};
-use session::{AofRequirement, ClientView, ConnRequest, ReplicaHandshake, WaitCondition};
+use replication::{FailoverOptions, MasterEndpoint, Replication};
+use session::{AofRequirement, ClientView, DeferredConnAction, ReplicaHandshake, WaitCondition};
 use std::sync::atomic::Ordering;
 use threads::LoadingMode;
 
@@ -56,7 +56,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     log::notice(&format!("REPLICAOF {host}:{port} enabled (user request from '{}')", client_line(cx)));
     if let Some(exclusive) = &mut cx.exclusive {
-        server.replication.follow(&mut **exclusive, Master::at(&host, port), is_sentinel);
+        server.replication.follow(&mut **exclusive, MasterEndpoint::at(&host, port), is_sentinel);
     }
     // If this command is part of a transaction, the remaining writes are still propagated under the old replication ID,
     // because replication from the new master does not start until the transaction ends.
@@ -111,7 +111,7 @@ fn psync(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
              offset {offset}.",
             server.data.log().end() as i64 + 1 - offset
         ));
-        cx.session.ask(ConnRequest::Feed(cursor));
+        cx.session.ask(DeferredConnAction::Feed(cursor));
         return Ok(());
     }
     check_role_is_known(cx, &label)?;
@@ -176,7 +176,7 @@ fn check_readable(cx: &Cx<'_>) -> HandlerResult {
 fn full_sync(cx: &mut Cx<'_>, expects_fullresync: bool) {
     cx.server.stats.sync_full.fetch_add(1, Ordering::Relaxed);
     let needs_length = !cx.session.replica().is_some_and(|handshake| handshake.eof);
-    cx.session.ask(ConnRequest::FullSync { needs_length, expects_fullresync });
+    cx.session.ask(DeferredConnAction::FullSync { needs_length, expects_fullresync });
 }
 
 /// PSYNC with FAILOVER: promotes this replica at its master's request.
@@ -227,8 +227,8 @@ fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn failover_plan(args: &mut Args<'_>, now_ms: i64) -> Result<FailoverPlan, ReplyError> {
-    let mut plan = FailoverPlan::default();
+fn failover_plan(args: &mut Args<'_>, now_ms: i64) -> Result<FailoverOptions, ReplyError> {
+    let mut plan = FailoverOptions::default();
     while !args.is_empty() {
         if args.left() > 1 && plan.deadline_ms.is_none() && args.flag("TIMEOUT") {
             let too_small = || ReplyError::fixed("ERR FAILOVER timeout must be greater than 0");
@@ -247,7 +247,7 @@ fn failover_plan(args: &mut Args<'_>, now_ms: i64) -> Result<FailoverPlan, Reply
     Ok(plan)
 }
 
-fn check_failover(replication: &Replication, plan: &FailoverPlan) -> HandlerResult {
+fn check_failover(replication: &Replication, plan: &FailoverOptions) -> HandlerResult {
     let refused = |text: &'static str| Err(ReplyError::fixed(text));
     if replication.failover().is_under_way() {
         return refused("ERR FAILOVER already in progress.");
@@ -312,13 +312,13 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             if cx.session.is(SessionFlags::REPLICA)
                 && let Some(offset) = parse_u64(value)
             {
-                cx.session.ask(ConnRequest::Ack { offset, on_disk, safe: safe.unwrap_or(offset) });
+                cx.session.ask(DeferredConnAction::Ack { offset, on_disk, safe: safe.unwrap_or(offset) });
             }
             return Ok(());
         }
         if is("getack") {
             if cx.session.is(SessionFlags::MASTER) {
-                cx.session.ask(ConnRequest::AckMaster);
+                cx.session.ask(DeferredConnAction::AckMaster);
             }
             return Ok(());
         }
@@ -603,14 +603,14 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Blocks until replicas have acknowledged this connection's writes.")
         .complexity("O(1)")
         .syntax("numreplicas:integer timeout:integer")
-        .tips(&[Tip::ToAllShards, Tip::MinOfReplies]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::MinOfReplies]),
     row::generic("waitaof", 4, flags!(BLOCKING), waitaof)
         .acl(acl!(CONNECTION))
         .since("7.2.0")
         .summary("Blocks until this connection's writes are synced to the AOF.")
         .complexity("O(1)")
         .syntax("numlocal:integer numreplicas:integer timeout:integer")
-        .tips(&[Tip::ToAllShards, Tip::MinOfReplies]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::MinOfReplies]),
     row::server("slaveof", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE), replicaof)
         .since("1.0.0")
         .deprecated("5.0.0", "`REPLICAOF`")

@@ -1,4 +1,4 @@
-//! RESTORE-STATE, which `balas restore` uses to tell a master that a [restore](store::Restore) is in progress.
+//! RESTORE-STATE, which `balas restore` uses to tell a master that a [restore](store::RestoreTracker) is in progress.
 //!
 //! The tool first *claims* the server, which locks out other restores. It then sets a *note*: a string whose presence
 //! marks the dataset as incomplete until the restore ends.
@@ -11,7 +11,7 @@ use os::log;
 use persistence::aof::wrapped;
 use protocol::ArgVec;
 use session::ClientMode;
-use store::{Restore, UnsavedRestore};
+use store::{RestoreTracker, UnsavedRestore};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 const NOT_CLAIMED: ReplyError =
@@ -44,7 +44,7 @@ fn get(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         None => cx.reply.null(),
     }
     cx.reply.text("claimable-bytes");
-    cx.reply.integer(Restore::claimable_bytes(cx.settings) as i64);
+    cx.reply.integer(RestoreTracker::claimable_bytes(cx.settings) as i64);
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use config::{bytes_of, text_of};
 use node::{ConfigSaveError, Sentinel};
 use os::log;
 use protocol::number::parse_i64;
-use protocol::{Reply, glob};
+use protocol::{ReplyWriter, glob};
 use sentinel::{
     Address, CommandError, GlobalOptions, InstanceFields, MasterConf, PendingScript, SimulatedFailures,
     UnresolvedMasterError,
@@ -33,7 +33,7 @@ fn reply_saved(cx: &mut Cx<'_>, saved: Result<(), ConfigSaveError>) -> HandlerRe
     Ok(())
 }
 
-fn reply_fields(reply: &mut Reply<'_>, fields: &InstanceFields) {
+fn reply_fields(reply: &mut ReplyWriter<'_>, fields: &InstanceFields) {
     reply.map(fields.len());
     for (name, value) in fields {
         reply.text(name);

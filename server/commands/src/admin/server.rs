@@ -135,7 +135,7 @@ const MODULE: &[CommandSpec] = &[
         .since("4.0.0")
         .summary("Lists the built-in modules.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::server("load", -3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT), module_refused)
         .since("4.0.0")
         .summary("Fails, because Balas does not load modules.")
@@ -180,18 +180,18 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns server status and statistics, grouped into sections.")
         .complexity("O(1)")
         .syntax("[section...]")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllShards, CommandTip::SpecialResponse]),
     row::server("time", 1, flags!(LOADING | STALE | FAST), time)
         .since("2.6.0")
         .summary("Returns the server's Unix time.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::server("lastsave", 1, flags!(LOADING | STALE | FAST | CHANGES_NOTHING), lastsave)
         .acl(acl!(ADMIN | DANGEROUS))
         .since("1.0.0")
         .summary("Returns the Unix time of the last successful save.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::server(
         "shutdown",
         -1,

@@ -3,7 +3,7 @@
 
 use super::cluster::arguments::slot;
 use crate::common::prelude::*;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use protocol::Slot;
 use protocol::number::parse_u64;
 use std::collections::BTreeSet;
@@ -49,7 +49,7 @@ fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
         for first in keyspace.used_slots(&[db.index()]) {
             let is_trimmed = |key: &&[u8]| slots.contains(&Slot::of(key));
             let keys: Vec<Box<[u8]>> =
-                db.lock(first).iter().map(Item::key).filter(is_trimmed).map(Box::from).collect();
+                db.lock(first).iter().map(TableItem::key).filter(is_trimmed).map(Box::from).collect();
             keys.iter().for_each(|key| drop(cx.keys.remove(key)));
             cx.keys.unlock();
         }

@@ -5,7 +5,7 @@ use crate::common::help::help;
 use crate::common::prelude::*;
 use os::clock;
 use protocol::number::parse_i64;
-use session::{ClientMode, Conn, HoldOwner, Mail, PauseScope, ReplyMode, WaitCondition};
+use session::{ClientMode, Conn, IoThreadMessage, PauseOwner, PauseScope, ReplyMode, WaitCondition};
 use store::error_reply;
 
 fn client_id(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -154,7 +154,11 @@ fn client_unblock(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: impl Fn(Mail)) -> bool {
+fn stop_waiting_for_replicas(
+    conn: &mut Conn,
+    error: Option<&ReplyError>,
+    post: impl Fn(IoThreadMessage),
+) -> bool {
     let client = conn.session().id();
     let Some(WaitCondition::Replicas { deadline_ms, .. }) = conn.wait() else { return false };
     if deadline_ms == Some(0) {
@@ -164,11 +168,11 @@ fn stop_waiting_for_replicas(conn: &mut Conn, error: Option<&ReplyError>, post: 
     match error {
         None => {
             conn.expire_wait();
-            post(Mail::Wake);
+            post(IoThreadMessage::Wake);
         }
         Some(error) => {
             conn.answer_wait();
-            post(Mail::unblock(client, error_reply(error)));
+            post(IoThreadMessage::unblock(client, error_reply(error)));
         }
     }
     true
@@ -191,13 +195,17 @@ fn client_pause(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.now_ms.checked_add(timeout_ms).is_none() {
         return Err(ReplyError::TIMEOUT_OUT_OF_RANGE);
     }
-    cx.server.data.holds().hold(HoldOwner::ClientPause, scope, clock::steady_ms().saturating_add(timeout_ms));
+    cx.server.data.holds().hold(
+        PauseOwner::ClientPause,
+        scope,
+        clock::steady_ms().saturating_add(timeout_ms),
+    );
     cx.reply.ok();
     Ok(())
 }
 
 fn client_unpause(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.server.data.holds().release(HoldOwner::ClientPause);
+    cx.server.data.holds().release(PauseOwner::ClientPause);
     cx.reply.ok();
     Ok(())
 }
@@ -265,13 +273,13 @@ const CLIENT: &[CommandSpec] = &[
         .summary("Sets the name of this connection.")
         .complexity("O(1)")
         .syntax("connection-name")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::connection("setinfo", 4, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_setinfo)
         .since("7.2.0")
         .summary("Sets the name or version of this connection's client library.")
         .complexity("O(1)")
         .syntax("attr(LIB-NAME=libname|LIB-VER=libver)")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::connection("reply", 3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_reply)
         .since("3.2.0")
         .summary("Turns replies to this connection on or off, or skips one.")

@@ -2,12 +2,12 @@
 
 use super::client::{check_name, set_name};
 use crate::common::prelude::*;
-use crate::exec::permissions::{WrongPassword, check_password};
-use acl::{Context, PasswordHash};
+use crate::exec::permissions::{WrongPasswordError, check_password};
+use acl::{AclLogContext, PasswordHash};
 use command_table::secrets::{self, SecretArgs};
 use config::Identity;
-use protocol::{Argv, Resp};
-use session::{ClientMode, ConnRequest};
+use protocol::{Argv, RespVersion};
+use session::{ClientMode, DeferredConnAction};
 
 fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // Reply BUSY if a slow script is running on any thread, because monitoring tools and Sentinels use PING to detect
@@ -15,7 +15,7 @@ fn ping(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.server.data.busy().is_any() && cx.may_wait() {
         return Err(cx.server.data.busy().refusal());
     }
-    if cx.session.is(SessionFlags::SUBSCRIBED) && cx.reply.resp == Resp::V2 {
+    if cx.session.is(SessionFlags::SUBSCRIBED) && cx.reply.resp == RespVersion::V2 {
         // Reply with an array, because a subscribed RESP2 client expects every reply to look like a Pub/Sub message.
         let message = args.next_opt().unwrap_or_default();
         args.finish().map_err(|_| ReplyError::arity(cx.name()))?;
@@ -71,13 +71,13 @@ fn auth(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Logs the client in, for AUTH and HELLO.
 fn authenticate(cx: &mut Cx<'_>, argv: Argv<'_>, name: &[u8], password: &[u8]) -> HandlerResult {
-    let context = if cx.in_transaction { Context::Multi } else { Context::Toplevel };
+    let context = if cx.in_transaction { AclLogContext::Multi } else { AclLogContext::Toplevel };
     let password = &PasswordHash::of(password);
     let user = match check_password(cx.server, cx.session, argv, (name, password), context) {
         Ok(user) => user,
-        Err(WrongPassword { delay_ms }) => {
+        Err(WrongPasswordError { delay_ms }) => {
             if delay_ms > 0 {
-                cx.session.ask(ConnRequest::LoginFailed { delay_ms });
+                cx.session.ask(DeferredConnAction::LoginFailed { delay_ms });
             }
             return Err(ReplyError::WRONG_PASS);
         }
@@ -95,8 +95,8 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut resp = cx.session.resp();
     if let Some(version) = args.peek() {
         resp = match args.i64() {
-            Ok(2) => Resp::V2,
-            Ok(3) => Resp::V3,
+            Ok(2) => RespVersion::V2,
+            Ok(3) => RespVersion::V3,
             Ok(_) => return Err(ReplyError::NO_PROTO),
             Err(_) if version.is_empty() => return Err(ReplyError::NO_PROTO),
             Err(_) => {
@@ -175,7 +175,7 @@ fn reset(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.monitors.remove(cx.session);
     cx.server.data.restore().release(cx.session.id());
     cx.session.reset(&cx.server.acl);
-    cx.reply.resp = Resp::V2;
+    cx.reply.resp = RespVersion::V2;
     cx.select(0);
     cx.reply.simple("RESET");
     Ok(())
@@ -227,7 +227,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .summary("Returns PONG, or its argument.")
     .complexity("O(1)")
     .syntax("[message]")
-    .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+    .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::connection("echo", 2, flags!(LOADING | STALE | FAST), echo)
         .since("1.0.0")
         .summary("Returns its argument.")

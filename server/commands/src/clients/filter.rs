@@ -11,7 +11,7 @@ use std::sync::Arc;
 const FLAGS: &[u8] = b"AbBcdeEiIMNOPrRStTuUx";
 
 /// One filter condition. All except MAXAGE and IDLE can be negated with a `NOT-` prefix.
-enum Condition<'a> {
+enum ClientCondition<'a> {
     Ids(Vec<u64>),
     Type(ClientType),
     Addr(&'a [u8]),
@@ -29,28 +29,28 @@ enum Condition<'a> {
     MinIdleSeconds(i64),
 }
 
-impl<'a> Condition<'a> {
+impl<'a> ClientCondition<'a> {
     /// Reads the value of the filter `name`, which is in upper case.
-    fn parse(cx: &Cx<'_>, name: &str, args: &mut Args<'a>) -> Result<Condition<'a>, ReplyError> {
+    fn parse(cx: &Cx<'_>, name: &str, args: &mut Args<'a>) -> Result<ClientCondition<'a>, ReplyError> {
         Ok(match name.strip_prefix("NOT-").unwrap_or(name) {
-            "ID" => Condition::Ids(parse_ids(args, cx.settings.identity)?),
-            "TYPE" => Condition::Type(client_type(args.bytes()?)?),
-            "ADDR" => Condition::Addr(args.bytes()?),
-            "LADDR" => Condition::LocalAddr(args.bytes()?),
-            "IP" => Condition::Ip(args.bytes()?),
+            "ID" => ClientCondition::Ids(parse_ids(args, cx.settings.identity)?),
+            "TYPE" => ClientCondition::Type(client_type(args.bytes()?)?),
+            "ADDR" => ClientCondition::Addr(args.bytes()?),
+            "LADDR" => ClientCondition::LocalAddr(args.bytes()?),
+            "IP" => ClientCondition::Ip(args.bytes()?),
             "USER" => {
                 let user = args.bytes()?;
                 let unknown = || ReplyError::new([b"ERR No such user '", user, b"'"].concat());
-                Condition::User(cx.server.acl.user(user).ok_or_else(unknown)?)
+                ClientCondition::User(cx.server.acl.user(user).ok_or_else(unknown)?)
             }
-            "NAME" => Condition::Name(args.bytes()?),
-            "LIB-NAME" => Condition::LibName(args.bytes()?),
-            "LIB-VER" => Condition::LibVersion(args.bytes()?),
-            "DB" => Condition::Db(parse_db(args, name, cx.settings.databases)?),
-            "FLAGS" => Condition::Flags(parse_letters(args, name, "flags", FLAGS)?),
-            "CAPA" => Condition::Capabilities(parse_letters(args, name, "capa", b"r")?),
-            "MAXAGE" if name == "MAXAGE" => Condition::MinAgeSeconds(parse_seconds(args, "maxage")?),
-            "IDLE" if name == "IDLE" => Condition::MinIdleSeconds(parse_seconds(args, "idle")?),
+            "NAME" => ClientCondition::Name(args.bytes()?),
+            "LIB-NAME" => ClientCondition::LibName(args.bytes()?),
+            "LIB-VER" => ClientCondition::LibVersion(args.bytes()?),
+            "DB" => ClientCondition::Db(parse_db(args, name, cx.settings.databases)?),
+            "FLAGS" => ClientCondition::Flags(parse_letters(args, name, "flags", FLAGS)?),
+            "CAPA" => ClientCondition::Capabilities(parse_letters(args, name, "capa", b"r")?),
+            "MAXAGE" if name == "MAXAGE" => ClientCondition::MinAgeSeconds(parse_seconds(args, "maxage")?),
+            "IDLE" if name == "IDLE" => ClientCondition::MinIdleSeconds(parse_seconds(args, "idle")?),
             _ => return Err(ReplyError::SYNTAX),
         })
     }
@@ -60,20 +60,20 @@ impl<'a> Condition<'a> {
         let is_set_to = |own: &str, wanted: &[u8]| !own.is_empty() && own.as_bytes() == wanted;
         let has_all = |own: &str, wanted: &[u8]| wanted.iter().all(|letter| own.as_bytes().contains(letter));
         match self {
-            Condition::Ids(ids) => ids.binary_search(&session.id()).is_ok(),
-            Condition::Type(wanted) => view.client_type() == *wanted,
-            Condition::Addr(addr) => session.peer().as_bytes() == *addr,
-            Condition::LocalAddr(addr) => session.local().as_bytes() == *addr,
-            Condition::Ip(ip) => ip_of(session).as_bytes() == *ip,
-            Condition::User(user) => session.is_user(user),
-            Condition::Name(name) => is_set_to(session.name(), name),
-            Condition::LibName(name) => is_set_to(session.lib_name(), name),
-            Condition::LibVersion(version) => is_set_to(session.lib_version(), version),
-            Condition::Db(db) => session.db() == *db,
-            Condition::Flags(letters) => has_all(&view.flags(), letters),
-            Condition::Capabilities(letters) => has_all(view.capabilities(), letters),
-            Condition::MinAgeSeconds(seconds) => view.age_seconds(now_ms) >= *seconds,
-            Condition::MinIdleSeconds(seconds) => view.idle_seconds(now_ms) >= *seconds,
+            ClientCondition::Ids(ids) => ids.binary_search(&session.id()).is_ok(),
+            ClientCondition::Type(wanted) => view.client_type() == *wanted,
+            ClientCondition::Addr(addr) => session.peer().as_bytes() == *addr,
+            ClientCondition::LocalAddr(addr) => session.local().as_bytes() == *addr,
+            ClientCondition::Ip(ip) => ip_of(session).as_bytes() == *ip,
+            ClientCondition::User(user) => session.is_user(user),
+            ClientCondition::Name(name) => is_set_to(session.name(), name),
+            ClientCondition::LibName(name) => is_set_to(session.lib_name(), name),
+            ClientCondition::LibVersion(version) => is_set_to(session.lib_version(), version),
+            ClientCondition::Db(db) => session.db() == *db,
+            ClientCondition::Flags(letters) => has_all(&view.flags(), letters),
+            ClientCondition::Capabilities(letters) => has_all(view.capabilities(), letters),
+            ClientCondition::MinAgeSeconds(seconds) => view.age_seconds(now_ms) >= *seconds,
+            ClientCondition::MinIdleSeconds(seconds) => view.idle_seconds(now_ms) >= *seconds,
         }
     }
 }
@@ -136,22 +136,22 @@ fn parse_letters<'a>(
 }
 
 /// A filter that matches the clients that meet all of its conditions.
-pub(super) struct Filter<'a> {
+pub(super) struct ClientFilter<'a> {
     /// The conditions, each with its option name, including any `NOT-` prefix.
-    conditions: Vec<(String, Condition<'a>)>,
+    conditions: Vec<(String, ClientCondition<'a>)>,
     /// The calling client's ID, if SKIPME excludes it.
     skipped: Option<u64>,
     now_ms: i64,
 }
 
-impl<'a> Filter<'a> {
+impl<'a> ClientFilter<'a> {
     /// Parses all remaining arguments as filter options. `skips_self` is the default for SKIPME.
     pub(super) fn parse(
         cx: &Cx<'_>,
         args: &mut Args<'a>,
         mut skips_self: bool,
-    ) -> Result<Filter<'a>, ReplyError> {
-        let mut conditions: Vec<(String, Condition<'a>)> = Vec::new();
+    ) -> Result<ClientFilter<'a>, ReplyError> {
+        let mut conditions: Vec<(String, ClientCondition<'a>)> = Vec::new();
         while args.left() >= 2 {
             if args.flag("SKIPME") {
                 skips_self = args.flag("YES");
@@ -161,12 +161,12 @@ impl<'a> Filter<'a> {
                 continue;
             }
             let name = String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase();
-            let mut condition = Condition::parse(cx, &name, args)?;
+            let mut condition = ClientCondition::parse(cx, &name, args)?;
             // A repeated filter replaces the earlier one. When identifying as Valkey, repeated ID lists are merged
             // instead.
             let earlier =
                 conditions.iter().position(|(other, _)| *other == name).map(|at| conditions.remove(at).1);
-            if let (Some(Condition::Ids(earlier)), Condition::Ids(ids), Identity::Valkey) =
+            if let (Some(ClientCondition::Ids(earlier)), ClientCondition::Ids(ids), Identity::Valkey) =
                 (earlier, &mut condition, cx.settings.identity)
             {
                 ids.extend(earlier);
@@ -175,20 +175,20 @@ impl<'a> Filter<'a> {
             conditions.push((name, condition));
         }
         args.finish()?;
-        Ok(Filter { conditions, skipped: skips_self.then_some(cx.session.id()), now_ms: cx.real_ms() })
+        Ok(ClientFilter { conditions, skipped: skips_self.then_some(cx.session.id()), now_ms: cx.real_ms() })
     }
 
     /// Returns a filter that matches clients connected from `addr`.
-    pub(super) fn of_address(cx: &Cx<'_>, addr: &'a [u8]) -> Filter<'a> {
-        Filter {
-            conditions: vec![("ADDR".to_owned(), Condition::Addr(addr))],
+    pub(super) fn of_address(cx: &Cx<'_>, addr: &'a [u8]) -> ClientFilter<'a> {
+        ClientFilter {
+            conditions: vec![("ADDR".to_owned(), ClientCondition::Addr(addr))],
             skipped: None,
             now_ms: cx.real_ms(),
         }
     }
 
     pub(super) fn matches(&self, view: &ClientView<'_>) -> bool {
-        let is_met = |(name, condition): &(String, Condition<'_>)| {
+        let is_met = |(name, condition): &(String, ClientCondition<'_>)| {
             condition.holds(view, self.now_ms) != name.starts_with("NOT-")
         };
         self.skipped != Some(view.session.id()) && self.conditions.iter().all(is_met)

@@ -1,6 +1,6 @@
 //! CLIENT INFO, LIST and KILL.
 
-use super::filter::Filter;
+use super::filter::ClientFilter;
 use crate::common::prelude::*;
 use config::Identity;
 use protocol::number::parse_i64;
@@ -51,7 +51,7 @@ impl ClientListLines {
 
 fn list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let is_by_id = args.left() > 1 && args.peek().is_some_and(|word| word.eq_ignore_ascii_case(b"ID"));
-    let filter = Filter::parse(cx, &mut Args::new(args.argv(), args.position()), false);
+    let filter = ClientFilter::parse(cx, &mut Args::new(args.argv(), args.position()), false);
     let ids: Option<Vec<i64>> = args.rest().skip(1).map(parse_i64).collect();
     let text = match (is_by_id && cx.settings.identity == Identity::Redis, ids, filter) {
         // As in Redis, list clients in the order of the given IDs, and repeat a line if its ID is repeated.
@@ -72,19 +72,19 @@ fn list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn kill(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // The old form takes only an address, and may close the caller's connection too.
     if args.left() == 1 {
-        if close_all(cx, &Filter::of_address(cx, args.bytes()?)) == 0 {
+        if close_all(cx, &ClientFilter::of_address(cx, args.bytes()?)) == 0 {
             return Err(ReplyError::fixed("ERR No such client"));
         }
         cx.reply.ok();
         return Ok(());
     }
-    let killed = close_all(cx, &Filter::parse(cx, args, true)?);
+    let killed = close_all(cx, &ClientFilter::parse(cx, args, true)?);
     cx.reply.integer(killed);
     Ok(())
 }
 
 /// Closes the connections that match `filter`, and returns how many were closed.
-fn close_all(cx: &mut Cx<'_>, filter: &Filter<'_>) -> i64 {
+fn close_all(cx: &mut Cx<'_>, filter: &ClientFilter<'_>) -> i64 {
     let mut killed = 0;
     let server = cx.server.clone();
     let proof = cx.proof();
@@ -107,7 +107,7 @@ pub(super) const INFO: CommandSpec =
         .since("6.2.0")
         .summary("Returns the details of this connection.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput]);
+        .tips(&[CommandTip::NondeterministicOutput]);
 
 pub(super) const LIST: CommandSpec = row::connection(
     "list",
@@ -130,7 +130,7 @@ pub(super) const LIST: CommandSpec = row::connection(
          [NOT-FLAGS=not-flags@9.0.0] [NOT-LIB-NAME=not-lib-name@9.0.0] [NOT-LIB-VER=not-lib-ver@9.0.0] \
          [NOT-DB=not-db:integer@9.0.0] [NOT-CAPA=not-capa@9.0.0] [NOT-IP=not-ip@9.0.0]",
 )
-.tips(&[Tip::NondeterministicOutput]);
+.tips(&[CommandTip::NondeterministicOutput]);
 
 pub(super) const KILL: CommandSpec =
     row::connection("kill", -3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL | EXCLUSIVE), kill)

@@ -7,7 +7,7 @@ use config::text_of;
 use node::Sentinel;
 use protocol::Slot;
 use protocol::reply::command_len;
-use sentinel::{Event, Hello, Notice};
+use sentinel::{HelloMessage, SentinelInput, SentinelNotice};
 use session::SubscriptionKind;
 use store::confirm_subscription;
 
@@ -81,7 +81,7 @@ fn publish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
 }
 
-/// Handles PUBLISH sent by a Sentinel. Besides hello messages, the hello channel can carry a [`Notice`]: a control
+/// Handles PUBLISH sent by a Sentinel. Besides hello messages, the hello channel can carry a [`SentinelNotice`]: a control
 /// message for this server, which is answered here and not delivered to subscribers.
 fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     /// How long INFO keeps warning that a Sentinel authenticated with credentials that are no longer valid. Each
@@ -93,8 +93,9 @@ fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let channel = cx.argv.get(1);
     let message = cx.argv.get(2);
-    let text = std::str::from_utf8(message).ok().filter(|_| channel == Hello::CHANNEL.as_bytes());
-    let (Some(watched), Some(notice)) = (cx.server.replication.watched(), text.and_then(Notice::parse))
+    let text = std::str::from_utf8(message).ok().filter(|_| channel == HelloMessage::CHANNEL.as_bytes());
+    let (Some(watched), Some(notice)) =
+        (cx.server.replication.watched(), text.and_then(SentinelNotice::parse))
     else {
         return publish_to(cx, args, false);
     };
@@ -104,11 +105,11 @@ fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Handles PUBLISH on a Sentinel, which accepts only hello messages from other Sentinels.
 fn publish_hello(cx: &mut Cx<'_>, sentinel: &Sentinel, args: &mut Args<'_>) -> HandlerResult {
-    if args.bytes()? != Hello::CHANNEL.as_bytes() {
+    if args.bytes()? != HelloMessage::CHANNEL.as_bytes() {
         return Err(ReplyError::fixed("ERR Only HELLO messages are accepted by Sentinel instances."));
     }
     let message = text_of(args.bytes()?);
-    sentinel.call(|machine, cx| machine.step(cx, Event::Hello { link: None, message }));
+    sentinel.call(|machine, cx| machine.step(cx, SentinelInput::Hello { link: None, message }));
     cx.reply.integer(1);
     Ok(())
 }

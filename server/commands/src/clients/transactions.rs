@@ -3,7 +3,7 @@
 use crate::common::prelude::*;
 use crate::exec::usage::{self, CommandSizes};
 use crate::exec::{call, needs_exclusive, permissions};
-use acl::Context;
+use acl::AclLogContext;
 use command_table::Flags;
 use os::clock;
 use session::{MultiState, QueuedCommand};
@@ -83,7 +83,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
         return Ok(());
     }
     cx.in_transaction = true;
-    // To send large strings without copying them, a command leaves a `ConnRequest` in the session, which the IO thread
+    // To send large strings without copying them, a command leaves a `DeferredConnAction` in the session, which the IO thread
     // handles after EXEC returns. The session has room for only one request. Commands like AUTH, and writes that wait
     // for search indexes, may need to leave their own, so a transaction that contains either kind copies its strings
     // into the reply.
@@ -97,7 +97,7 @@ fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
     for QueuedCommand { command, argv, target } in multi.queue().iter() {
         // Check permissions again: they may have changed since the command was queued.
         if let Err((denied, _)) =
-            permissions::check_permission(cx.server, cx.session, command, argv, Context::Multi)
+            permissions::check_permission(cx.server, cx.session, command, argv, AclLogContext::Multi)
         {
             let error = acl::no_longer_permitted(denied);
             cx.server.stats.count_error(error.code());

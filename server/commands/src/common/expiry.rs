@@ -55,7 +55,7 @@ impl ExpiryUnit {
 
 /// What a command does with the expiry of a key or a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Expiry {
+pub(crate) enum ExpiryUpdate {
     Remove,
     Keep,
     /// Expire at this Unix time, in milliseconds.
@@ -100,19 +100,19 @@ impl<'a> ExpiryOption<'a> {
     }
 
     /// Validates a string command's option, and returns its effect. `usual` is the command's default behavior.
-    pub(crate) fn resolve(self, usual: Expiry, cx: &Cx<'_>) -> Result<Expiry, ReplyError> {
+    pub(crate) fn resolve(self, usual: ExpiryUpdate, cx: &Cx<'_>) -> Result<ExpiryUpdate, ReplyError> {
         match self {
             ExpiryOption::Missing => Ok(usual),
             ExpiryOption::Opposite => Ok(usual.opposite()),
-            ExpiryOption::Time(unit, text) => unit.at_ms(text, cx).map(Expiry::At),
+            ExpiryOption::Time(unit, text) => unit.at_ms(text, cx).map(ExpiryUpdate::At),
         }
     }
 }
 
-impl Expiry {
+impl ExpiryUpdate {
     /// Returns the effect of KEEPTTL or PERSIST on a command whose default behavior is `self`.
-    pub(crate) fn opposite(self) -> Expiry {
-        if self == Expiry::Keep { Expiry::Remove } else { Expiry::Keep }
+    pub(crate) fn opposite(self) -> ExpiryUpdate {
+        if self == ExpiryUpdate::Keep { ExpiryUpdate::Remove } else { ExpiryUpdate::Keep }
     }
 }
 

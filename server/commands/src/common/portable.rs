@@ -3,7 +3,7 @@
 
 use super::prelude::*;
 use keyspace::types::number::{append_double, parse_double_bound};
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{ArgVec, Argv};
 
 /// Whether `text` is a number or range bound that only servers using `strtod` accept: it is hexadecimal or empty, or
@@ -51,7 +51,7 @@ pub(crate) fn with_decimal_numbers(
 /// Propagates the new value of `key` instead of the running command, as a DEL followed by commands that rebuild the
 /// value.
 pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
-    const LIMITS: Limits = Limits { bulk_max: u32::MAX as i64, unauthenticated: false };
+    const LIMITS: RequestLimits = RequestLimits { bulk_max: u32::MAX as i64, unauthenticated: false };
     if !cx.keys.is_logged() {
         return;
     }
@@ -62,7 +62,7 @@ pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
     cx.keys.rewrite(&[b"DEL", key]);
     let mut rest = &commands[..];
     let mut progress = RequestParser::default();
-    while let Ok(ParseStep::Command { consumed }) = progress.advance(rest, &LIMITS) {
+    while let Ok(ParseOutcome::Command { consumed }) = progress.advance(rest, &LIMITS) {
         cx.keys.rewrite_with(&[], Argv::new(rest, &progress.ranges));
         rest = &rest[consumed..];
         progress.reset();

@@ -9,12 +9,12 @@
 //!     .syntax("key:key"),                                       required if there are arguments
 //! ```
 //!
-//! See [`command_table::Row`] for the other builder methods. A command is in its group's ACL category, unless the row
+//! See [`command_table::CommandRow`] for the other builder methods. A command is in its group's ACL category, unless the row
 //! overrides that with `acl`.
 
 use crate::exec::Cx;
 use crate::exec::handlers::{CommandSpec, Handler, HandlerResult};
-use command_table::{DatabaseSpec, Flags, Group};
+use command_table::{CommandGroup, DatabaseSpec, Flags};
 use protocol::{Args, Module, ReplyError};
 
 macro_rules! groups {
@@ -31,30 +31,30 @@ macro_rules! groups {
 }
 
 groups! {
-    bitmap: Group::Bitmap, acl!(BITMAP);
-    bloom: Group::Module(Module::Bloom), acl!(BLOOM);
-    cluster: Group::Cluster, acl!();
-    connection: Group::Connection, acl!(CONNECTION);
-    generic: Group::Generic, acl!(KEYSPACE);
-    geo: Group::Geo, acl!(GEO);
-    hash: Group::Hash, acl!(HASH);
-    hyperloglog: Group::Hyperloglog, acl!(HYPERLOGLOG);
-    json: Group::Module(Module::Json), acl!(JSON);
-    list: Group::List, acl!(LIST);
-    pubsub: Group::Pubsub, acl!();
-    scripting: Group::Scripting, acl!(SCRIPTING);
-    sentinel: Group::Sentinel, acl!();
-    server: Group::Server, acl!();
-    set: Group::Set, acl!(SET);
-    sorted_set: Group::SortedSet, acl!(SORTEDSET);
-    stream: Group::Stream, acl!(STREAM);
-    string: Group::String, acl!(STRING);
-    transactions: Group::Transactions, acl!(TRANSACTION);
+    bitmap: CommandGroup::Bitmap, acl!(BITMAP);
+    bloom: CommandGroup::Module(Module::Bloom), acl!(BLOOM);
+    cluster: CommandGroup::Cluster, acl!();
+    connection: CommandGroup::Connection, acl!(CONNECTION);
+    generic: CommandGroup::Generic, acl!(KEYSPACE);
+    geo: CommandGroup::Geo, acl!(GEO);
+    hash: CommandGroup::Hash, acl!(HASH);
+    hyperloglog: CommandGroup::Hyperloglog, acl!(HYPERLOGLOG);
+    json: CommandGroup::Module(Module::Json), acl!(JSON);
+    list: CommandGroup::List, acl!(LIST);
+    pubsub: CommandGroup::Pubsub, acl!();
+    scripting: CommandGroup::Scripting, acl!(SCRIPTING);
+    sentinel: CommandGroup::Sentinel, acl!();
+    server: CommandGroup::Server, acl!();
+    set: CommandGroup::Set, acl!(SET);
+    sorted_set: CommandGroup::SortedSet, acl!(SORTEDSET);
+    stream: CommandGroup::Stream, acl!(STREAM);
+    string: CommandGroup::String, acl!(STRING);
+    transactions: CommandGroup::Transactions, acl!(TRANSACTION);
 }
 
 /// Creates the row for a search command. These commands count as accessing database 0, which holds all search indexes.
 pub(crate) const fn search(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
-    CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
+    CommandSpec::new(CommandGroup::Module(Module::Search), name, arity, flags, handler)
         .acl(acl!(SEARCH))
         .databases(DatabaseSpec::First)
 }

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use keyspace::object::TypedValue;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 
 pub(crate) trait TypeCommands: TypedValue {
     /// The command tables from the type's modules.
@@ -18,7 +18,7 @@ pub(crate) trait TypeCommands: TypedValue {
     }
 
     /// Returns the type-specific suffix of the DEBUG OBJECT reply.
-    fn debug_details(&self, _: &Limits) -> String {
+    fn debug_details(&self, _: &EncodingLimits) -> String {
         String::new()
     }
 

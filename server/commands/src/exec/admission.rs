@@ -5,14 +5,15 @@ use super::commit::shows_data;
 use super::indexes::awaits_backlog;
 use super::refusal::{close_http, is_http};
 use super::{
-    Batch, Executor, Invocation, Outcome, Replies, ServerConditions, SpecialAccess, foreign_indexes, queue,
+    BatchContext, ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ServerConditions,
+    ThreadCapabilities, foreign_indexes, queue,
 };
-use command_table::{Command, Flags, SlotTarget, table};
+use command_table::{Command, CommandSlots, Flags, table};
 use node::{Server, ServiceLevel};
 use protocol::restart_wait::RestartWaitReason;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use scripting::ScriptingState;
-use session::{Gate, PauseScope, Session, SessionFlags};
+use session::{IoThreadGate, PauseScope, Session, SessionFlags};
 use std::cell::Cell;
 use std::ops::ControlFlow::{self, Break, Continue};
 
@@ -22,7 +23,7 @@ pub(super) struct ResolvedCommand {
     pub command: &'static Command,
     /// The command's flags, or those of the script that it runs.
     pub flags: Flags,
-    pub target: SlotTarget,
+    pub target: CommandSlots,
     /// Eviction could not free enough memory.
     pub is_out_of_memory: bool,
 }
@@ -36,10 +37,12 @@ impl ResolvedCommand {
     ) -> ResolvedCommand {
         let argv = invocation.argv;
         let target = match command {
-            c if c.one_key_first => SlotTarget::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1)))),
-            c if c.spec.keys.is_empty() => SlotTarget::None,
-            c if c.has(Flags::RUNS_SCRIPT) && names_one_key(argv) => SlotTarget::One(Slot::of(argv.get(3))),
-            _ => SlotTarget::Keys,
+            c if c.one_key_first => {
+                CommandSlots::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1))))
+            }
+            c if c.spec.keys.is_empty() => CommandSlots::None,
+            c if c.has(Flags::RUNS_SCRIPT) && names_one_key(argv) => CommandSlots::One(Slot::of(argv.get(3))),
+            _ => CommandSlots::Keys,
         };
         let flags = match command.has(Flags::RUNS_SCRIPT) {
             true => checks::effective_flags(scripts, command, argv),
@@ -52,7 +55,7 @@ impl ResolvedCommand {
     #[inline]
     fn shows_keys(&self) -> bool {
         const READS_OTHERS: Flags = Flags::WALKS.union(Flags::RUNS_SCRIPT).union(Flags::RUNS_QUEUE);
-        !matches!(self.target, SlotTarget::None) || self.command.spec.flags.intersects(READS_OTHERS)
+        !matches!(self.target, CommandSlots::None) || self.command.spec.flags.intersects(READS_OTHERS)
     }
 }
 
@@ -61,12 +64,12 @@ impl ResolvedCommand {
 #[inline(always)]
 pub(super) fn admit(
     executor: &Executor,
-    batch: &Batch,
+    batch: &BatchContext,
     session: &mut Session,
     invocation: &Invocation<'_>,
-    access: &SpecialAccess<'_, '_>,
-    replies: &mut Replies,
-) -> ControlFlow<Outcome, ResolvedCommand> {
+    access: &ThreadCapabilities<'_, '_>,
+    replies: &mut ClientReplyBuffer,
+) -> ControlFlow<ExecutionOutcome, ResolvedCommand> {
     let server = &*executor.server;
     let argv = invocation.argv;
     let out = &mut replies.bytes;
@@ -76,7 +79,7 @@ pub(super) fn admit(
         Err((known, error)) => {
             session.begin_command(known);
             if foreign_indexes::skips(session, argv, known.and(Some(&error))) {
-                return Break(Outcome::Done);
+                return Break(ExecutionOutcome::Done);
             }
             return Break(executor.refuse(session, known, &error, out));
         }
@@ -85,7 +88,7 @@ pub(super) fn admit(
     let mut found = ResolvedCommand::new(&server.scripts, command, invocation);
     if batch.service != ServiceLevel::Normal && is_stalled(batch, session, &found) {
         if batch.service != ServiceLevel::Gone || session.is(SessionFlags::SENTINEL) {
-            return Break(Outcome::Stalled);
+            return Break(ExecutionOutcome::Stalled);
         }
         session.close_after_reply();
         let error = server.disk.saves().write_refusal(&batch.settings);
@@ -93,16 +96,16 @@ pub(super) fn admit(
     }
     if checks::can_fail(batch, session, command) {
         if batch.is(ServerConditions::READ_ONLY) && is_misdirected(server, batch, session, &found) {
-            return Break(Outcome::Stalled);
+            return Break(ExecutionOutcome::Stalled);
         }
         match check(server, batch, session, found, argv, out) {
             Ok(is_out_of_memory)
                 if needs_room(session, &found, is_out_of_memory) && server.data.must_await_compression() =>
             {
-                return Break(Outcome::Compression);
+                return Break(ExecutionOutcome::Compression);
             }
             Err(error) if error.code() == b"OOM" && may_fit_after_compression(&server.data) => {
-                return Break(Outcome::Compression);
+                return Break(ExecutionOutcome::Compression);
             }
             Ok(is_out_of_memory) => found.is_out_of_memory = is_out_of_memory,
             // Postpone the command until FAILOVER completes. Before then, the new master would redirect the client back
@@ -112,9 +115,9 @@ pub(super) fn admit(
                     && batch.writes_paused
                     && server.replication.failover().is_under_way() =>
             {
-                return Break(Outcome::Postponed);
+                return Break(ExecutionOutcome::Postponed);
             }
-            Err(error) if error.kind() == ErrorKind::SlotHeld => return Break(Outcome::SlotHeld),
+            Err(error) if error.kind() == ErrorKind::SlotHeld => return Break(ExecutionOutcome::SlotHeld),
             Err(error) => {
                 replies.show_keys |= found.shows_keys();
                 if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
@@ -133,7 +136,7 @@ pub(super) fn admit(
             trim_tracked(server, batch, session, out);
         }
         out.extend_from_slice(b"+QUEUED\r\n");
-        return Break(Outcome::Done);
+        return Break(ExecutionOutcome::Done);
     }
     if batch.writes_paused
         && let Some(outcome) = pause(batch, session, &found)
@@ -153,20 +156,20 @@ pub(super) fn admit(
             // only on the first thread. The client must move there, which is impossible while a slow script is running.
             return Break(match server.data.busy().is_any() {
                 true => executor.refuse(session, Some(command), &server.data.busy().refusal(), out),
-                false => Outcome::NeedsFirstThread,
+                false => ExecutionOutcome::NeedsFirstThread,
             });
         }
         if access.busy_server.is_none() && runs_script(session, command) {
-            return Break(Outcome::NeedsBusyServer);
+            return Break(ExecutionOutcome::NeedsBusyServer);
         }
         if access.exclusive.is_none() && needs_exclusive(&server.gate, session, command) {
-            return Break(Outcome::NeedsExclusive);
+            return Break(ExecutionOutcome::NeedsExclusive);
         }
         if access.exclusive.is_some()
             && server.data.indexes().is_any()
             && awaits_backlog(server, session, command, argv)
         {
-            return Break(Outcome::Backlog);
+            return Break(ExecutionOutcome::Backlog);
         }
     }
     replies.show_keys |= found.shows_keys();
@@ -193,11 +196,11 @@ fn may_fit_after_compression(data: &store::Dataset) -> bool {
 }
 
 /// A lookup or arity error, paired with the command if its name was recognized.
-type FindError = (Option<&'static Command>, ReplyError);
+type CommandLookupError = (Option<&'static Command>, ReplyError);
 
 /// Finds a command and checks its number of arguments.
 #[inline]
-fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, FindError> {
+fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, CommandLookupError> {
     let name = argv.name();
     let command = match session.last_command() {
         Some(last) if last.is_called(name) => last,
@@ -228,7 +231,7 @@ fn names_one_key(argv: Argv<'_>) -> bool {
 #[inline]
 fn check(
     server: &Server,
-    batch: &Batch,
+    batch: &BatchContext,
     session: &mut Session,
     ResolvedCommand { command, flags, target, .. }: ResolvedCommand,
     argv: Argv<'_>,
@@ -264,7 +267,7 @@ fn check(
 /// Enforces `tracking-table-max-keys` after a tracking client has run or queued a command. Appends this client's
 /// invalidation messages to `out`.
 #[cold]
-pub(super) fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session, out: &mut Vec<u8>) {
+pub(super) fn trim_tracked(server: &Server, batch: &BatchContext, session: &mut Session, out: &mut Vec<u8>) {
     let tracking = server.data.tracking();
     let mut given_up = tracking.trim(server.data.keyspace(), batch.settings.tracking_table_max_keys);
     if !given_up.is_empty() {
@@ -275,7 +278,7 @@ pub(super) fn trim_tracked(server: &Server, batch: &Batch, session: &mut Session
 /// Whether a command goes unanswered during a [stall](node), a period in which the node cannot serve requests.
 /// Operators can still log in, inspect the node and repair it.
 #[cold]
-fn is_stalled(batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool {
+fn is_stalled(batch: &BatchContext, session: &Session, found: &ResolvedCommand) -> bool {
     if session.is(SessionFlags::SENTINEL) {
         return true;
     }
@@ -290,7 +293,7 @@ fn is_stalled(batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool
 /// Whether this write may have reached a replica only because a load balancer still considers it the master, and the
 /// client cannot be redirected. Such a write is stalled rather than rejected with READONLY.
 #[inline]
-fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &ResolvedCommand) -> bool {
+fn is_misdirected(server: &Server, batch: &BatchContext, session: &Session, found: &ResolvedCommand) -> bool {
     !session.must_obey()
         && can_grow_log(session, found)
         && session.is(SessionFlags::AUTHENTICATED)
@@ -301,16 +304,20 @@ fn is_misdirected(server: &Server, batch: &Batch, session: &Session, found: &Res
 
 /// Returns the outcome that defers a command during the current pause, or `None` if the command may run.
 #[cold]
-pub(super) fn pause(batch: &Batch, session: &Session, found: &ResolvedCommand) -> Option<Outcome> {
+pub(super) fn pause(
+    batch: &BatchContext,
+    session: &Session,
+    found: &ResolvedCommand,
+) -> Option<ExecutionOutcome> {
     match batch.paused {
         PauseScope::Nothing => None,
         // AOF replay and replicas are exempt. As in Redis, replica acknowledgments are still processed during a pause.
         _ if session.is_any(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
-        PauseScope::All => Some(Outcome::Postponed),
-        _ if can_grow_log(session, found) => Some(Outcome::Postponed),
+        PauseScope::All => Some(ExecutionOutcome::Postponed),
+        _ if can_grow_log(session, found) => Some(ExecutionOutcome::Postponed),
         // Use `Stalled` rather than `Postponed`, so that a read resumes as soon as keys can be read, even if writes are
         // still paused.
-        PauseScope::Keys if shows_data(found.command) => Some(Outcome::Stalled),
+        PauseScope::Keys if shows_data(found.command) => Some(ExecutionOutcome::Stalled),
         PauseScope::Keys | PauseScope::Writes => None,
     }
 }
@@ -364,7 +371,7 @@ fn calls_library_with_state(
     }
 }
 
-fn needs_exclusive(gate: &Gate, session: &Session, command: &Command) -> bool {
+fn needs_exclusive(gate: &IoThreadGate, session: &Session, command: &Command) -> bool {
     command.has(Flags::EXCLUSIVE)
         || queue::run_by(session, command).is_some_and(|multi| multi.needs_exclusive())
         || queue::any_has(session, command, Flags::COUNTS_KEYS) && gate.threads() > 1

@@ -36,9 +36,9 @@ bitflags::bitflags! {
 }
 
 /// The server state shared by all commands in a batch. Most of it is read only once: changing it requires exclusive
-/// access, which stops the other IO threads. The rest is refreshed [when the time changes](Batch::set_time).
+/// access, which stops the other IO threads. The rest is refreshed [when the time changes](BatchContext::set_time).
 #[derive(Clone)]
-pub struct Batch {
+pub struct BatchContext {
     /// The time of the latest command, on the clock used for key expiry.
     pub now_ms: i64,
     /// The same moment on the wall clock. Times stored in the dataset, such as key expiry, use `now_ms` instead. That
@@ -74,8 +74,8 @@ pub struct Batch {
     sees_expired: SessionFlags,
 }
 
-impl Batch {
-    pub fn begin(server: &Server) -> Batch {
+impl BatchContext {
+    pub fn begin(server: &Server) -> BatchContext {
         let real_ms = clock::now_ms();
         let now_ms = real_ms + data_clock::offset_ms();
         let settings = server.config.settings_shared();
@@ -100,7 +100,7 @@ impl Batch {
         );
         let mut sees_expired = SessionFlags::MASTER | SessionFlags::AOF_REPLAY;
         sees_expired.set(SessionFlags::IMPORT_SOURCE, settings.import_mode && !is_replica);
-        let mut batch = Batch {
+        let mut batch = BatchContext {
             now_ms,
             real_ms,
             run_calls: super::timer::run_calls(&settings, &server.stats),
@@ -126,13 +126,13 @@ impl Batch {
 
     /// Returns a copy of this batch with the current settings. Used for the rest of a transaction after it changes a
     /// setting.
-    fn with_current_settings(&self, server: &Server, now_ms: i64) -> Batch {
-        let Batch { settings, run_calls, reply_limit, conditions, .. } = Batch::begin(server);
+    fn with_current_settings(&self, server: &Server, now_ms: i64) -> BatchContext {
+        let BatchContext { settings, run_calls, reply_limit, conditions, .. } = BatchContext::begin(server);
         let of_settings =
             ServerConditions::MEMORY_LIMIT | ServerConditions::NEEDS_REPLICAS | ServerConditions::READ_ONLY;
         let conditions = (self.conditions - of_settings) | (conditions & of_settings);
         let access = AccessClock::new(&settings, now_ms);
-        Batch { now_ms, settings, run_calls, reply_limit, conditions, access, ..self.clone() }
+        BatchContext { now_ms, settings, run_calls, reply_limit, conditions, access, ..self.clone() }
     }
 
     /// Sets the current time for subsequent commands.
@@ -156,8 +156,8 @@ impl Batch {
     }
 
     /// Begins a batch while a slow script is running. Most of its commands fail with BUSY.
-    pub fn begin_busy(server: &Server) -> Batch {
-        let mut batch = Batch::begin(server);
+    pub fn begin_busy(server: &Server) -> BatchContext {
+        let mut batch = BatchContext::begin(server);
         batch.conditions.insert(ServerConditions::BUSY);
         batch
     }
@@ -210,18 +210,23 @@ impl Batch {
 /// Owns the replacement batches created when a transaction changes settings, so that they outlive the running command's
 /// references to them.
 #[derive(Default)]
-pub(crate) struct ReplacementBatches(OnceCell<Box<(Batch, ReplacementBatches)>>);
+pub(crate) struct BatchContextArena(OnceCell<Box<(BatchContext, BatchContextArena)>>);
 
-impl ReplacementBatches {
+impl BatchContextArena {
     /// Adds a batch with the current settings. Returns the batch and the list tail that will hold the next one.
-    pub(super) fn add(&self, batch: &Batch, server: &Server, now_ms: i64) -> &(Batch, ReplacementBatches) {
+    pub(super) fn add(
+        &self,
+        batch: &BatchContext,
+        server: &Server,
+        now_ms: i64,
+    ) -> &(BatchContext, BatchContextArena) {
         self.0.get_or_init(|| {
-            Box::new((batch.with_current_settings(server, now_ms), ReplacementBatches::default()))
+            Box::new((batch.with_current_settings(server, now_ms), BatchContextArena::default()))
         })
     }
 }
 
-impl Drop for ReplacementBatches {
+impl Drop for BatchContextArena {
     /// Drops the list iteratively, because a long transaction could otherwise overflow the stack.
     #[inline]
     fn drop(&mut self) {

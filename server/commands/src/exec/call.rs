@@ -5,8 +5,8 @@ use super::{Cx, monitor, reply_limit, usage};
 use command_table::{Command, Flags};
 use protocol::{Args, Argv, ErrorKind};
 use session::{SessionFlags, WaitCondition};
-use stats::LogKind;
-use stats::latency::Event;
+use stats::CommandLogKind;
+use stats::latency::LatencyEvent;
 use std::time::Instant;
 
 /// The flags that identify commands that call other commands.
@@ -116,7 +116,7 @@ fn record_time(
         true => cx.server.settings().slowlog_slower_than_micros,
         false => cx.settings.slowlog_slower_than_micros,
     };
-    let event = if command.has(Flags::FAST) { Event::FastCommand } else { Event::Command };
+    let event = if command.has(Flags::FAST) { LatencyEvent::FastCommand } else { LatencyEvent::Command };
     cx.server.stats.latency.note(cx.settings.latency_monitor_threshold_ms, event, nanos / 1000);
     if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
         cx.session.count_slow(nanos / 1000);
@@ -132,7 +132,7 @@ fn record_time(
             cx.real_ms(),
             (cx.command, argv),
             client,
-            (LogKind::Slow, nanos / 1000),
+            (CommandLogKind::Slow, nanos / 1000),
         );
     }
 }

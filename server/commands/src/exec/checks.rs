@@ -7,32 +7,32 @@
 
 use crate::exec::route::check_unnamed_keys;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
-use crate::exec::{Batch, ServerConditions, permissions, queue};
-use acl::Context;
-use command_table::{Command, Flags, SlotTarget};
+use crate::exec::{BatchContext, ServerConditions, permissions, queue};
+use acl::AclLogContext;
+use command_table::{Command, CommandSlots, Flags};
 use config::{Access, Identity};
 use node::Server;
-use protocol::{Argv, ReplyError, Resp};
+use protocol::{Argv, ReplyError, RespVersion};
 use scripting::{ScriptFlags, ScriptingState};
 use session::{Session, SessionFlags};
 use std::cell::Cell;
-use store::Invalidations;
+use store::PendingInvalidations;
 use threads::LoadingMode;
 
 /// The input of all checks.
 pub(crate) struct CheckContext<'a> {
     pub server: &'a Server,
-    pub batch: &'a Batch,
+    pub batch: &'a BatchContext,
     pub session: &'a Session,
     pub command: &'static Command,
     /// The command's flags, or those of the script that it runs.
     pub flags: Flags,
     pub argv: Argv<'a>,
-    pub target: SlotTarget,
+    pub target: CommandSlots,
     /// The previous command was ASKING.
     pub asking: bool,
     /// Invalidation messages for evicted keys.
-    pub evicted: Cell<Option<Box<Invalidations>>>,
+    pub evicted: Cell<Option<Box<PendingInvalidations>>>,
     /// Set if eviction could not free enough memory. A script uses this to decide whether its writes are allowed.
     pub is_out_of_memory: Cell<bool>,
 }
@@ -75,7 +75,7 @@ impl CheckTrigger {
     }
 
     #[inline(always)]
-    fn is_present(self, batch: &Batch, session: &Session, command: &Command) -> bool {
+    fn is_present(self, batch: &BatchContext, session: &Session, command: &Command) -> bool {
         batch.is(self.conditions)
             || (session.flags() ^ NORMAL_SESSION).intersects(self.session)
             || command.spec.flags.intersects(self.command)
@@ -136,7 +136,7 @@ const ALL_BUT_ROUTING: CheckTrigger = ACCESS.or(BEFORE_ROUTING).or(AFTER_ROUTING
 /// Sentinel: the code that runs the checks also revokes that status if the client accesses keys, which no Sentinel
 /// does.
 #[inline]
-pub(crate) fn can_fail(batch: &Batch, session: &Session, command: &Command) -> bool {
+pub(crate) fn can_fail(batch: &BatchContext, session: &Session, command: &Command) -> bool {
     const { ALL_BUT_ROUTING.or(ROUTING).or(session_differs_in(SessionFlags::SENTINEL)) }
         .is_present(batch, session, command)
 }
@@ -229,7 +229,7 @@ pub(crate) fn not_in_transaction(identity: Identity, command: &Command) -> Reply
 
 #[inline]
 fn permitted(c: &CheckContext<'_>) -> Result<(), ReplyError> {
-    let context = if c.session.multi().is_some() { Context::Multi } else { Context::Toplevel };
+    let context = if c.session.multi().is_some() { AclLogContext::Multi } else { AclLogContext::Toplevel };
     permissions::check_permission(c.server, c.session, c.command, c.argv, context)
         .map_err(|(_, text)| acl::no_perm(&text))
 }
@@ -260,7 +260,7 @@ fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     if c.batch.is(ServerConditions::BUSY) {
         return Ok(());
     }
-    let mut evicted = Invalidations::default();
+    let mut evicted = PendingInvalidations::default();
     let out_of_memory = if c.session.is(SessionFlags::RESTORES) {
         !c.server.data.has_room_for_restore(&c.batch.settings)
     } else {
@@ -298,7 +298,7 @@ fn writable(c: &CheckContext<'_>) -> Result<(), ReplyError> {
 /// Restricts a subscribed RESP2 client to a few commands, because it cannot distinguish Pub/Sub messages from replies.
 #[inline]
 fn allowed_while_subscribed(c: &CheckContext<'_>) -> Result<(), ReplyError> {
-    if c.session.resp() != Resp::V2 || c.command.has(Flags::WHILE_SUBSCRIBED) {
+    if c.session.resp() != RespVersion::V2 || c.command.has(Flags::WHILE_SUBSCRIBED) {
         return Ok(());
     }
     let name = &c.command.full_name;
@@ -354,7 +354,7 @@ pub(crate) fn effective_flags(scripts: &ScriptingState, command: &Command, argv:
     let declared = if command.has(Flags::RUNS_FUNCTION) {
         scripts.libraries.find(text).map(|(library, at)| library.functions[at].flags)
     } else if command.has(Flags::BY_SHA) {
-        scripting::Sha::parse(text).and_then(|sha| scripts.cache.flags_of(&sha))
+        scripting::ScriptSha::parse(text).and_then(|sha| scripts.cache.flags_of(&sha))
     } else {
         scripting::flags_of_script(text).ok().map(|(flags, _)| flags)
     };

@@ -5,7 +5,7 @@
 use super::Cx;
 use command_table::{Command, Flags};
 use session::CommitTicket;
-use store::{CommitTracker, Keys};
+use store::{CommitTracker, KeyspaceAccess};
 
 /// Whether the reply to a command can depend on keys.
 #[inline]
@@ -20,7 +20,7 @@ pub(crate) fn shows_data(command: &Command) -> bool {
 pub(super) fn add_shown(
     mut ticket: CommitTicket,
     commits: &CommitTracker,
-    keys: &mut Keys<'_>,
+    keys: &mut KeyspaceAccess<'_>,
     command: &Command,
     term: u32,
     end: Option<u64>,

@@ -1,16 +1,16 @@
 //! The context of a command handler: the client, the locked keys, the reply, and the server.
 
 use crate::exec::timer::CommandTimer;
-use crate::exec::{Batch, ReplacementBatches, ServerConditions};
+use crate::exec::{BatchContext, BatchContextArena, ServerConditions};
 use command_table::Command;
 use config::Settings;
 use node::Server;
 use os::data_clock;
-use protocol::{Argv, Reply, ReplyError};
+use protocol::{Argv, ReplyError, ReplyWriter};
 use session::{ClientView, Conn, ExclusiveAccess, Session, SessionFlags, WaitCondition};
 use stats::ThreadStats;
 use std::sync::Arc;
-use store::{AccessClock, Keys};
+use store::{AccessClock, KeyspaceAccess};
 use threads::ExclusiveProof;
 
 /// Serves other clients while a slow script runs.
@@ -23,15 +23,15 @@ pub trait BusyScriptResponder {
 pub(crate) struct Cx<'a> {
     pub server: &'a Arc<Server>,
     pub settings: &'a Settings,
-    pub batch: &'a Batch,
-    pub later_batches: &'a ReplacementBatches,
+    pub batch: &'a BatchContext,
+    pub later_batches: &'a BatchContextArena,
     pub stats: &'a ThreadStats,
     /// The time of the command, in milliseconds since the Unix epoch. It does not change while the command
     /// runs.
     pub now_ms: i64,
     pub session: &'a mut Session,
-    pub keys: Keys<'a>,
-    pub reply: Reply<'a>,
+    pub keys: KeyspaceAccess<'a>,
+    pub reply: ReplyWriter<'a>,
     pub command: &'static Command,
     pub argv: Argv<'a>,
     /// `Some` if the command has exclusive access, which means that no other IO thread is running commands.
@@ -40,8 +40,8 @@ pub(crate) struct Cx<'a> {
     pub wait: Option<WaitCondition>,
     /// The command runs inside EXEC or a script, so it must not block.
     pub in_transaction: bool,
-    /// The running transaction may send strings without copying them. That uses `ConnRequest::SendStrings`, and a
-    /// session can have only one pending `ConnRequest`, so this is set only if no queued command may need a different
+    /// The running transaction may send strings without copying them. That uses `DeferredConnAction::SendStrings`, and a
+    /// session can have only one pending `DeferredConnAction`, so this is set only if no queued command may need a different
     /// one.
     pub transaction_takes_strings: bool,
     /// The command was blocked and is being retried because one of its keys may be ready.
@@ -131,7 +131,7 @@ impl<'a> Cx<'a> {
         self.keys.select(db);
     }
 
-    /// Whether the connection can send large strings directly (`ConnRequest::SendStrings`). Otherwise, they must be copied
+    /// Whether the connection can send large strings directly (`DeferredConnAction::SendStrings`). Otherwise, they must be copied
     /// into the reply.
     pub(crate) fn can_send_directly(&self) -> bool {
         !self.in_transaction && self.takes_compressed_strings()

@@ -9,22 +9,23 @@ use super::call::call_in_run;
 use super::commit::hold_output;
 use super::cx::BusyScriptResponder;
 use super::indexes::await_indexes;
-use super::serve::{ServeContext, serve};
+use super::serve::{UnblockContext, serve};
 use super::timer::CommandTimer;
-use super::{Batch, Cx, ReplacementBatches, reply_limit};
-use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots};
+use super::{BatchContext, BatchContextArena, Cx, reply_limit};
+use command_table::{Command, CommandSlots, DbSlot, Flags, collect_slots};
 use keyspace::hash::hash;
 use node::Server;
-use os::{Shrink, clock};
-use protocol::{Argv, Reply, Slot};
+use os::{ShrinkIfSparse, clock};
+use protocol::{Argv, ReplyWriter, Slot};
 use session::{
-    Delivery, ExclusiveAccess, LargeArguments, Mail, Mailboxes, Session, SessionFlags, WaitCondition,
+    ExclusiveAccess, IoThreadMessage, LargeArguments, Mailboxes, PubSubDelivery, Session, SessionFlags,
+    WaitCondition,
 };
 use stats::ThreadStats;
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Instant;
-use store::{Effects, ExpiryHelper, Keys, SlotGuards};
+use store::{CommandEffects, KeyspaceAccess, SlotGuards, ThreadExpiryState};
 
 /// The maximum number of keys to prefetch: roughly as many as fit in the CPU cache.
 const PREFETCHED_MAX: usize = 2048;
@@ -49,7 +50,7 @@ impl<'a> From<Argv<'a>> for Invocation<'a> {
 
 /// The replies to the commands of one client.
 #[derive(Default)]
-pub struct Replies {
+pub struct ClientReplyBuffer {
     pub bytes: Vec<u8>,
     /// Whether the replies may depend on keys, and therefore on other clients' writes.
     pub show_keys: bool,
@@ -57,13 +58,13 @@ pub struct Replies {
 
 /// Optional capabilities that the calling thread provides to commands that need more than slot locks.
 #[derive(Default)]
-pub struct SpecialAccess<'e, 'b> {
+pub struct ThreadCapabilities<'e, 'b> {
     pub exclusive: Option<&'e mut dyn ExclusiveAccess>,
     pub busy_server: Option<&'b mut dyn BusyScriptResponder>,
 }
 
 /// The result of [`Executor::execute`].
-pub enum Outcome {
+pub enum ExecutionOutcome {
     Done,
     /// The command must be called again with exclusive access. It has not changed anything.
     NeedsExclusive,
@@ -96,12 +97,12 @@ pub struct Executor {
     places: Vec<DbSlot>,
     /// The slots and hashes of the keys that are being prefetched.
     prefetched: Vec<(Slot, u64)>,
-    pub(super) effects: Effects,
+    pub(super) effects: CommandEffects,
     /// Push messages for the calling client, buffered so that they follow the command's reply.
     pushes: Vec<u8>,
     pub(super) timer: CommandTimer,
     batch_began: Instant,
-    expiry: ExpiryHelper,
+    expiry: ThreadExpiryState,
 }
 
 impl Executor {
@@ -119,11 +120,11 @@ impl Executor {
             rng: fastrand::Rng::with_seed(seed),
             places: Vec::new(),
             prefetched: Vec::new(),
-            effects: Effects::default(),
+            effects: CommandEffects::default(),
             pushes: Vec::new(),
             timer: CommandTimer::start(),
             batch_began: clock::monotonic(),
-            expiry: ExpiryHelper::new(seed),
+            expiry: ThreadExpiryState::new(seed),
         }
     }
 
@@ -153,7 +154,7 @@ impl Executor {
     ///
     /// Requires: the batch has just ended.
     #[inline]
-    pub fn help_expiry(&mut self, batch: &Batch) {
+    pub fn help_expiry(&mut self, batch: &BatchContext) {
         let took = self.timer.mark().duration_since(self.batch_began);
         let expired = self.expiry.help(&self.server.data, self.stats.changes.get(), took, batch.now_ms);
         self.stats.expired.add(expired);
@@ -162,7 +163,7 @@ impl Executor {
     /// Refreshes the time seen by subsequent commands. Must be called after reading input, because the client may have
     /// sent it after the clock was last read.
     #[inline]
-    pub fn read_clock(&mut self, batch: &mut Batch) {
+    pub fn read_clock(&mut self, batch: &mut BatchContext) {
         read_clock(&self.server, &mut self.timer, batch);
     }
 
@@ -170,18 +171,20 @@ impl Executor {
     #[inline(always)]
     pub fn execute(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut BatchContext,
         session: &mut Session,
         invocation: &Invocation<'_>,
-        access: SpecialAccess<'_, '_>,
-        replies: &mut Replies,
-    ) -> Outcome {
+        access: ThreadCapabilities<'_, '_>,
+        replies: &mut ClientReplyBuffer,
+    ) -> ExecutionOutcome {
         let start = replies.bytes.len();
         let outcome = self.admit_and_run(batch, session, invocation, access, replies);
-        if session.is(SessionFlags::ASKING) && matches!(outcome, Outcome::Done | Outcome::Wait(_)) {
+        if session.is(SessionFlags::ASKING)
+            && matches!(outcome, ExecutionOutcome::Done | ExecutionOutcome::Wait(_))
+        {
             session.end_asking();
         }
-        if matches!(outcome, Outcome::Done) {
+        if matches!(outcome, ExecutionOutcome::Done) {
             session.end_command(&mut replies.bytes, start);
         }
         if !self.pushes.is_empty() {
@@ -192,12 +195,12 @@ impl Executor {
 
     fn admit_and_run(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut BatchContext,
         session: &mut Session,
         invocation: &Invocation<'_>,
-        access: SpecialAccess<'_, '_>,
-        replies: &mut Replies,
-    ) -> Outcome {
+        access: ThreadCapabilities<'_, '_>,
+        replies: &mut ClientReplyBuffer,
+    ) -> ExecutionOutcome {
         let found = match admit(self, batch, session, invocation, &access, replies) {
             Continue(found) => found,
             Break(outcome) => return outcome,
@@ -218,7 +221,13 @@ impl Executor {
 
     /// Asserts the invariants that hold for every admitted command.
     #[inline(always)]
-    fn assert_admitted(&self, batch: &Batch, session: &Session, command: &Command, is_exclusive: bool) {
+    fn assert_admitted(
+        &self,
+        batch: &BatchContext,
+        session: &Session,
+        command: &Command,
+        is_exclusive: bool,
+    ) {
         debug_assert!(is_exclusive || !command.has(Flags::EXCLUSIVE), "{} lacks access", command.full_name);
         // A role change needs exclusive access, which waits for each IO thread to finish its batch. It does not wait
         // for AOF replay, which holds no IO thread's lock, so the role can change during a replay batch.
@@ -241,13 +250,13 @@ impl Executor {
     #[inline(always)]
     fn run(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut BatchContext,
         session: &mut Session,
         found: ResolvedCommand,
         argv: Argv<'_>,
-        SpecialAccess { exclusive, busy_server }: SpecialAccess<'_, '_>,
+        ThreadCapabilities { exclusive, busy_server }: ThreadCapabilities<'_, '_>,
         out: &mut Vec<u8>,
-    ) -> Outcome {
+    ) -> ExecutionOutcome {
         let ResolvedCommand { command, target, is_out_of_memory, .. } = found;
         self.timer.before(command, &self.stats);
         let writes = may_write(command);
@@ -272,9 +281,9 @@ impl Executor {
         let db = session.db();
         let locked = match target {
             _ if is_exclusive => Ok(SlotGuards::none()),
-            SlotTarget::None => Ok(SlotGuards::none()),
-            SlotTarget::One(slot) => SlotGuards::one(&self.server.data, (db, slot), writes),
-            SlotTarget::Keys => {
+            CommandSlots::None => Ok(SlotGuards::none()),
+            CommandSlots::One(slot) => SlotGuards::one(&self.server.data, (db, slot), writes),
+            CommandSlots::Keys => {
                 self.places.clear();
                 collect_slots(command, argv, db, &mut self.places);
                 if self.places.len() >= PREFETCHED_MIN {
@@ -287,7 +296,7 @@ impl Executor {
             if session.is(SessionFlags::MASTER) {
                 // A slow script has locked the slot. The master's commands must not fail with BUSY, so retry with
                 // exclusive access, which waits for the script to end.
-                return Outcome::NeedsExclusive;
+                return ExecutionOutcome::NeedsExclusive;
             }
             return self.refuse(session, Some(command), &self.server.data.busy().refusal(), out);
         };
@@ -303,7 +312,7 @@ impl Executor {
         }
         let (batch, rules) = (&*batch, batch.rules(session, command));
         let outcome = {
-            let later_batches = &ReplacementBatches::default();
+            let later_batches = &BatchContextArena::default();
             let mut cx = Cx {
                 later_batches,
                 server: &self.server,
@@ -311,9 +320,9 @@ impl Executor {
                 batch,
                 stats: &self.stats,
                 now_ms: batch.now_ms,
-                reply: Reply::limited(out, session.resp(), limit),
+                reply: ReplyWriter::limited(out, session.resp(), limit),
                 session,
-                keys: Keys::new(
+                keys: KeyspaceAccess::new(
                     &self.server.data,
                     &mut self.rng,
                     db,
@@ -345,9 +354,9 @@ impl Executor {
             call_in_run(&mut cx, command, argv);
             publish_effects(&mut cx, &mut self.pushes);
             let outcome = match cx.wait {
-                None => Outcome::Done,
-                Some(WaitCondition::Exclusive) => Outcome::NeedsExclusive,
-                Some(wait) => Outcome::Wait(wait),
+                None => ExecutionOutcome::Done,
+                Some(WaitCondition::Exclusive) => ExecutionOutcome::NeedsExclusive,
+                Some(wait) => ExecutionOutcome::Wait(wait),
             };
             if cx.keys.effects().has_ready() {
                 serve_ready(cx);
@@ -375,23 +384,31 @@ impl Executor {
     }
 
     /// Serves the clients that are blocked on a key which another thread has removed.
-    pub fn serve_key(&mut self, batch: &Batch, db: usize, key: Box<[u8]>) {
+    pub fn serve_key(&mut self, batch: &BatchContext, db: usize, key: Box<[u8]>) {
         let logged = batch.logged && !batch.role_is_replica;
         self.effects.begin(logged);
         self.effects.wake_only([(db, key)]);
         let rules = batch.rules_for_writes();
         let guards = SlotGuards::none();
-        let keys = Keys::new(&self.server.data, &mut self.rng, db, guards, false, rules, &mut self.effects);
+        let keys = KeyspaceAccess::new(
+            &self.server.data,
+            &mut self.rng,
+            db,
+            guards,
+            false,
+            rules,
+            &mut self.effects,
+        );
         let server = &self.server;
         let stats = &self.stats;
         let timer = &mut self.timer;
-        serve(ServeContext { server, batch, stats, timer }, keys);
+        serve(UnblockContext { server, batch, stats, timer }, keys);
         self.effects.add_to_stats(&self.stats);
     }
 }
 
 #[inline(never)]
-fn read_clock(server: &Server, timer: &mut CommandTimer, batch: &mut Batch) {
+fn read_clock(server: &Server, timer: &mut CommandTimer, batch: &mut BatchContext) {
     let (real_ms, valid_nanos) = clock::read_for_commands();
     timer.expire_time_in(valid_nanos);
     batch.set_time(server, real_ms);
@@ -409,9 +426,9 @@ fn serve_ready(cx: Cx<'_>) {
         return keys.effects().wake_only([]);
     }
     // Begin a new batch if the command had exclusive access, because it may have changed settings or routing.
-    let changed = exclusive.is_some().then(|| Batch::begin(server));
+    let changed = exclusive.is_some().then(|| BatchContext::begin(server));
     let batch = changed.as_ref().unwrap_or(batch);
-    serve(ServeContext { server, batch, stats, timer }, keys);
+    serve(UnblockContext { server, batch, stats, timer }, keys);
 }
 
 /// Appends the writes of a command to the log, and sends its messages to other clients. Messages for the client
@@ -457,7 +474,7 @@ fn publish_effects(cx: &mut Cx<'_>, pushes: &mut Vec<u8>) {
 fn deliver(
     mailboxes: &Mailboxes,
     session: &mut Session,
-    deliveries: &mut Vec<Delivery>,
+    deliveries: &mut Vec<PubSubDelivery>,
     pushes: &mut Vec<u8>,
 ) {
     for delivery in deliveries.drain(..) {
@@ -467,6 +484,6 @@ fn deliver(
             delivery.give(session, pushes);
             served.push(session.id());
         }
-        mailboxes.post(delivery.thread, Mail::Deliver { delivery: Box::new(delivery), served });
+        mailboxes.post(delivery.thread, IoThreadMessage::Deliver { delivery: Box::new(delivery), served });
     }
 }

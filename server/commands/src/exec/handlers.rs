@@ -1,7 +1,7 @@
 //! The table of command handlers.
 
 use super::{Cx, audited};
-use command_table::{Command, Row};
+use command_table::{Command, CommandRow};
 use protocol::{Args, ReplyError};
 use std::sync::OnceLock;
 
@@ -10,7 +10,7 @@ pub(crate) type HandlerResult = Result<(), ReplyError>;
 pub(crate) type Handler = fn(&mut Cx<'_>, &mut Args<'_>) -> HandlerResult;
 
 /// A row of a command table.
-pub(crate) type CommandSpec = Row<Handler>;
+pub(crate) type CommandSpec = CommandRow<Handler>;
 
 /// The handlers, indexed by [`Command::id`].
 static HANDLERS: OnceLock<Box<[Handler]>> = OnceLock::new();

@@ -1,39 +1,43 @@
 //! Runs the commands received from the source node of an atomic slot migration.
 
-use super::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
+use super::{BatchContext, ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ThreadCapabilities};
 use config::Settings;
-use migration::{ApplyResult, CommandApplier, Migrations};
+use migration::{ApplyResult, CommandApplier, MigrationService};
 use node::Server;
 use os::clock;
 use protocol::{Argv, Slot};
-use session::{ExclusiveAccess, Mail, Session};
+use session::{ExclusiveAccess, IoThreadMessage, Session};
 use std::sync::Arc;
 
 /// Applies the commands of a slot import. Dropping it closes the source's connection.
-pub(crate) struct Importer {
+pub(crate) struct SlotImportApplier {
     executor: Executor,
-    batch: Batch,
+    batch: BatchContext,
     session: Session,
-    replies: Replies,
+    replies: ClientReplyBuffer,
 }
 
-impl Importer {
+impl SlotImportApplier {
     /// Creates an importer. `client` is the session of the source node's connection.
-    pub(crate) fn new(server: Arc<Server>, migrations: &Migrations, client: &Session) -> Importer {
+    pub(crate) fn new(
+        server: Arc<Server>,
+        migrations: &MigrationService,
+        client: &Session,
+    ) -> SlotImportApplier {
         let session = client.for_import(clock::now_ms());
-        let batch = Batch::begin(&server);
-        Importer {
+        let batch = BatchContext::begin(&server);
+        SlotImportApplier {
             executor: Executor::with_stats(migrations.borrow_stats(), server, os::random::seed()),
             batch,
             session,
-            replies: Replies::default(),
+            replies: ClientReplyBuffer::default(),
         }
     }
 }
 
-impl CommandApplier for Importer {
+impl CommandApplier for SlotImportApplier {
     fn begin_batch(&mut self) {
-        self.batch = Batch::begin(&self.executor.server);
+        self.batch = BatchContext::begin(&self.executor.server);
         // Suppress keyspace notifications: the keys are only moving, not changing.
         if self.batch.settings.notify != Default::default() {
             self.batch.settings =
@@ -50,7 +54,7 @@ impl CommandApplier for Importer {
     ) -> ApplyResult {
         self.replies.bytes.clear();
         let invocation = Invocation { argv, slot, large: None };
-        let access = SpecialAccess { exclusive, busy_server: None };
+        let access = ThreadCapabilities { exclusive, busy_server: None };
         match self.executor.execute(
             &mut self.batch,
             &mut self.session,
@@ -58,12 +62,12 @@ impl CommandApplier for Importer {
             access,
             &mut self.replies,
         ) {
-            Outcome::Done => {
+            ExecutionOutcome::Done => {
                 self.session.take_failures(0).first().map_or(ApplyResult::Done, |failure| {
                     ApplyResult::Failed(failure.error.as_bytes().to_vec())
                 })
             }
-            Outcome::NeedsExclusive => ApplyResult::NeedsExclusive,
+            ExecutionOutcome::NeedsExclusive => ApplyResult::NeedsExclusive,
             _ => ApplyResult::Failed(b"it cannot run at once".to_vec()),
         }
     }
@@ -81,11 +85,11 @@ impl CommandApplier for Importer {
     }
 }
 
-impl Drop for Importer {
+impl Drop for SlotImportApplier {
     fn drop(&mut self) {
         let client = self.session.id();
         let Executor { server, stats, .. } = &self.executor;
-        server.mailboxes.post_all(|| Mail::Kill { client });
+        server.mailboxes.post_all(|| IoThreadMessage::Kill { client });
         if let Some(migrations) = &server.migrations {
             migrations.return_stats(stats.clone());
         }

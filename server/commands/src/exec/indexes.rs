@@ -4,7 +4,7 @@ use super::{Cx, queue};
 use command_table::{Acl, Command, Flags};
 use node::Server;
 use protocol::Argv;
-use scripting::{ScriptingState, Sha, names_search_command};
+use scripting::{ScriptSha, ScriptingState, names_search_command};
 use session::Session;
 use std::sync::Arc;
 use store::{IndexSet, LiveIndex, RequiredFields};
@@ -59,7 +59,9 @@ fn may_search(scripts: &ScriptingState, command: &Command, argv: Argv<'_>) -> bo
     let is_in_code = if command.has(Flags::RUNS_FUNCTION) {
         scripts.libraries.find(text).is_some_and(|(library, _)| library.may_search)
     } else if command.has(Flags::BY_SHA) {
-        Sha::parse(text).and_then(|sha| scripts.cache.peek(&sha)).is_some_and(|script| script.may_search)
+        ScriptSha::parse(text)
+            .and_then(|sha| scripts.cache.peek(&sha))
+            .is_some_and(|script| script.may_search)
     } else {
         names_search_command(text)
     };

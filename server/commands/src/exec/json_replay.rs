@@ -37,12 +37,12 @@ pub(super) struct JsonReplay {
     /// The current attempt, followed by the remaining ones. Empty until the tail has a JSON write that is not marked
     /// with its semantics.
     attempts: Vec<ReplayMode>,
-    progress: AttemptFindings,
+    progress: ReplayAttemptState,
 }
 
 /// What the current attempt has found.
 #[derive(Default)]
-struct AttemptFindings {
+struct ReplayAttemptState {
     is_in_tail: bool,
     /// A command has proved that this attempt assumes the wrong writer.
     is_ruled_out: bool,
@@ -183,7 +183,7 @@ impl JsonReplay {
         }
         let rules = name_of(self.attempts.remove(0).rules());
         log::notice(&format!("The JSON writes in the AOF do not fit the '{rules}' rules. Loading it again."));
-        self.progress = AttemptFindings::default();
+        self.progress = ReplayAttemptState::default();
         true
     }
 

@@ -32,10 +32,10 @@ pub(crate) mod usage;
 pub(crate) mod wait;
 pub(crate) mod writes;
 
-pub(crate) use batch::ReplacementBatches;
-pub use batch::{Batch, ServerConditions};
+pub(crate) use batch::BatchContextArena;
+pub use batch::{BatchContext, ServerConditions};
 pub(crate) use call::call;
 pub(crate) use call::needs_exclusive;
 pub(crate) use commit::shows_data;
 pub(crate) use cx::Cx;
-pub use dispatch::{Executor, Invocation, Outcome, Replies, SpecialAccess};
+pub use dispatch::{ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ThreadCapabilities};

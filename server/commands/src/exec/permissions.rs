@@ -1,6 +1,8 @@
 //! Checks passwords, and whether the user of a session may run a command.
 
-use acl::{Context, DatabaseScope, Denial, DenialReason, PasswordHash, Reason, User, no_perm, refusal};
+use acl::{
+    AclLogContext, AclLogReason, DatabaseContext, Denial, DenialReason, PasswordHash, User, no_perm, refusal,
+};
 use command_table::Command;
 use config::Config;
 use node::Server;
@@ -15,7 +17,7 @@ pub(crate) fn restricted_user(session: &Session) -> Option<&User> {
 }
 
 /// The error for a failed login.
-pub struct WrongPassword {
+pub struct WrongPasswordError {
     /// How long to delay the error reply.
     pub delay_ms: u64,
 }
@@ -27,8 +29,8 @@ pub fn check_password(
     session: &Session,
     argv: Argv<'_>,
     (name, password): (&[u8], &PasswordHash),
-    context: Context,
-) -> Result<Arc<User>, WrongPassword> {
+    context: AclLogContext,
+) -> Result<Arc<User>, WrongPasswordError> {
     // Failed logins are delayed per IP address, to slow down password guessing. Unix socket clients have no address and
     // are not delayed: file permissions already limit who can connect.
     let address = session.peer().parse::<SocketAddr>().ok().map(|peer| peer.ip());
@@ -41,7 +43,7 @@ pub fn check_password(
     let now_ms = clock::now_ms();
     let settings = server.config.settings();
     let denial = Denial {
-        reason: Reason::Auth,
+        reason: AclLogReason::Auth,
         context,
         object: argv.name().into(),
         user: name.into(),
@@ -49,7 +51,7 @@ pub fn check_password(
     };
     server.acl.log.add(settings.acllog_max_len, now_ms, denial);
     let delay = |address| server.acl.failures.add(address, clock::steady_ms(), settings.auth_delay_max_ms);
-    Err(WrongPassword { delay_ms: address.map_or(0, delay) })
+    Err(WrongPasswordError { delay_ms: address.map_or(0, delay) })
 }
 
 /// Checks whether the session's user may run a command. If not, adds an entry to the ACL log.
@@ -59,7 +61,7 @@ pub(crate) fn check_permission(
     session: &Session,
     command: &Command,
     argv: Argv<'_>,
-    context: Context,
+    context: AclLogContext,
 ) -> Result<(), (DenialReason, Vec<u8>)> {
     if !session.is(SessionFlags::RESTRICTED) {
         return Ok(());
@@ -75,14 +77,14 @@ pub fn check_permission_now(
     command: &Command,
     argv: Argv<'_>,
 ) -> Result<(), ReplyError> {
-    check_and_log(server, session, command, argv, Context::Toplevel).map_err(|(_, text)| no_perm(&text))
+    check_and_log(server, session, command, argv, AclLogContext::Toplevel).map_err(|(_, text)| no_perm(&text))
 }
 
 /// Returns the selected database and the database count, for the ACL check of the session's next command. Inside MULTI,
 /// a queued SELECT is treated as already applied.
-pub(crate) fn database_scope(config: &Config, session: &Session) -> DatabaseScope {
+pub(crate) fn database_scope(config: &Config, session: &Session) -> DatabaseContext {
     let queued = session.multi().and_then(|multi| multi.selected_db());
-    DatabaseScope { selected: queued.unwrap_or(session.db()), count: config.settings().databases }
+    DatabaseContext { selected: queued.unwrap_or(session.db()), count: config.settings().databases }
 }
 
 #[cold]
@@ -91,7 +93,7 @@ fn check_and_log(
     session: &Session,
     command: &Command,
     argv: Argv<'_>,
-    context: Context,
+    context: AclLogContext,
 ) -> Result<(), (DenialReason, Vec<u8>)> {
     let Some(user) = session.user() else { return Ok(()) };
     let Err(denied) = user.check(command, argv, database_scope(&server.config, session)) else {
@@ -112,7 +114,7 @@ pub(crate) fn deny(
     server: &Server,
     session: &Session,
     (command, argv): (&Command, Argv<'_>),
-    context: Context,
+    context: AclLogContext,
     (denied, object): (DenialReason, &[u8]),
 ) -> Vec<u8> {
     let now_ms = clock::now_ms();

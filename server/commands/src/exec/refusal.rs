@@ -1,8 +1,8 @@
 //! Error replies for commands that are rejected before they run.
 
-use super::{Batch, Executor, Outcome};
+use super::{BatchContext, ExecutionOutcome, Executor};
 use command_table::{Command, Flags};
-use protocol::{Reply, ReplyError};
+use protocol::{ReplyError, ReplyWriter};
 use session::Session;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -18,15 +18,15 @@ impl Executor {
         command: Option<&'static Command>,
         error: &ReplyError,
         out: &mut Vec<u8>,
-    ) -> Outcome {
+    ) -> ExecutionOutcome {
         session.note_failure(command, error);
         if command.is_some_and(|command| command.has(Flags::RUNS_QUEUE)) {
             return self.refuse_exec(session, command, error, out);
         }
         session.abort_multi();
         self.count_error(command, error);
-        Reply::new(out, session.resp()).error(error);
-        Outcome::Done
+        ReplyWriter::new(out, session.resp()).error(error);
+        ExecutionOutcome::Done
     }
 
     /// Rejects EXEC and discards the transaction. As in Redis, the error is wrapped in EXECABORT unless it is a routing
@@ -37,12 +37,12 @@ impl Executor {
         command: Option<&'static Command>,
         error: &ReplyError,
         out: &mut Vec<u8>,
-    ) -> Outcome {
+    ) -> ExecutionOutcome {
         if session.take_multi().is_some() {
             self.server.data.unwatch(session);
         }
         self.count_error(command, error);
-        let mut reply = Reply::new(out, session.resp());
+        let mut reply = ReplyWriter::new(out, session.resp());
         if error.is_about_routing() {
             reply.error(error);
         } else {
@@ -50,7 +50,7 @@ impl Executor {
             let text = [b"EXECABORT Transaction discarded because of: ", reason].concat();
             reply.error(&ReplyError::new(text));
         }
-        Outcome::Done
+        ExecutionOutcome::Done
     }
 
     /// Replies with an error to invalid protocol data, and closes the connection after the reply.
@@ -58,7 +58,7 @@ impl Executor {
     pub fn refuse_bytes(&self, session: &mut Session, error: &ReplyError, out: &mut Vec<u8>) {
         self.count_error(None, error);
         let start = out.len();
-        Reply::new(out, session.resp()).error(error);
+        ReplyWriter::new(out, session.resp()).error(error);
         session.settle_reply(out, start);
         session.close_after_reply();
     }
@@ -81,7 +81,7 @@ pub(super) fn is_http(name: &[u8]) -> bool {
 /// Closes a connection that has sent an HTTP request. The request may be a cross-protocol scripting attack, in which a
 /// web page makes a browser connect to this port.
 #[cold]
-pub(super) fn close_http(batch: &Batch, session: &mut Session) -> Outcome {
+pub(super) fn close_http(batch: &BatchContext, session: &mut Session) -> ExecutionOutcome {
     session.close_after_reply();
     /// The time of the last warning.
     static WARNED_AT_MS: AtomicI64 = AtomicI64::new(0);
@@ -93,5 +93,5 @@ pub(super) fn close_http(batch: &Batch, session: &mut Session) -> Outcome {
              closed.",
         );
     }
-    Outcome::Done
+    ExecutionOutcome::Done
 }

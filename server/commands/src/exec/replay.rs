@@ -3,17 +3,21 @@
 //! A *seal* is an annotation in the AOF that records the replication offset and a checksum.
 
 use super::json_replay::JsonReplay;
-use crate::exec::{Batch, Executor, Invocation, Outcome, Replies, SpecialAccess};
+use crate::exec::{
+    BatchContext, ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ThreadCapabilities,
+};
 use command_table::{Command, Flags, table};
 use config::Settings;
-use disk::{BACKUP_MARK, DatasetLoader, FileRetention, LoadError, Seal, SyncMark, aof_names};
+use disk::{BACKUP_MARK, DatasetLoader, FileRetention, LoadError, ParsedSeal, SyncMark, aof_names};
 use keyspace::Db;
 use node::Server;
 use os::{clock, log};
-use persistence::aof::{AofError, AofNames, AofReader, AofWriter, LoadPlan, PlannedFile, Record, plan};
-use persistence::rdb::{Reader, Unsupported, has_magic};
+use persistence::aof::{
+    AofError, AofFileNames, AofReader, AofRecord, AofWriter, LoadPlan, PlannedFile, plan,
+};
+use persistence::rdb::{Reader, UnsupportedData, has_magic};
 use persistence::storage::{DiskStorage, Storage};
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
 use session::{CommandFailure, ExclusiveAccess, Session};
 use stats::ThreadStats;
@@ -24,24 +28,31 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use store::{Position, SlotImports, StartupFiles};
-use threads::{ExclusiveProof, SoleAccess};
+use store::{ReplicationPosition, SlotImports, StartupFiles};
+use threads::{ExclusiveProof, SoleAccessProof};
 
 /// Loads the dataset from the working directory. `check-config` passes a `Storage` implementation that leaves the files
 /// unchanged.
-pub struct Loader<'a, S> {
+pub struct DataDirLoader<'a, S> {
     server: &'a Arc<Server>,
-    sole: &'a SoleAccess<'a>,
+    sole: &'a SoleAccessProof<'a>,
     settings: Arc<Settings>,
     storage: S,
-    names: AofNames,
+    names: AofFileNames,
     json: RefCell<JsonReplay>,
 }
 
-impl<'a, S: Storage> Loader<'a, S> {
-    pub fn new(server: &'a Arc<Server>, sole: &'a SoleAccess<'a>, storage: S) -> Loader<'a, S> {
+impl<'a, S: Storage> DataDirLoader<'a, S> {
+    pub fn new(server: &'a Arc<Server>, sole: &'a SoleAccessProof<'a>, storage: S) -> DataDirLoader<'a, S> {
         let settings = server.settings();
-        Loader { server, sole, storage, names: aof_names(&settings), settings, json: RefCell::default() }
+        DataDirLoader {
+            server,
+            sole,
+            storage,
+            names: aof_names(&settings),
+            settings,
+            json: RefCell::default(),
+        }
     }
 
     /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and starts a new AOF from it.
@@ -82,7 +93,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
         let (end, is_cut) = self.begin(found, last_seal).map_err(LoadError::AofStart)?;
         let seal = seal.filter(|_| end != AofEnding::Edited);
-        let quiet = seal.as_ref().filter(|_| end == AofEnding::Sealed).map(Seal::quiet);
+        let quiet = seal.as_ref().filter(|_| end == AofEnding::Sealed).map(ParsedSeal::quiet);
         Ok(StartupFiles::Aof {
             point: seal.map(|seal| seal.position.point()),
             quiet,
@@ -91,7 +102,7 @@ impl<'a, S: Storage> Loader<'a, S> {
     }
 
     /// Loads the files of an AOF. Returns the last seal, and whether it is in the last INCR file.
-    fn load_files(&self, files: &[PlannedFile]) -> Result<(Option<Seal>, bool), LoadError> {
+    fn load_files(&self, files: &[PlannedFile]) -> Result<(Option<ParsedSeal>, bool), LoadError> {
         let mut seal = None;
         let mut is_in_last_file = false;
         for file in files {
@@ -175,7 +186,7 @@ impl<'a, S: Storage> Loader<'a, S> {
 
     /// Opens the loaded AOF for writing. Resumes the replication history if the last file's final seal (its offset and
     /// checksum annotation) is valid. Returns how the AOF ends, and whether it was truncated.
-    fn begin(&self, found: LoadPlan, seal: Option<&Seal>) -> io::Result<(AofEnding, bool)> {
+    fn begin(&self, found: LoadPlan, seal: Option<&ParsedSeal>) -> io::Result<(AofEnding, bool)> {
         if self.server.config.is_check {
             return Ok((AofEnding::Open, false));
         }
@@ -216,7 +227,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         &self,
         file: &PlannedFile,
         exclusive: Option<&mut dyn ExclusiveAccess>,
-    ) -> Result<Option<Seal>, LoadError> {
+    ) -> Result<Option<ParsedSeal>, LoadError> {
         let started = clock::monotonic();
         let seal = self.read_file(file, exclusive)?;
         let kind = if file.is_base { "base" } else { "incr" };
@@ -228,7 +239,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         &self,
         file: &PlannedFile,
         exclusive: Option<&mut dyn ExclusiveAccess>,
-    ) -> Result<Option<Seal>, LoadError> {
+    ) -> Result<Option<ParsedSeal>, LoadError> {
         let path = self.names.path(&file.name);
         let failed = |doing| {
             let path = path.clone();
@@ -253,7 +264,9 @@ impl<'a, S: Storage> Loader<'a, S> {
         let rest = io::Cursor::new(buffered).chain(rest);
         let seal = self.replay(&path, file, (rest, offset), exclusive)?;
         let saved_at = loaded.replication.point();
-        Ok(seal.or(saved_at.map(|(replid, offset)| Seal::of_base(Position { replid, offset, stream_db: 0 }))))
+        Ok(seal.or(saved_at.map(|(replid, offset)| {
+            ParsedSeal::of_base(ReplicationPosition { replid, offset, stream_db: 0 })
+        })))
     }
 
     /// Replays the commands from `input`, which is a reader and its starting offset in the file. `exclusive` must be
@@ -264,7 +277,7 @@ impl<'a, S: Storage> Loader<'a, S> {
         file: &PlannedFile,
         input: (impl Read, u64),
         exclusive: Option<&mut dyn ExclusiveAccess>,
-    ) -> Result<Option<Seal>, LoadError> {
+    ) -> Result<Option<ParsedSeal>, LoadError> {
         // Replayed commands are not client traffic. As in Redis, only their changes and key lookups are counted.
         let replayed = Arc::new(ThreadStats::unlisted());
         let executor = Executor::with_stats(replayed.clone(), self.server.clone(), 0);
@@ -283,11 +296,11 @@ impl<'a, S: Storage> Loader<'a, S> {
         file: &PlannedFile,
         (source, offset): (impl Read, u64),
         mut exclusive: Option<&mut dyn ExclusiveAccess>,
-    ) -> Result<Option<Seal>, LoadError> {
+    ) -> Result<Option<ParsedSeal>, LoadError> {
         let mut session = Session::for_aof(clock::now_ms());
         let mut reader = AofReader::new(source, offset);
-        let mut replies = Replies::default();
-        let mut batch = Batch::begin(self.server);
+        let mut replies = ClientReplyBuffer::default();
+        let mut batch = BatchContext::begin(self.server);
         let mut seal = None;
         let mut prefetcher = Prefetcher::default();
         let mut dictionaries = persistence::aof::dictionary::DictionaryReader::default();
@@ -298,15 +311,15 @@ impl<'a, S: Storage> Loader<'a, S> {
             }
             let argv = match reader.next() {
                 Ok(None) => return Ok(seal),
-                Ok(Some(Record::Annotation(line))) => {
+                Ok(Some(AofRecord::Annotation(line))) => {
                     self.json.borrow_mut().pass_annotation(path, start, line);
-                    Seal::read(&mut seal, line, start, session.db());
+                    ParsedSeal::read(&mut seal, line, start, session.db());
                     if let Some(dictionary) = dictionaries.read(line) {
                         self.server.data.load_dictionary(self.server.data.keyspace(), dictionary);
                     }
                     continue;
                 }
-                Ok(Some(Record::Command(command))) => command.iter().collect::<ArgVec>(),
+                Ok(Some(AofRecord::Command(command))) => command.iter().collect::<ArgVec>(),
                 Ok(Some(_)) => continue,
                 Err(AofError::Truncated { .. }) if file.is_last && self.storage.is_being_written(path) => {
                     return Ok(seal);
@@ -346,7 +359,7 @@ impl<'a, S: Storage> Loader<'a, S> {
             let command = table().find(argv.name()).or_else(|| table().find_logged(argv));
             if command.is_none() && !super::foreign_indexes::is_index_command(argv.name()) {
                 let name = String::from_utf8_lossy(argv.name()).into_owned();
-                return Err(match argv.iter().nth(1).zip(Unsupported::of_command(argv.name())) {
+                return Err(match argv.iter().nth(1).zip(UnsupportedData::of_command(argv.name())) {
                     Some((key, what)) => {
                         LoadError::Unsupported { file: file.name.clone(), key: key.to_vec(), what }
                     }
@@ -378,11 +391,11 @@ impl<'a, S: Storage> Loader<'a, S> {
                 None => None,
             };
             let invocation = Invocation::from(argv);
-            let access = SpecialAccess { exclusive: is_exclusive, busy_server: None };
+            let access = ThreadCapabilities { exclusive: is_exclusive, busy_server: None };
             let outcome = executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
-            if matches!(outcome, Outcome::NeedsExclusive) {
+            if matches!(outcome, ExecutionOutcome::NeedsExclusive) {
                 let mut exclusive = self.server.gate.enter_exclusive();
-                let access = SpecialAccess { exclusive: Some(&mut exclusive), busy_server: None };
+                let access = ThreadCapabilities { exclusive: Some(&mut exclusive), busy_server: None };
                 executor.execute(&mut batch, &mut session, &invocation, access, &mut replies);
             }
             let failures = session.take_failures(0);
@@ -407,9 +420,9 @@ impl<'a, S: Storage> Loader<'a, S> {
     }
 
     /// Continues the replication history in which the RDB file was saved, so that partial resyncs are possible.
-    fn resume_history(&self, loaded: &disk::RdbMetadata) -> Option<Position> {
+    fn resume_history(&self, loaded: &disk::RdbMetadata) -> Option<ReplicationPosition> {
         let (replid, offset) = loaded.replication.point().filter(|(id, _)| id.len() == 40)?;
-        let position = Position { replid, offset, stream_db: loaded.replication.stream_db };
+        let position = ReplicationPosition { replid, offset, stream_db: loaded.replication.stream_db };
         self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);
         // Loading skipped the expired keys, but replicas that resume from this offset still have them, so propagate a
         // DEL for each.
@@ -472,7 +485,7 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     let proof = ExclusiveProof::of(&exclusive);
     server.disk.aof().finish(proof)?;
     let sole = proof.into();
-    let loader = Loader::new(server, &sole, DiskStorage::new("."));
+    let loader = DataDirLoader::new(server, &sole, DiskStorage::new("."));
     let found = plan(&loader.storage, &loader.names)?;
     if found.files.is_empty() {
         return Err(LoadError::NoAof);
@@ -494,7 +507,7 @@ impl Prefetcher {
     /// Prefetches keys for the commands in `ahead`, which starts at file offset `offset`.
     fn advance(&mut self, db: &Db, offset: u64, ahead: &[u8]) {
         const COMMANDS: usize = 16;
-        const LIMITS: Limits = Limits { bulk_max: 4096, unauthenticated: false };
+        const LIMITS: RequestLimits = RequestLimits { bulk_max: 4096, unauthenticated: false };
         if offset < self.end {
             return;
         }
@@ -502,7 +515,7 @@ impl Prefetcher {
         self.keys.clear();
         for _ in 0..COMMANDS {
             self.progress.reset();
-            let Ok(ParseStep::Command { consumed }) = self.progress.advance(rest, &LIMITS) else { break };
+            let Ok(ParseOutcome::Command { consumed }) = self.progress.advance(rest, &LIMITS) else { break };
             let key = Argv::new(rest, &self.progress.ranges).iter().nth(1);
             self.keys.extend(key.map(|key| (Slot::of(key), keyspace::hash::hash(key))));
             rest = &rest[consumed..];

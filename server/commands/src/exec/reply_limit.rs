@@ -1,14 +1,16 @@
 //! Reply size limits, and the handling of commands that exceed them.
 
 use super::Cx;
-use acl::Resource;
+use acl::LimitedResource;
 use command_table::Flags;
 use config::Settings;
 use os::limits::has_memory_for;
 use os::log;
 use protocol::reply::{ExceededLimit, ReplyLimit};
-use protocol::{Reply, ReplyError};
-use session::{ClientType, ClientView, ConnRequest, Mail, SMALL_REPLIES_BYTES, Session, SessionFlags};
+use protocol::{ReplyError, ReplyWriter};
+use session::{
+    ClientType, ClientView, DeferredConnAction, IoThreadMessage, SMALL_REPLIES_BYTES, Session, SessionFlags,
+};
 use stats::ThreadStats;
 
 /// An upper bound on the bytes that a single socket write can accept. A reply may exceed the client's memory limit by
@@ -48,7 +50,7 @@ pub(super) fn of(session: &Session, settings: &Settings) -> ReplyLimit {
 
 #[cold]
 fn of_client(session: &Session, settings: &Settings) -> ReplyLimit {
-    let of_user = session.user().map_or(0, |user| user.usage.limit(Resource::Memory));
+    let of_user = session.user().map_or(0, |user| user.usage.limit(LimitedResource::Memory));
     let applies = |&bytes: &u64| bytes > 0 && !session.is(SessionFlags::NO_EVICT);
     let memory_bytes = [of_user, settings.client_memory_limit_bytes].into_iter().filter(applies).min();
     limit(ClientType::of(session).output_limit(settings).hard_bytes, memory_bytes.unwrap_or(0))
@@ -72,7 +74,7 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
         return;
     }
     cx.reply.out.shrink_to(SMALL_REPLIES_BYTES);
-    if let Some(ConnRequest::SendStrings(_)) = cx.session.request() {
+    if let Some(DeferredConnAction::SendStrings(_)) = cx.session.request() {
         cx.session.take_request();
     }
     let is_silent = cx.session.is_any(SessionFlags::REPLY_OFF | SessionFlags::REPLY_SKIP);
@@ -84,7 +86,7 @@ pub(super) fn end_overflow(cx: &mut Cx<'_>, start: usize) {
         _ if is_silent => return,
         _ => return disconnect(cx),
     });
-    Reply::new(cx.reply.out, cx.reply.resp).error(&error);
+    ReplyWriter::new(cx.reply.out, cx.reply.resp).error(&error);
     cx.server.stats.count_error(error.code());
     cx.stats.error_replies.add(1);
 }
@@ -97,7 +99,7 @@ fn disconnect(cx: &mut Cx<'_>) {
     cx.session.close_after_reply();
     // Also kill the connection. `close_after_reply` alone would wait for the client to read pending output, and has no
     // effect for a blocked client, whose command runs on a copy of the session.
-    cx.server.mailboxes.post(cx.session.thread(), Mail::Kill { client: cx.session.id() });
+    cx.server.mailboxes.post(cx.session.thread(), IoThreadMessage::Kill { client: cx.session.id() });
 }
 
 /// Logs and counts the disconnection of a client that exceeded its output limit.

@@ -3,12 +3,12 @@
 use crate::exec::checks::CheckContext;
 use cluster::{Routing, redirect_target};
 use cluster_bus::RouteNode;
-use command_table::{Command, DatabaseSpec, DbSlot, Flags, SlotTarget};
+use command_table::{Command, CommandSlots, DatabaseSpec, DbSlot, Flags};
 use os::data_clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
 use session::SessionFlags;
-use store::{SlotBusy, lock_slot};
+use store::{SlotBusyError, lock_slot};
 
 const HELD: ReplyError = ReplyError::of(ErrorKind::SlotHeld, "TRYAGAIN The slot is being handed over");
 
@@ -38,8 +38,8 @@ fn check_with_lookup(
     exists: Option<KeyExistsFn<'_>>,
 ) -> Result<(), ReplyError> {
     let slot = match c.target {
-        SlotTarget::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
-        SlotTarget::One(slot) => Some(slot),
+        CommandSlots::None if !c.command.has(Flags::RUNS_QUEUE) => return Ok(()),
+        CommandSlots::One(slot) => Some(slot),
         _ => one_slot(routing, c)?,
     };
     let Some(slot) = slot else { return Ok(()) };
@@ -58,7 +58,7 @@ fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, Rep
         crossed |= *slot.get_or_insert(this) != this;
     };
     each_command(c, |command, argv, target| match target {
-        SlotTarget::One(slot) => add(slot),
+        CommandSlots::One(slot) => add(slot),
         // Ignore key extraction errors: the handler reports invalid arguments.
         _ => {
             let _ = command.spec.each_routed(argv, |pos| add(Slot::of(argv.get(pos))));
@@ -72,7 +72,7 @@ fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, Rep
 }
 
 /// Calls `f` for the command or, if it is EXEC, for each queued command.
-fn each_command(c: &CheckContext<'_>, mut f: impl FnMut(&Command, Argv<'_>, SlotTarget)) {
+fn each_command(c: &CheckContext<'_>, mut f: impl FnMut(&Command, Argv<'_>, CommandSlots)) {
     match c.session.multi() {
         Some(multi) if c.command.has(Flags::RUNS_QUEUE) => {
             multi.queue().iter().for_each(|queued| f(queued.command, queued.argv, queued.target));
@@ -217,14 +217,14 @@ fn count_keys(
             match is_present {
                 Ok(true) => count.present += 1,
                 Ok(false) => count.absent += 1,
-                Err(SlotBusy) => is_busy = true,
+                Err(SlotBusyError) => is_busy = true,
             }
         });
     });
     if is_busy { Err(c.server.data.busy().refusal()) } else { Ok(count) }
 }
 
-fn is_stored(c: &CheckContext<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusy> {
+fn is_stored(c: &CheckContext<'_>, place: DbSlot, key: &[u8]) -> Result<bool, SlotBusyError> {
     let guard = lock_slot(&c.server.data, place, false)?;
     Ok(guard.get(key).is_some_and(|entry| entry.expire_at_ms().is_none_or(|at| at > data_clock::now_ms())))
 }

@@ -5,20 +5,20 @@ use super::call;
 use super::checks::{self, CheckContext};
 use super::commit::add_shown;
 use super::timer::CommandTimer;
-use crate::exec::{Batch, Cx, permissions};
-use command_table::{DbSlot, SlotTarget};
+use crate::exec::{BatchContext, Cx, permissions};
+use command_table::{CommandSlots, DbSlot};
 use node::Server;
 use os::data_clock;
-use protocol::{Reply, ReplyError, Slot};
-use session::{CommitTicket, Mail, Session, SessionFlags, Waiter};
+use protocol::{ReplyError, ReplyWriter, Slot};
+use session::{BlockedCommand, CommitTicket, IoThreadMessage, Session, SessionFlags};
 use stats::ThreadStats;
 use std::sync::Arc;
-use store::{Keys, Waiters};
+use store::{BlockedClients, KeyspaceAccess};
 
 /// The parts of an [`Executor`](super::Executor) that this module needs.
-pub(super) struct ServeContext<'a> {
+pub(super) struct UnblockContext<'a> {
     pub server: &'a Arc<Server>,
-    pub batch: &'a Batch,
+    pub batch: &'a BatchContext,
     pub stats: &'a ThreadStats,
     pub timer: &'a mut CommandTimer,
 }
@@ -27,10 +27,10 @@ pub(super) struct ServeContext<'a> {
 ///
 /// Requires: the command that made the keys ready has been propagated to the AOF and replicas, and its slots are still
 /// locked.
-pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
-    let ServeContext { server, batch, stats, mut timer } = tools;
+pub(super) fn serve(tools: UnblockContext<'_>, keys: KeyspaceAccess<'_>) {
+    let UnblockContext { server, batch, stats, mut timer } = tools;
     let mut runs = WaiterRetries::default();
-    let later_batches = &super::ReplacementBatches::default();
+    let later_batches = &super::BatchContextArena::default();
     let mut free = &mut runs.first;
     // Rebinding shortens the lifetime, so that a `Cx` can hold both `keys` and references into a `WaiterRetry`.
     let mut keys = keys;
@@ -49,7 +49,11 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
                 later_batches,
                 stats,
                 now_ms: batch.now_ms,
-                reply: Reply::limited(out, session.resp(), super::reply_limit::of(session, &batch.settings)),
+                reply: ReplyWriter::limited(
+                    out,
+                    session.resp(),
+                    super::reply_limit::of(session, &batch.settings),
+                ),
                 session,
                 keys,
                 command: waiter.command,
@@ -102,9 +106,9 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
             let tracked = keys.effects().invalidations();
             let receipt = (!tracked.is_empty()).then(|| server.mailboxes.new_receipt(&waiter.session));
             if let Some(receipt) = receipt.as_ref().map(Arc::downgrade) {
-                server.mailboxes.post(thread, Mail::AwaitReceipt { client, receipt });
+                server.mailboxes.post(thread, IoThreadMessage::AwaitReceipt { client, receipt });
             }
-            server.mailboxes.post(thread, Mail::Unblock { client, reply, write_offset, ticket });
+            server.mailboxes.post(thread, IoThreadMessage::Unblock { client, reply, write_offset, ticket });
             // Send invalidations after the reply, because the client may track the key that its own command changed.
             if receipt.is_some() {
                 server.data.tracking().post(&server.mailboxes, tracked, receipt);
@@ -116,7 +120,7 @@ pub(super) fn serve(tools: ServeContext<'_>, keys: Keys<'_>) {
 
 /// Repeats the pre-execution checks for a blocked command. While it was blocked, ACL rules and settings may have
 /// changed, and its keys may have moved to another node.
-fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
+fn check_again(cx: &mut Cx<'_>, waiter: &BlockedCommand) -> Result<(), ReplyError> {
     let command = cx.command;
     let argv = cx.argv;
     permissions::check_permission_now(cx.server, cx.session, command, argv)?;
@@ -131,8 +135,8 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
         flags: command.spec.flags,
         argv,
         target: match waiter.places[..] {
-            [(_, slot)] => SlotTarget::One(slot),
-            _ => SlotTarget::Keys,
+            [(_, slot)] => CommandSlots::One(slot),
+            _ => CommandSlots::Keys,
         },
         asking: cx.session.is(SessionFlags::ASKING),
         evicted: Default::default(),
@@ -144,11 +148,11 @@ fn check_again(cx: &mut Cx<'_>, waiter: &Waiter) -> Result<(), ReplyError> {
 /// Returns the first waiter at or after index `at` that accepts the key's current type, and locks all slots that its
 /// command needs.
 fn next(
-    waiters: &Waiters,
-    keys: &mut Keys<'_>,
+    waiters: &BlockedClients,
+    keys: &mut KeyspaceAccess<'_>,
     (db, key): (usize, &[u8]),
     at: &mut usize,
-) -> Option<Arc<Waiter>> {
+) -> Option<Arc<BlockedCommand>> {
     let place: DbSlot = (db, Slot::of(key));
     loop {
         if !keys.lock_also(&[place]) {
@@ -173,18 +177,18 @@ fn next(
 
 /// A blocked command that is being retried, with everything that its [`Cx`] borrows.
 ///
-/// One `Keys` value holds the slot locks and moves from each `Cx` to the next, which gives them all the same lifetime.
+/// One `KeyspaceAccess` value holds the slot locks and moves from each `Cx` to the next, which gives them all the same lifetime.
 /// The borrowed values must therefore live until all waiters are served. They are kept in a linked list because, unlike
 /// a `Vec`, it can grow while its elements are borrowed.
 struct WaiterRetry {
-    waiter: Arc<Waiter>,
+    waiter: Arc<BlockedCommand>,
     session: Session,
     out: Vec<u8>,
     next: Option<Box<WaiterRetry>>,
 }
 
 impl WaiterRetry {
-    fn push(free: &mut Option<Box<WaiterRetry>>, waiter: Arc<Waiter>) -> &mut WaiterRetry {
+    fn push(free: &mut Option<Box<WaiterRetry>>, waiter: Arc<BlockedCommand>) -> &mut WaiterRetry {
         let session = waiter.session.copy_for_commands();
         free.insert(Box::new(WaiterRetry { waiter, session, out: Vec::new(), next: None }))
     }

@@ -1,14 +1,14 @@
 //! Records each command's resource usage for CLUSTER SLOT-STATS, HOTKEYS and COMMANDLOG.
 
-use super::{Batch, Cx, Executor, Invocation, Outcome};
+use super::{BatchContext, Cx, ExecutionOutcome, Executor, Invocation};
 use command_table::{Command, Flags};
 use node::Server;
 use os::clock;
 use protocol::reply::command_len;
 use protocol::{Argv, Slot};
-use session::{ConnRequest, Session, WaitCondition, Waiter};
-use stats::LogKind;
-use stats::hotkeys::Usage;
+use session::{BlockedCommand, DeferredConnAction, Session, WaitCondition};
+use stats::CommandLogKind;
+use stats::hotkeys::CpuAndNetUsage;
 
 /// The size of a MULTI request. MULTI has no slot, so these bytes are attributed to the slot of its EXEC.
 const MULTI_BYTES: usize = b"*1\r\n$5\r\nMULTI\r\n".len();
@@ -28,7 +28,7 @@ impl CommandSizes {
 
     /// Adds the size of large strings that the connection sends directly, bypassing the reply buffer.
     fn with_sent_strings(mut self, session: &Session) -> CommandSizes {
-        if let Some(ConnRequest::SendStrings(strings)) = session.request() {
+        if let Some(DeferredConnAction::SendStrings(strings)) = session.request() {
             self.reply += strings.iter().map(|(_, string)| string.range.len()).sum::<usize>();
         }
         self
@@ -39,20 +39,20 @@ impl Executor {
     /// Records a client command that has just been executed. Only needed if its request and reply sizes reach
     /// [`Settings::recorded_from_bytes`](config::Settings::recorded_from_bytes).
     ///
-    /// Requires: the session has no pending [`ConnRequest`], and is not the master link.
+    /// Requires: the session has no pending [`DeferredConnAction`], and is not the master link.
     #[inline(always)]
     pub fn record(
         &mut self,
-        batch: &Batch,
+        batch: &BatchContext,
         session: &Session,
         invocation: &Invocation<'_>,
         sizes: CommandSizes,
-        outcome: &Outcome,
+        outcome: &ExecutionOutcome,
     ) {
         match (outcome, invocation.slot, session.last_command()) {
             // Fast path for a single-key command that is too small for COMMANDLOG. There is no need to check that slot
             // statistics are enabled: if they were not, `recorded_from_bytes` would exclude such a command.
-            (Outcome::Done, Some(slot), Some(command))
+            (ExecutionOutcome::Done, Some(slot), Some(command))
                 if command.one_key_first && sizes.total() < batch.settings.large_command_bytes =>
             {
                 self.count_for_slot(slot, sizes)
@@ -62,19 +62,22 @@ impl Executor {
     }
 
     /// Records any command that has just been executed. Unlike [`Executor::record`], also handles the master link and
-    /// sessions with a pending `ConnRequest`.
+    /// sessions with a pending `DeferredConnAction`.
     #[inline(never)]
     pub fn record_any(
         &mut self,
-        batch: &Batch,
+        batch: &BatchContext,
         session: &Session,
         argv: Argv<'_>,
         sizes: CommandSizes,
-        outcome: &Outcome,
+        outcome: &ExecutionOutcome,
     ) {
         let mut sizes = sizes.with_sent_strings(session);
         // Skip commands that are blocked or will be retried: they are recorded when they complete.
-        let has_ended = matches!(outcome, Outcome::Done | Outcome::Wait(WaitCondition::Replicas { .. }));
+        let has_ended = matches!(
+            outcome,
+            ExecutionOutcome::Done | ExecutionOutcome::Wait(WaitCondition::Replicas { .. })
+        );
         let command = session.last_command().filter(|_| has_ended);
         if session.must_obey() {
             // The master gets no reply.
@@ -99,7 +102,7 @@ impl Executor {
     }
 
     /// Records a blocked command that has completed.
-    pub fn record_unblocked(&self, batch: &Batch, waiter: &Waiter, reply_bytes: usize) {
+    pub fn record_unblocked(&self, batch: &BatchContext, waiter: &BlockedCommand, reply_bytes: usize) {
         let argv = waiter.argv.as_argv();
         let sizes = CommandSizes { request: command_len(argv.iter()), reply: reply_bytes };
         if sizes.total() >= batch.settings.large_command_bytes {
@@ -141,8 +144,8 @@ pub(crate) fn log_if_large(
     // Reread the settings: this command may be a CONFIG SET that just changed the thresholds.
     let settings = server.settings();
     let logs = [
-        (LogKind::LargeRequest, sizes.request, settings.large_request_bytes),
-        (LogKind::LargeReply, sizes.reply, settings.large_reply_bytes),
+        (CommandLogKind::LargeRequest, sizes.request, settings.large_request_bytes),
+        (CommandLogKind::LargeReply, sizes.reply, settings.large_reply_bytes),
     ];
     for (kind, bytes, limit) in logs {
         let is_large = usize::try_from(limit).is_ok_and(|limit| bytes >= limit.max(1));
@@ -167,5 +170,5 @@ pub(super) fn note_keys(cx: &Cx<'_>, command: &Command, argv: Argv<'_>, start: u
     let sizes =
         CommandSizes { request: command_len(argv.iter()), reply: cx.reply.out.len().saturating_sub(start) };
     let bytes = sizes.with_sent_strings(cx.session).total() as u64;
-    cx.server.stats.hotkeys.note(cx.real_ms(), &keys, Usage { nanos, bytes });
+    cx.server.stats.hotkeys.note(cx.real_ms(), &keys, CpuAndNetUsage { nanos, bytes });
 }

@@ -4,7 +4,7 @@ use super::Cx;
 use command_table::collect_slots;
 use keyspace::side::ClientId;
 use protocol::ArgVec;
-use session::{BlockedOn, WaitCondition, Waiter};
+use session::{BlockedCommand, BlockedOn, WaitCondition};
 use std::sync::Arc;
 
 /// Blocks the client until one of `keys` is ready, at which point `argv` is run. If that retry calls this function
@@ -35,7 +35,8 @@ pub(crate) fn wait(
     places.dedup();
     let session = cx.session.copy_for_commands();
     let command = cx.command;
-    let waiter = Arc::new(Waiter { session, command, argv, awaits, keys: awaited, places, deadline_ms });
+    let waiter =
+        Arc::new(BlockedCommand { session, command, argv, awaits, keys: awaited, places, deadline_ms });
     cx.server.data.waiters().add(&cx.server.stats, waiter.clone());
     cx.session.block(waiter);
 }

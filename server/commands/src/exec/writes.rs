@@ -1,6 +1,6 @@
 //! Decides whether a client may write. The checks apply to ordinary commands, retried blocking commands and scripts.
 
-use super::{Batch, ServerConditions};
+use super::{BatchContext, ServerConditions};
 use node::Server;
 use protocol::ReplyError;
 use session::Session;
@@ -26,7 +26,7 @@ pub enum WriteRefusal {
 
 impl WriteRefusal {
     #[cold]
-    pub fn error(self, server: &Server, batch: &Batch) -> ReplyError {
+    pub fn error(self, server: &Server, batch: &BatchContext) -> ReplyError {
         match self {
             WriteRefusal::DiskFailed => server.disk.saves().write_refusal(&batch.settings),
             WriteRefusal::TooFewReplicas => ReplyError::NO_REPLICAS,
@@ -39,7 +39,7 @@ impl WriteRefusal {
 #[inline]
 pub(crate) fn check(
     server: &Server,
-    batch: &Batch,
+    batch: &BatchContext,
     session: &Session,
     writer: WriteSource,
 ) -> Result<(), WriteRefusal> {
@@ -51,11 +51,11 @@ pub(crate) fn check(
 
 /// Checks whether the server currently accepts client writes.
 pub fn check_now(server: &Server) -> Result<(), WriteRefusal> {
-    check_server(server, &Batch::begin(server), WriteSource::Command)
+    check_server(server, &BatchContext::begin(server), WriteSource::Command)
 }
 
 #[inline]
-fn check_server(server: &Server, batch: &Batch, writer: WriteSource) -> Result<(), WriteRefusal> {
+fn check_server(server: &Server, batch: &BatchContext, writer: WriteSource) -> Result<(), WriteRefusal> {
     let is_read_only = batch.is(ServerConditions::READ_ONLY);
     if batch.is(ServerConditions::DISK_FAILED) && !(is_read_only && writer == WriteSource::Script) {
         return Err(WriteRefusal::DiskFailed);

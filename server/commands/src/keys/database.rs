@@ -86,7 +86,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .since("1.0.0")
         .summary("Returns the key count of the selected database.")
         .complexity("O(1)")
-        .tips(&[Tip::ToAllShards, Tip::SumOfReplies]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::SumOfReplies]),
     row::server("flushall", -1, flags!(WRITE | EXCLUSIVE | ALWAYS_PROPAGATED), flushall)
         .databases(DatabaseSpec::All)
         .acl(acl!(KEYSPACE | DANGEROUS))
@@ -97,7 +97,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
              With save rules, it also writes an empty snapshot.",
         )
         .syntax("[flush-type(ASYNC@4.0.0|SYNC@6.2.0)]")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::server("flushdb", -1, flags!(WRITE | EXCLUSIVE | ALWAYS_PROPAGATED), flushdb)
         .acl(acl!(KEYSPACE | DANGEROUS))
         .since("1.0.0")
@@ -106,7 +106,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
             "O(N) to free N keys, which a background thread does for a large database unless SYNC is given.",
         )
         .syntax("[flush-type(ASYNC@4.0.0|SYNC@6.2.0)]")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::server("swapdb", 3, flags!(WRITE | FAST | EXCLUSIVE), swapdb)
         .databases(DatabaseSpec::Arguments(&[1, 2]))
         .acl(acl!(KEYSPACE | DANGEROUS))

@@ -129,14 +129,14 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns a key's time to live in seconds.")
         .complexity("O(1)")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("pttl", 2, flags!(READONLY | FAST), pttl)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.6.0")
         .summary("Returns a key's time to live in milliseconds.")
         .complexity("O(1)")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("expiretime", 2, flags!(READONLY | FAST), expiretime)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.0.0")

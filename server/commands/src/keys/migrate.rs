@@ -7,11 +7,11 @@ use crate::common::prelude::*;
 use command_table::KeyFlags;
 use command_table::secrets::{self, SecretArgs};
 use config::Sanitize;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use os::Socket;
 use peers::{ConnectOptions, IdleConnections, PeerConnection};
 use persistence::rdb::{AccessInfo, depends_on_reader, dump_as};
-use persistence::{Dialect, Feature, FeatureSummary, ServerFamily};
+use persistence::{Dialect, DialectFeature, FeatureSummary, ServerFamily};
 use protocol::Argv;
 use protocol::number::parse_i64;
 use protocol::reply::write_command;
@@ -148,14 +148,14 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Idle connections to MIGRATE targets, kept for reuse for 10 seconds.
-static CACHE: IdleConnections<(Socket, TargetState)> = IdleConnections::new(10_000);
+static CACHE: IdleConnections<(Socket, MigrateTargetState)> = IdleConnections::new(10_000);
 
 pub(crate) fn cached_connections() -> usize {
     CACHE.close_old()
 }
 
 /// The known state of a MIGRATE target.
-struct TargetState {
+struct MigrateTargetState {
     db: Option<i64>,
     /// The dialect that the target is assumed to read: the first entry of [`CANDIDATE_DIALECTS`] that it has not
     /// rejected.
@@ -227,7 +227,7 @@ impl<'a> MigrateArgs<'a> {
     }
 
     /// Encodes AUTH and SELECT, if needed. Returns the bytes and the number of commands.
-    fn preliminaries(&self, target: &TargetState) -> (Vec<u8>, usize) {
+    fn preliminaries(&self, target: &MigrateTargetState) -> (Vec<u8>, usize) {
         let mut out = Vec::new();
         let selects = target.db != Some(self.db);
         if !self.auth.is_empty() {
@@ -245,9 +245,9 @@ impl<'a> MigrateArgs<'a> {
         &self,
         cx: &mut Cx<'_>,
         key: &[u8],
-        target: &TargetState,
+        target: &MigrateTargetState,
         out: &mut Vec<u8>,
-    ) -> Option<Option<&'static Feature>> {
+    ) -> Option<Option<&'static DialectFeature>> {
         let verb: &[u8] = if cx.settings.cluster_enabled { b"RESTORE-ASKING" } else { b"RESTORE" };
         let entry = cx.keys.peek(key)?;
         let (ttl_ms, is_absolute) = match entry.expire_at_ms() {
@@ -255,7 +255,7 @@ impl<'a> MigrateArgs<'a> {
             Some(at_ms @ VERY_LATE_MS..) => (at_ms, true),
             Some(at_ms) => (at_ms.saturating_sub(cx.now_ms).max(1), false),
         };
-        let feature = Feature::of(&entry.value());
+        let feature = DialectFeature::of(&entry.value());
         let reader = target.reported.unwrap_or_else(|| cx.server.disk.saves().dialect().get(cx.settings));
         let dialect =
             form_for(target.dialect, feature.into_iter().collect()).safe_for(reader, &entry.value());
@@ -329,7 +329,7 @@ fn exchange<'a>(
     cx: &mut Cx<'_>,
     migration: &MigrateArgs<'a>,
     peer: &mut PeerConnection<'_>,
-    target: &mut TargetState,
+    target: &mut MigrateTargetState,
     replies: &mut RestoreResults<'a>,
 ) -> Result<(), ConnectionError> {
     let is_ambiguous = |key: &&[u8]| cx.keys.held(key).is_some_and(|entry| depends_on_reader(&entry.value()));
@@ -412,7 +412,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    let target = TargetState { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None };
+    let target = MigrateTargetState { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None };
     transfer(cx, &migration, (socket, target), &name)?
 }
 
@@ -421,7 +421,7 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn transfer(
     cx: &mut Cx<'_>,
     migration: &MigrateArgs<'_>,
-    (socket, mut target): (Socket, TargetState),
+    (socket, mut target): (Socket, MigrateTargetState),
     name: &str,
 ) -> Result<HandlerResult, ConnectionError> {
     let mut peer = PeerConnection::new(socket, &migration.timeout);
@@ -484,7 +484,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns the value of a key in serialized form.")
         .complexity("O(B) for a value of B bytes.")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("restore", -4, flags!(WRITE | DENYOOM), restore_command)
         .keys(&[KeySpec::index(1).flags(key!(OW | UPDATE))])
         .acl(acl!(KEYSPACE | DANGEROUS))
@@ -522,5 +522,5 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
              timeout:integer [COPY@3.0.0] [REPLACE@3.0.0] [authentication(AUTH=auth/password@4.0.7|\
              AUTH2=auth2{username password}@6.0.0)] [KEYS=keys:key/key#1...@3.0.6]",
         )
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
 ];

@@ -188,21 +188,21 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
              background thread.",
         )
         .syntax("key:key...")
-        .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
+        .tips(&[CommandTip::ToShardsOfKeys, CommandTip::SumOfReplies]),
     row::generic("unlink", -2, flags!(WRITE | FAST), unlink)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RM | DELETE))])
         .since("4.0.0")
         .summary("Deletes keys, and frees large values in the background.")
         .complexity("O(K) for K keys, whatever their size.")
         .syntax("key:key...")
-        .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
+        .tips(&[CommandTip::ToShardsOfKeys, CommandTip::SumOfReplies]),
     row::generic("exists", -2, flags!(READONLY | FAST), exists)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO))])
         .since("1.0.0")
         .summary("Returns how many of the keys exist.")
         .complexity("O(K) for K keys.")
         .syntax("key:key...")
-        .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
+        .tips(&[CommandTip::ToShardsOfKeys, CommandTip::SumOfReplies]),
     row::generic("type", 2, flags!(READONLY | FAST), type_of)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("1.0.0")
@@ -233,7 +233,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Updates the access time of keys, and returns how many exist.")
         .complexity("O(K) for K keys.")
         .syntax("key:key...")
-        .tips(&[Tip::ToShardsOfKeys, Tip::SumOfReplies]),
+        .tips(&[CommandTip::ToShardsOfKeys, CommandTip::SumOfReplies]),
     row::generic("move", 3, flags!(WRITE | FAST | TWO_DATABASES | EXCLUSIVE), move_key)
         .extra_option("REPLACE")
         .databases(DatabaseSpec::Arguments(&[2]))

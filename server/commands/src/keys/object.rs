@@ -93,28 +93,28 @@ const OBJECT: &[CommandSpec] = &[
         .summary("Returns the encoding of a key's value.")
         .complexity("O(1)")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("freq", 3, flags!(READONLY), object_freq)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("4.0.0")
         .summary("Returns the logarithmic access counter of a key, under an LFU policy.")
         .complexity("O(1)")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("idletime", 3, flags!(READONLY), object_idletime)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("2.2.3")
         .summary("Returns the seconds since a key was last accessed.")
         .complexity("O(1)")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("refcount", 3, flags!(READONLY), object_refcount)
         .keys(&[KeySpec::index(2).flags(key!(RO))])
         .since("2.2.3")
         .summary("Returns the reference count of a key's value.")
         .complexity("O(1)")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::generic("help", 2, flags!(LOADING | STALE), object_help)
         .since("6.2.0")
         .summary("Lists the subcommands.")

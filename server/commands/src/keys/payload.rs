@@ -6,11 +6,11 @@ use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use config::VersionCheck;
 use keyspace::{with_type, with_value};
-use persistence::rdb::{self, RdbError, RestoreError, Value};
-use persistence::{Dialect, Feature};
+use persistence::rdb::{self, DecodedValue, RdbError, RestoreError};
+use persistence::{Dialect, DialectFeature};
 use std::sync::atomic::Ordering;
 
-pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<Value, ReplyError> {
+pub(super) fn decode(cx: &Cx<'_>, key: &[u8], payload: &[u8]) -> Result<DecodedValue, ReplyError> {
     MemoryCheck::of(cx).check(rdb::expanded_bytes(payload))?;
     let unverified = cx.server.config.switches.skip_checksums.load(Ordering::Relaxed);
     let restore = if unverified { rdb::restore_unverified } else { rdb::restore };
@@ -64,7 +64,7 @@ impl PortablePayload {
     /// Re-encodes the value restored from `payload`. Returns `None` if Redis and Valkey can both read the original.
     pub(super) fn of(payload: &[u8], entry: &Entry, compress: bool) -> Option<PortablePayload> {
         let value = entry.value();
-        if Feature::of(&value).is_none()
+        if DialectFeature::of(&value).is_none()
             && rdb::version_of(payload).is_some_and(|dialect| dialect.fork().is_none())
             && rdb::backlens_in_payload(payload).is_none()
         {

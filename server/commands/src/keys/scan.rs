@@ -5,9 +5,9 @@
 //! the transaction's slot locks first.
 
 use crate::common::prelude::*;
-use crate::common::{ScanOptions, ScanTarget, readable_patterns, reply_cursor, scan_cursor};
-use keyspace::table::Item;
-use protocol::{Reply, Resp, Slot, glob};
+use crate::common::{ScanElementKind, ScanOptions, readable_patterns, reply_cursor, scan_cursor};
+use keyspace::table::TableItem;
+use protocol::{ReplyWriter, RespVersion, Slot, glob};
 use std::ops::RangeInclusive;
 
 /// Returns the only slot that can hold matching keys, if `pattern` is a literal or has a hash tag before any wildcard.
@@ -46,8 +46,8 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let cursor = scan_cursor(args)?;
-    let sample = args.flag("USAGE").then(|| UsageSample::parse(cx, args)).transpose()?;
-    let options = ScanOptions::parse(args, ScanTarget::Keys, cx.settings.identity)?;
+    let sample = args.flag("USAGE").then(|| MemoryUsageSampler::parse(cx, args)).transpose()?;
+    let options = ScanOptions::parse(args, ScanElementKind::Keys, cx.settings.identity)?;
     if cursor == 0 {
         // A scan that starts at cursor 0 may finish in one call, and its reply must then be a point-in-time view of the
         // database. Later calls need no such view, because keys can change between calls anyway.
@@ -66,7 +66,7 @@ fn scan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// SCAN's `USAGE one-in bytes` option, which lets `balas memory` sample keys without counting keyspace hits. Larger
 /// keys are more likely to be sampled.
-struct UsageSample {
+struct MemoryUsageSampler {
     /// The smallest keys are sampled with probability `1 / one_in`.
     one_in: u64,
     /// Keys of at least this size are always sampled.
@@ -76,21 +76,21 @@ struct UsageSample {
     rng: fastrand::Rng,
 }
 
-impl UsageSample {
+impl MemoryUsageSampler {
     /// Key names in the reply are truncated to this length.
     const NAME_BYTES_MAX: usize = 1024;
 
-    fn parse(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<UsageSample, ReplyError> {
+    fn parse(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<MemoryUsageSampler, ReplyError> {
         let mut number = || args.i64_in(1..=i64::MAX, ReplyError::SYNTAX).map(|number| number as u64);
         let one_in = number()?;
         let certain_bytes = number()?;
         let readable = readable_patterns(cx, args);
-        Ok(UsageSample { one_in, certain_bytes, readable, rng: cx.keys.rng().fork() })
+        Ok(MemoryUsageSampler { one_in, certain_bytes, readable, rng: cx.keys.rng().fork() })
     }
 
     /// If the key is sampled, writes its name, type, size, expiry time and sampling weight, and returns true. Writes an
     /// empty array instead if the client may not read the key.
-    fn write(&mut self, entry: &Entry, reply: &mut Reply<'_>) -> bool {
+    fn write(&mut self, entry: &Entry, reply: &mut ReplyWriter<'_>) -> bool {
         let name = entry.key();
         let bytes = entry.memory_bytes() as u64;
         let is_readable =
@@ -116,7 +116,7 @@ impl UsageSample {
 }
 
 /// The result of one SCAN call.
-pub(crate) struct FoundKeys {
+pub(crate) struct KeyScanPage {
     /// The next cursor, or 0 if the scan is complete.
     pub cursor: u64,
     pub count: usize,
@@ -130,7 +130,7 @@ pub(crate) fn scan_keys(
     cursor: u64,
     slots: RangeInclusive<Slot>,
     options: &ScanOptions<'_>,
-) -> Result<FoundKeys, ReplyError> {
+) -> Result<KeyScanPage, ReplyError> {
     scan_with(cx, cursor, slots, options, |entry, reply| {
         reply.bulk(entry.key());
         true
@@ -143,8 +143,8 @@ fn scan_with(
     cursor: u64,
     slots: RangeInclusive<Slot>,
     options: &ScanOptions<'_>,
-    mut write: impl FnMut(&Entry, &mut Reply<'_>) -> bool,
-) -> Result<FoundKeys, ReplyError> {
+    mut write: impl FnMut(&Entry, &mut ReplyWriter<'_>) -> bool,
+) -> Result<KeyScanPage, ReplyError> {
     let is_valkey = cx.settings.identity == Identity::Valkey;
     cx.keys.unlock();
     let mut found = Vec::new();
@@ -163,13 +163,13 @@ fn scan_with(
             return;
         }
         if of_type && options.admits(entry.key()) {
-            items += usize::from(write(entry, &mut Reply::new(&mut found, Resp::V2)));
+            items += usize::from(write(entry, &mut ReplyWriter::new(&mut found, RespVersion::V2)));
         }
     });
     for key in expired_keys {
         cx.keys.exists_for_scan(&key).map_err(|_| cx.server.data.busy().refusal())?;
     }
-    Ok(FoundKeys { cursor: next, count: items, replies: found })
+    Ok(KeyScanPage { cursor: next, count: items, replies: found })
 }
 
 fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -205,18 +205,18 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
              slot is read.",
         )
         .syntax("pattern:pattern")
-        .tips(&[Tip::ToAllShards, Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::NondeterministicOrder]),
     row::generic("scan", -2, flags!(READONLY | WALKS | TOUCHES_ARBITRARY_KEYS), scan)
         .since("2.8.0")
         .summary("Iterates over the keys of the database.")
         .complexity("O(COUNT) per call. Empty slots are skipped.")
         .syntax("cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer] [TYPE=type@6.0.0]")
-        .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::SpecialRequest, CommandTip::SpecialResponse]),
     row::generic("randomkey", 1, flags!(READONLY | WALKS | TOUCHES_ARBITRARY_KEYS), randomkey)
         .since("1.0.0")
         .summary("Returns a random key name.")
         .complexity("O(1)")
-        .tips(&[Tip::ToAllShards, Tip::SpecialResponse, Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::SpecialResponse, CommandTip::NondeterministicOutput]),
 ];
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use command_table::KeyFlags;
 use foldhash::HashMap;
 use keyspace::listpack::Element;
 use keyspace::types::hash::HashValue;
-use keyspace::types::list::{End, ListValue};
+use keyspace::types::list::{ListEnd, ListValue};
 use keyspace::types::number::parse_double_weight;
 use os::identity;
 use protocol::Argv;
@@ -42,10 +42,10 @@ fn may_leave_slot(cx: &Cx<'_>, key: &[u8], pattern: &[u8]) -> bool {
     if !cx.settings.cluster_enabled {
         return false;
     }
-    let before = match Pattern::parse(pattern) {
-        Pattern::Element => return false,
-        Pattern::Nothing => return protocol::Slot::of(pattern) != protocol::Slot::of(key),
-        Pattern::Key { before, .. } => before,
+    let before = match SortPattern::parse(pattern) {
+        SortPattern::Element => return false,
+        SortPattern::Nothing => return protocol::Slot::of(pattern) != protocol::Slot::of(key),
+        SortPattern::Key { before, .. } => before,
     };
     let after_brace = before.iter().position(|&byte| byte == b'{').map(|at| &before[at + 1..]);
     let tag_len = after_brace.and_then(|rest| rest.iter().position(|&byte| byte == b'}'));
@@ -54,21 +54,21 @@ fn may_leave_slot(cx: &Cx<'_>, key: &[u8], pattern: &[u8]) -> bool {
 
 /// The options of SORT.
 #[derive(Default)]
-struct Options<'a> {
+struct SortOptions<'a> {
     descending: bool,
     alpha: bool,
     /// LIMIT's offset and count. A negative count selects all remaining elements.
     limit: Option<(i64, i64)>,
     store: Option<&'a [u8]>,
-    by: Option<Pattern<'a>>,
+    by: Option<SortPattern<'a>>,
     /// Sorting is skipped, because the BY pattern contains no `*`.
     unsorted: bool,
-    get: Vec<Pattern<'a>>,
+    get: Vec<SortPattern<'a>>,
 }
 
-impl<'a> Options<'a> {
-    fn parse(cx: &Cx<'_>, args: &mut Args<'a>, may_store: bool) -> Result<Options<'a>, ReplyError> {
-        let mut options = Options::default();
+impl<'a> SortOptions<'a> {
+    fn parse(cx: &Cx<'_>, args: &mut Args<'a>, may_store: bool) -> Result<SortOptions<'a>, ReplyError> {
+        let mut options = SortOptions::default();
         while !args.is_empty() {
             let follow = args.left() - 1;
             if args.flag("ASC") {
@@ -83,7 +83,7 @@ impl<'a> Options<'a> {
                 options.store = Some(args.key()?);
             } else if follow >= 1 && args.flag("BY") {
                 let text = args.bytes()?;
-                options.by = Some(Pattern::parse(text));
+                options.by = Some(SortPattern::parse(text));
                 if !text.contains(&b'*') {
                     options.unsorted = true;
                 } else if may_leave_slot(cx, args.argv().get(1), text) {
@@ -99,7 +99,7 @@ impl<'a> Options<'a> {
                 if !can_read_all_keys(cx, args.argv()) {
                     return Err(NO_GET_BY_ACL);
                 }
-                options.get.push(Pattern::parse(text));
+                options.get.push(SortPattern::parse(text));
             } else {
                 return Err(ReplyError::SYNTAX);
             }
@@ -109,7 +109,7 @@ impl<'a> Options<'a> {
 
     /// Whether the patterns refer to other keys.
     fn reads_other_keys(&self) -> bool {
-        self.by.iter().chain(&self.get).any(|pattern| matches!(pattern, Pattern::Key { .. }))
+        self.by.iter().chain(&self.get).any(|pattern| matches!(pattern, SortPattern::Key { .. }))
     }
 
     /// Returns the range of `len` sorted elements that LIMIT selects.
@@ -122,7 +122,7 @@ impl<'a> Options<'a> {
 }
 
 /// A BY or GET pattern, which maps each element to a value.
-enum Pattern<'a> {
+enum SortPattern<'a> {
     /// `#`: the element itself.
     Element,
     /// A pattern without `*`, which refers to no value.
@@ -132,17 +132,17 @@ enum Pattern<'a> {
     Key { before: &'a [u8], after: &'a [u8], field: Option<&'a [u8]> },
 }
 
-impl<'a> Pattern<'a> {
-    fn parse(text: &'a [u8]) -> Pattern<'a> {
+impl<'a> SortPattern<'a> {
+    fn parse(text: &'a [u8]) -> SortPattern<'a> {
         if text == b"#" {
-            return Pattern::Element;
+            return SortPattern::Element;
         }
-        let Some(star) = text.iter().position(|&byte| byte == b'*') else { return Pattern::Nothing };
+        let Some(star) = text.iter().position(|&byte| byte == b'*') else { return SortPattern::Nothing };
         let (before, rest) = (&text[..star], &text[star + 1..]);
         let arrow = rest.windows(2).position(|two| two == b"->").filter(|at| at + 2 < rest.len());
         match arrow {
-            Some(at) => Pattern::Key { before, after: &rest[..at], field: Some(&rest[at + 2..]) },
-            None => Pattern::Key { before, after: rest, field: None },
+            Some(at) => SortPattern::Key { before, after: &rest[..at], field: Some(&rest[at + 2..]) },
+            None => SortPattern::Key { before, after: rest, field: None },
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Pattern<'a> {
     /// index in order: it does nothing unless `first` is at a group boundary.
     fn prefetch(&self, cx: &Cx<'_>, elements: &PackedStrings, first: usize) {
         const TOGETHER: usize = 32;
-        let Pattern::Key { before, after, .. } = self else { return };
+        let SortPattern::Key { before, after, .. } = self else { return };
         let Some(db) = cx.server.data.keyspace().db(cx.keys.db()).filter(|_| first.is_multiple_of(TOGETHER))
         else {
             return;
@@ -169,14 +169,14 @@ impl<'a> Pattern<'a> {
     fn look_up<R>(
         &self,
         cx: &mut Cx<'_>,
-        options: &Options<'_>,
+        options: &SortOptions<'_>,
         element: &[u8],
         f: impl FnOnce(Option<&[u8]>, &mut Cx<'_>) -> R,
     ) -> R {
         let (before, after, field) = match self {
-            Pattern::Element => return f(Some(element), cx),
-            Pattern::Nothing => return f(None, cx),
-            Pattern::Key { before, after, field } => (before, after, field),
+            SortPattern::Element => return f(Some(element), cx),
+            SortPattern::Nothing => return f(None, cx),
+            SortPattern::Key { before, after, field } => (before, after, field),
         };
         let key = [*before, element, *after].concat();
         if options.store.is_some() && field.is_some() {
@@ -226,7 +226,7 @@ impl PackedStrings {
         texts
     }
 
-    fn of_list(list: &ListValue, indices: Range<usize>, from: End) -> PackedStrings {
+    fn of_list(list: &ListValue, indices: Range<usize>, from: ListEnd) -> PackedStrings {
         let mut texts = PackedStrings::default();
         list.visit(indices, from, |element| texts.push(element.text(&mut itoa::Buffer::new())));
         texts
@@ -247,7 +247,7 @@ impl PackedStrings {
 
 /// Returns the elements of the value at `key`. If sorting is skipped for a list or sorted set, LIMIT and DESC are
 /// already applied to the result.
-fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<PackedStrings, ReplyError> {
+fn elements(cx: &mut Cx<'_>, key: &[u8], options: &SortOptions<'_>) -> Result<PackedStrings, ReplyError> {
     let unsorted = options.unsorted;
     let now_ms = cx.keys.hides_before_ms();
     if options.store.is_some() && cx.keys.peek(key).is_some_and(|entry| entry.type_of() == Type::Set) {
@@ -261,14 +261,14 @@ fn elements(cx: &mut Cx<'_>, key: &[u8], options: &Options<'_>) -> Result<Packed
     let from_end = |len: usize, wanted: Range<usize>| len - wanted.end..len - wanted.start;
     match &*object {
         Object::Set(set) => Ok(PackedStrings::of(set.live(now_ms).iter())),
-        Object::List(list) if !unsorted => Ok(PackedStrings::of_list(list, 0..list.len(), End::Head)),
+        Object::List(list) if !unsorted => Ok(PackedStrings::of_list(list, 0..list.len(), ListEnd::Head)),
         Object::ZSet(zset) if !unsorted => Ok(PackedStrings::of(zset.iter().map(|(member, _)| member))),
         Object::List(list) => {
             let wanted = options.wanted(list.len());
             Ok(if options.descending {
-                PackedStrings::of_list(list, from_end(list.len(), wanted), End::Tail)
+                PackedStrings::of_list(list, from_end(list.len(), wanted), ListEnd::Tail)
             } else {
-                PackedStrings::of_list(list, wanted, End::Head)
+                PackedStrings::of_list(list, wanted, ListEnd::Head)
             })
         }
         Object::ZSet(zset) => {
@@ -320,7 +320,7 @@ fn select_part<T>(
 fn by_number(
     cx: &mut Cx<'_>,
     texts: &PackedStrings,
-    options: &Options<'_>,
+    options: &SortOptions<'_>,
     wanted: Range<usize>,
     has_unusual_weight: &mut bool,
 ) -> Result<Vec<usize>, ReplyError> {
@@ -356,7 +356,7 @@ fn ordered_bits(number: f64) -> u64 {
 fn by_text(
     cx: &mut Cx<'_>,
     texts: &PackedStrings,
-    options: &Options<'_>,
+    options: &SortOptions<'_>,
     wanted: Range<usize>,
 ) -> Vec<usize> {
     let all = 0..texts.len();
@@ -411,7 +411,7 @@ fn sorted_texts<K: Ord + Copy>(
 
 fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> HandlerResult {
     let key = args.key()?;
-    let mut options = Options::parse(cx, args, may_store)?;
+    let mut options = SortOptions::parse(cx, args, may_store)?;
     if options.reads_other_keys() && cx.exclusive.is_none() && !cx.in_transaction {
         return Err(ReplyError::NEEDS_EXCLUSIVE);
     }
@@ -447,7 +447,7 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     Ok(())
 }
 
-fn reply<'t>(cx: &mut Cx<'_>, sorted: impl ExactSizeIterator<Item = &'t [u8]>, options: &Options<'_>) {
+fn reply<'t>(cx: &mut Cx<'_>, sorted: impl ExactSizeIterator<Item = &'t [u8]>, options: &SortOptions<'_>) {
     cx.reply.array(sorted.len() * options.get.len().max(1));
     for element in sorted {
         if options.get.is_empty() {
@@ -466,7 +466,7 @@ fn store<'t>(
     cx: &mut Cx<'_>,
     to: &[u8],
     sorted: impl ExactSizeIterator<Item = &'t [u8]>,
-    options: &Options<'_>,
+    options: &SortOptions<'_>,
 ) -> HandlerResult {
     // With GET, the result can be far larger than the dataset. Results up to this size need only the normal OOM check.
     const ADMITTED_BYTES: usize = 64 << 20;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 metrics! {
     pub struct Clients(source: &MetricsContext<'_>) with {
         let MetricsContext { server, settings, .. } = source;
-        let count_links = |machine: &cluster_bus::Machine| 2 * machine.known_nodes().saturating_sub(1) + machine.idle_links();
+        let count_links = |machine: &cluster_bus::BusStateMachine| 2 * machine.known_nodes().saturating_sub(1) + machine.idle_links();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.view(count_links));
         let (input_max, output_max) = server.client_memory.recent_max();
         let waiters = server.data.waiters().summary();

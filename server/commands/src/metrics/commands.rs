@@ -4,8 +4,8 @@
 use super::values::{CallTotals, Decimal, Histogram, Percentiles, safe_name};
 use super::{MetricsContext, RequesterKind};
 use command_table::{Command, table};
-use stats::latency::{Event, Sample};
-use stats::{LogKind, MergedHistogram};
+use stats::latency::{LatencyEvent, LatencySample};
+use stats::{CommandLogKind, MergedHistogram};
 use std::collections::BTreeMap;
 
 metrics! {
@@ -47,11 +47,11 @@ metrics! {
         let logs = &source.server.stats.commandlog;
         let settings = source.settings;
         let len = |kind| logs.read(kind, |entries| entries.len());
-        let last = logs.read(LogKind::Slow, |entries| entries.front().map(|entry| (entry.id, entry.amount)));
+        let last = logs.read(CommandLogKind::Slow, |entries| entries.front().map(|entry| (entry.id, entry.amount)));
         let events = source.server.stats.latency.all();
     } {
         /// Entries in the slow log.
-        slowlog_length: usize = len(LogKind::Slow) => gauge("redis_slowlog_length");
+        slowlog_length: usize = len(CommandLogKind::Slow) => gauge("redis_slowlog_length");
         /// The ID of the latest entry in the slow log.
         slowlog_last_id: i64 = last.map_or(0, |(id, _)| id) => gauge("redis_slowlog_last_id");
         /// The execution time of the latest slow log entry.
@@ -61,9 +61,9 @@ metrics! {
         #[serde(skip)]
         slow_length: usize = slowlog_length => gauge("redis_commandlog_slow_length");
         /// Entries in the large-request log.
-        large_request_length: usize = len(LogKind::LargeRequest) => gauge("redis_commandlog_large_request_length");
+        large_request_length: usize = len(CommandLogKind::LargeRequest) => gauge("redis_commandlog_large_request_length");
         /// Entries in the large-reply log.
-        large_reply_length: usize = len(LogKind::LargeReply) => gauge("redis_commandlog_large_reply_length");
+        large_reply_length: usize = len(CommandLogKind::LargeReply) => gauge("redis_commandlog_large_reply_length");
         /// The threshold for logging a slow command, in microseconds.
         execution_slower_than: i64 = settings.slowlog_slower_than_micros
             => gauge("redis_commandlog_execution_slower_than");
@@ -83,7 +83,7 @@ metrics! {
     }
 
     /// The latest sample of an event of the latency monitor.
-    pub struct Spike(event: Event, sample: &Sample) {
+    pub struct Spike(event: LatencyEvent, sample: &LatencySample) {
         event_name: &'static str = event.into_str() => label("event_name");
         /// The Unix time of the latest latency spike.
         time: i64 = sample.unix_seconds => gauge("redis_latency_spike_last");

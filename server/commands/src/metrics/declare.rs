@@ -40,10 +40,10 @@ macro_rules! metrics {
         }
 
         impl $crate::metrics::declare::MetricGroup for $group {
-            const METRICS: &[$crate::metrics::declare::Metric] = &[$({
+            const METRICS: &[$crate::metrics::declare::MetricDescriptor] = &[$({
                 use $crate::metrics::declare::*;
                 let role = [plain() $(, $role)?];
-                Metric {
+                MetricDescriptor {
                     name: stringify!($name),
                     help: concat!($($help),*),
                     role: role[role.len() - 1],
@@ -67,17 +67,17 @@ macro_rules! metrics {
 }
 
 /// A metric's static description: one row of a group, without its value.
-pub struct Metric {
+pub struct MetricDescriptor {
     pub name: &'static str,
     pub help: &'static str,
-    pub role: Exposure,
+    pub role: MetricExposure,
     /// The rows of the nested group, if this row is a group.
-    pub members: &'static [Metric],
+    pub members: &'static [MetricDescriptor],
 }
 
 /// How a metric is exposed in INFO and to Prometheus.
 #[derive(Clone, Copy)]
-pub struct Exposure {
+pub struct MetricExposure {
     pub info: InfoExposure,
     pub prometheus: PrometheusExposure,
     /// The row is a list whose length clients can increase without limit.
@@ -131,57 +131,57 @@ impl MetricKind {
 }
 
 /// An INFO field that is not exported to Prometheus. This is the default for a row.
-pub(crate) const fn plain() -> Exposure {
-    Exposure { info: InfoExposure::Field, prometheus: PrometheusExposure::Absent, is_unbounded: false }
+pub(crate) const fn plain() -> MetricExposure {
+    MetricExposure { info: InfoExposure::Field, prometheus: PrometheusExposure::Absent, is_unbounded: false }
 }
 
-pub(crate) const fn unbounded() -> Exposure {
-    Exposure { is_unbounded: true, ..plain() }
+pub(crate) const fn unbounded() -> MetricExposure {
+    MetricExposure { is_unbounded: true, ..plain() }
 }
 
-pub(crate) const fn metric(name: &'static str, kind: MetricKind) -> Exposure {
-    Exposure { prometheus: PrometheusExposure::Metric { name, kind, divisor: 1.0 }, ..plain() }
+pub(crate) const fn metric(name: &'static str, kind: MetricKind) -> MetricExposure {
+    MetricExposure { prometheus: PrometheusExposure::Metric { name, kind, divisor: 1.0 }, ..plain() }
 }
 
-pub(crate) const fn gauge(name: &'static str) -> Exposure {
+pub(crate) const fn gauge(name: &'static str) -> MetricExposure {
     metric(name, MetricKind::Gauge)
 }
 
-pub(crate) const fn counter(name: &'static str) -> Exposure {
+pub(crate) const fn counter(name: &'static str) -> MetricExposure {
     metric(name, MetricKind::Counter)
 }
 
-pub(crate) const fn label(name: &'static str) -> Exposure {
-    Exposure { prometheus: PrometheusExposure::Label(name), ..plain() }
+pub(crate) const fn label(name: &'static str) -> MetricExposure {
+    MetricExposure { prometheus: PrometheusExposure::Label(name), ..plain() }
 }
 
-impl Exposure {
+impl MetricExposure {
     /// Sets the divisor applied when exporting to Prometheus. For example, 1e6 converts microseconds to seconds.
-    pub const fn divided_by(self, divisor: f64) -> Exposure {
+    pub const fn divided_by(self, divisor: f64) -> MetricExposure {
         let PrometheusExposure::Metric { name, kind, .. } = self.prometheus else {
             panic!("only metrics have a unit")
         };
-        Exposure { prometheus: PrometheusExposure::Metric { name, kind, divisor }, ..self }
+        MetricExposure { prometheus: PrometheusExposure::Metric { name, kind, divisor }, ..self }
     }
 
     /// Makes INFO print this row's group on one line, named by `prefix` and this row's value, as in
     /// `cmdstat_get:calls=1,usec=2`.
-    pub const fn names_line(self, prefix: &'static str) -> Exposure {
-        Exposure { info: InfoExposure::Line { prefix }, ..self }
+    pub const fn names_line(self, prefix: &'static str) -> MetricExposure {
+        MetricExposure { info: InfoExposure::Line { prefix }, ..self }
     }
 
-    pub const fn named(self, name: &'static str) -> Exposure {
-        Exposure { info: InfoExposure::Named(name), ..self }
+    pub const fn named(self, name: &'static str) -> MetricExposure {
+        MetricExposure { info: InfoExposure::Named(name), ..self }
     }
 
-    pub const fn not_in_info(self) -> Exposure {
-        Exposure { info: InfoExposure::Absent, ..self }
+    pub const fn not_in_info(self) -> MetricExposure {
+        MetricExposure { info: InfoExposure::Absent, ..self }
     }
 }
 
 /// The value of one metric.
 #[derive(Clone, Copy)]
-pub enum Value<'a> {
+pub enum MetricValue<'a> {
     Integer(i128),
     Decimal {
         number: f64,
@@ -202,19 +202,19 @@ pub enum Value<'a> {
 /// An output format, which visits the metrics in declaration order.
 pub trait MetricVisitor {
     /// Whether to output a metric. For a nested group, this applies to all its metrics.
-    fn wants(&self, metric: &Metric) -> bool;
+    fn wants(&self, metric: &MetricDescriptor) -> bool;
     /// Returns how many elements of a list to output.
-    fn limit(&mut self, _list: &Metric, len: usize) -> usize {
+    fn limit(&mut self, _list: &MetricDescriptor, len: usize) -> usize {
         len
     }
     fn begin_group(&mut self);
-    fn metric(&mut self, metric: &'static Metric, value: Value<'_>);
+    fn metric(&mut self, metric: &'static MetricDescriptor, value: MetricValue<'_>);
     fn end_group(&mut self);
 }
 
 /// A group of metrics, generated by [`metrics!`].
 pub trait MetricGroup {
-    const METRICS: &[Metric];
+    const METRICS: &[MetricDescriptor];
 
     fn show(&self, view: &mut dyn MetricVisitor);
 }
@@ -222,23 +222,23 @@ pub trait MetricGroup {
 /// A type that can be the value of a row.
 pub(crate) trait RowValue {
     /// The rows of this type if it is a nested group. Empty for a plain value.
-    const MEMBERS: &[Metric] = &[];
+    const MEMBERS: &[MetricDescriptor] = &[];
 
-    fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor);
+    fn show_as(&self, metric: &'static MetricDescriptor, view: &mut dyn MetricVisitor);
 }
 
 impl<T: MetricGroup> RowValue for T {
-    const MEMBERS: &'static [Metric] = T::METRICS;
+    const MEMBERS: &'static [MetricDescriptor] = T::METRICS;
 
-    fn show_as(&self, _: &'static Metric, view: &mut dyn MetricVisitor) {
+    fn show_as(&self, _: &'static MetricDescriptor, view: &mut dyn MetricVisitor) {
         self.show(view);
     }
 }
 
 impl<T: RowValue> RowValue for Option<T> {
-    const MEMBERS: &'static [Metric] = T::MEMBERS;
+    const MEMBERS: &'static [MetricDescriptor] = T::MEMBERS;
 
-    fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor) {
+    fn show_as(&self, metric: &'static MetricDescriptor, view: &mut dyn MetricVisitor) {
         if let Some(value) = self {
             value.show_as(metric, view);
         }
@@ -246,9 +246,9 @@ impl<T: RowValue> RowValue for Option<T> {
 }
 
 impl<T: RowValue> RowValue for Vec<T> {
-    const MEMBERS: &'static [Metric] = T::MEMBERS;
+    const MEMBERS: &'static [MetricDescriptor] = T::MEMBERS;
 
-    fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor) {
+    fn show_as(&self, metric: &'static MetricDescriptor, view: &mut dyn MetricVisitor) {
         self.iter().take(view.limit(metric, self.len())).for_each(|value| value.show_as(metric, view));
     }
 }

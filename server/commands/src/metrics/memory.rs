@@ -17,7 +17,7 @@ const ALLOCATOR: &str = "mimalloc-3";
 metrics! {
     pub struct Memory(source: &MetricsContext<'_>) with {
         let MetricsContext { server, settings, .. } = source;
-        let usage = Usage::now(server);
+        let usage = MemoryBreakdown::now(server);
         let scripts = &server.scripts;
         let libraries = scripts.libraries.current();
         let compressed = CompressionTotals::now();
@@ -145,7 +145,7 @@ metrics! {
 }
 
 /// The memory metrics shared by INFO and MEMORY STATS.
-pub(crate) struct Usage {
+pub(crate) struct MemoryBreakdown {
     pub used: u64,
     pub peak: u64,
     pub resident: u64,
@@ -167,8 +167,8 @@ pub(crate) struct Usage {
     pub links: u64,
 }
 
-impl Usage {
-    pub(crate) fn now(server: &Server) -> Usage {
+impl MemoryBreakdown {
+    pub(crate) fn now(server: &Server) -> MemoryBreakdown {
         let used = memory::used_bytes();
         let stats = &server.stats;
         let peak = stats.peak_memory_bytes.fetch_max(used, Relaxed).max(used);
@@ -180,7 +180,7 @@ impl Usage {
         let overhead = (startup + log + clients + links + snapshot).min(used);
         let memory::ResidentMemory { total_bytes: resident, anonymous_bytes: allocator_resident } =
             memory::resident();
-        Usage {
+        MemoryBreakdown {
             used,
             peak,
             resident,

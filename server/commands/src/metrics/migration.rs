@@ -1,10 +1,10 @@
 //! The Migration section of INFO: atomic slot migrations.
 
 use super::MetricsContext;
-use migration::{Job, Migrations};
+use migration::{MigrationJob, MigrationService};
 
 metrics! {
-    pub struct Migration(source: &MetricsContext<'_>, migrations: &Migrations) with {
+    pub struct Migration(source: &MetricsContext<'_>, migrations: &MigrationService) with {
         let running = migrations.running();
         let totals = migrations.totals();
     } {
@@ -22,7 +22,7 @@ metrics! {
         jobs: Vec<RunningMigration> = running.iter().enumerate().map(|(index, job)| RunningMigration::read(source, index, job)).collect();
     }
 
-    pub struct RunningMigration(source: &MetricsContext<'_>, index: usize, job: &Job) {
+    pub struct RunningMigration(source: &MetricsContext<'_>, index: usize, job: &MigrationJob) {
         #[serde(skip)]
         number: usize = index => plain().names_line("slot_migration");
         name: String = job.name().to_string();

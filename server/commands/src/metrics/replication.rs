@@ -6,7 +6,7 @@ use config::ReplicationMode;
 use node::{InSyncReport, Server};
 use os::clock;
 use protocol::restart_wait::RestartWaitReason;
-use replication::{LinkState, Replica as ConnectedReplica, SentinelMonitoring};
+use replication::{ConnectedReplica, LinkState, SentinelWatchHandle};
 use std::sync::atomic::Ordering::Relaxed;
 
 metrics! {
@@ -21,8 +21,8 @@ metrics! {
         let commits = server.data.commits();
         let in_sync = InSyncReport::read(settings, replication, server.cluster.as_deref());
         let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
-        let is_shown = |watched: &SentinelMonitoring<'_>| source.reader == RequesterKind::Sentinel || watched.is_watched();
-        let watch_state = |watched: SentinelMonitoring<'_>| match source.reader == RequesterKind::Sentinel {
+        let is_shown = |watched: &SentinelWatchHandle<'_>| source.reader == RequesterKind::Sentinel || watched.is_watched();
+        let watch_state = |watched: SentinelWatchHandle<'_>| match source.reader == RequesterKind::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),
             false => watched.state(&server.acl).to_string(),
         };
@@ -55,7 +55,7 @@ metrics! {
         repl_backlog_histlen: u64 = if repl_backlog_active { log.held_bytes() } else { 0 }
             => gauge("redis_repl_backlog_history_bytes");
         sentinel_watch: Option<String> = replication.watched().filter(is_shown).map(watch_state)
-            => plain().named(::sentinel::WatchState::FIELD);
+            => plain().named(::sentinel::MonitoredServerStatus::FIELD);
         waiting_replicas: Option<String> = replication.watched().filter(is_shown).and_then(|watched| watched.waiting_replicas());
         may_lack_data: Option<bool> = (has_old_keys && !replication.has_written()).then_some(true);
         restart_wait: Option<&'static str> = match &server.cluster {

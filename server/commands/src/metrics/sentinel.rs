@@ -1,10 +1,10 @@
 //! The Sentinel section of INFO.
 
 use super::MetricsContext;
-use ::sentinel::{MasterSummary, PendingScript, Summary};
+use ::sentinel::{MasterSummary, PendingScript, SentinelSummary};
 
 metrics! {
-    pub struct Sentinel(summary: Summary, scripts: &[&PendingScript]) {
+    pub struct Sentinel(summary: SentinelSummary, scripts: &[&PendingScript]) {
         /// Masters that the Sentinel monitors.
         sentinel_masters: usize = summary.masters.len() => gauge("redis_sentinel_masters");
         /// Whether the Sentinel is in TILT mode and takes no action, because its clock jumped or it was paused.

@@ -3,7 +3,7 @@
 use super::MetricsContext;
 use super::values::safe_name;
 use os::clock;
-use persistence::index_catalog::{Catalog, Record, RecordKind};
+use persistence::index_catalog::{CatalogRecord, IndexCatalog, RecordKind};
 use protocol::reply::write_command;
 use sha1::{Digest, Sha1};
 use std::sync::atomic::Ordering::Relaxed;
@@ -31,8 +31,8 @@ metrics! {
 
 /// Returns one digest per search index, space-separated and ordered by index name. Each digest covers the index's
 /// definition and aliases.
-fn index_digests(catalog: &Catalog) -> String {
-    let digest = |(name, record): (&[u8], &Record)| {
+fn index_digests(catalog: &IndexCatalog) -> String {
+    let digest = |(name, record): (&[u8], &CatalogRecord)| {
         let words = record.words.iter().map(Vec::as_slice).chain(catalog.names_for(RecordKind::Alias, name));
         let mut bytes = Vec::new();
         write_command(&mut bytes, Vec::from_iter(words).into_iter());

@@ -3,7 +3,7 @@
 use super::MetricsContext;
 use super::values::Decimal;
 use crate::keys::migrate;
-use acl::Reason;
+use acl::AclLogReason;
 use config::Identity;
 use session::SubscriptionKind;
 use std::sync::atomic::Ordering::Relaxed;
@@ -139,15 +139,15 @@ metrics! {
         instantaneous_eventloop_duration_usec: u64 = cycle_nanos / 1000 / cycles.max(1)
             => gauge("redis_instantaneous_eventloop_duration_usec");
         /// Failed authentication attempts.
-        acl_access_denied_auth: u64 = denials.count(Reason::Auth) => counter("redis_acl_access_denied_auth_total");
+        acl_access_denied_auth: u64 = denials.count(AclLogReason::Auth) => counter("redis_acl_access_denied_auth_total");
         /// Commands denied by ACL command permissions.
-        acl_access_denied_cmd: u64 = denials.count(Reason::Command) => counter("redis_acl_access_denied_cmd_total");
+        acl_access_denied_cmd: u64 = denials.count(AclLogReason::Command) => counter("redis_acl_access_denied_cmd_total");
         /// Commands denied by ACL key permissions.
-        acl_access_denied_key: u64 = denials.count(Reason::Key) => counter("redis_acl_access_denied_key_total");
+        acl_access_denied_key: u64 = denials.count(AclLogReason::Key) => counter("redis_acl_access_denied_key_total");
         /// Commands denied by ACL channel permissions.
-        acl_access_denied_channel: u64 = denials.count(Reason::Channel) => counter("redis_acl_access_denied_channel_total");
+        acl_access_denied_channel: u64 = denials.count(AclLogReason::Channel) => counter("redis_acl_access_denied_channel_total");
         /// Commands denied by ACL database permissions.
-        acl_access_denied_db: u64 = denials.count(Reason::Database) => counter("balas_acl_access_denied_db_total");
+        acl_access_denied_db: u64 = denials.count(AclLogReason::Database) => counter("balas_acl_access_denied_db_total");
         /// Clients that were disconnected because their query buffer was too large.
         client_query_buffer_limit_disconnections: u64 = stats.sum(|t| &t.query_limit_disconnections)
             => counter("redis_client_query_buffer_limit_disconnections_total");

@@ -1,16 +1,16 @@
 //! The value types of metrics.
 
-use super::declare::{Metric, MetricVisitor, RowValue, Value};
+use super::declare::{MetricDescriptor, MetricValue, MetricVisitor, RowValue};
 use config::text_of;
 use os::breaks_line;
 use serde::Serialize;
 use std::fmt::{self, Display};
 
-/// Implements [`RowValue`] for the listed types. `$value` is an expression that converts `$this` to a [`Value`].
+/// Implements [`RowValue`] for the listed types. `$value` is an expression that converts `$this` to a [`MetricValue`].
 macro_rules! shown {
     ($($type:ty),* => |$this:ident| $value:expr) => {$(
         impl RowValue for $type {
-            fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor) {
+            fn show_as(&self, metric: &'static MetricDescriptor, view: &mut dyn MetricVisitor) {
                 let $this = self;
                 view.metric(metric, $value);
             }
@@ -18,22 +18,22 @@ macro_rules! shown {
     )*};
 }
 
-shown!(bool, u8, u16, u32, u64, i64 => |number| Value::Integer(i128::from(*number)));
-shown!(i128 => |number| Value::Integer(*number));
-shown!(usize => |number| Value::Integer(*number as i128));
-shown!(&'static str, String, Percent, HumanBytes => |text| Value::Text(text));
-shown!(HealthStatus => |status| Value::Status { word: status.word, is_good: status.is_good });
-shown!(NamedCounters => |counts| Value::Named(&counts.0));
-shown!(Percentiles => |percentiles| Value::Percentiles(percentiles));
-shown!(Histogram => |histogram| Value::Histogram(histogram));
+shown!(bool, u8, u16, u32, u64, i64 => |number| MetricValue::Integer(i128::from(*number)));
+shown!(i128 => |number| MetricValue::Integer(*number));
+shown!(usize => |number| MetricValue::Integer(*number as i128));
+shown!(&'static str, String, Percent, HumanBytes => |text| MetricValue::Text(text));
+shown!(HealthStatus => |status| MetricValue::Status { word: status.word, is_good: status.is_good });
+shown!(NamedCounters => |counts| MetricValue::Named(&counts.0));
+shown!(Percentiles => |percentiles| MetricValue::Percentiles(percentiles));
+shown!(Histogram => |histogram| MetricValue::Histogram(histogram));
 
 /// A number displayed with `DECIMALS` decimal places.
 #[derive(Clone, Copy, Serialize)]
 pub struct Decimal<const DECIMALS: usize>(pub f64);
 
 impl<const DECIMALS: usize> RowValue for Decimal<DECIMALS> {
-    fn show_as(&self, metric: &'static Metric, view: &mut dyn MetricVisitor) {
-        view.metric(metric, Value::Decimal { number: self.0, decimals: DECIMALS });
+    fn show_as(&self, metric: &'static MetricDescriptor, view: &mut dyn MetricVisitor) {
+        view.metric(metric, MetricValue::Decimal { number: self.0, decimals: DECIMALS });
     }
 }
 

@@ -3,20 +3,20 @@
 //! disconnected after the reply.
 
 use crate::common::prelude::*;
-use crate::exec::Batch;
+use crate::exec::BatchContext;
 use crate::exec::timer::CommandTimer;
 use crate::scripting::run::{ScriptCall, run};
 use crate::scripting::sandbox::Sandbox;
 use command_table::Command;
 use node::Server;
 use os::log;
-use protocol::{ArgVec, Argv, Reply};
+use protocol::{ArgVec, Argv, ReplyWriter};
 use scripting::Script;
-use scripting::engine::Callable;
-use session::{Mail, Session, WaitCondition};
+use scripting::engine::ScriptOrFunction;
+use session::{IoThreadMessage, Session, WaitCondition};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use store::{Effects, Keys, SlotGuards};
+use store::{CommandEffects, KeyspaceAccess, SlotGuards};
 
 /// The maximum number of concurrent debugging sessions.
 const SESSIONS_MAX: usize = 16;
@@ -75,7 +75,7 @@ pub(super) fn start(
         let reply = eval.run_on_copy_of(&server);
         log::notice("Debugging eval session ended, its changes are discarded");
         drop(counted);
-        server.mailboxes.post(thread, Mail::unblock(client, reply));
+        server.mailboxes.post(thread, IoThreadMessage::unblock(client, reply));
     });
     spawned.map_err(|_| NO_RESOURCES)?;
     cx.wait = Some(WaitCondition::HandedOver);
@@ -92,14 +92,15 @@ impl DebuggedEval {
         let names = argv.tail(3).head(self.numkeys);
         let args = argv.tail(3 + self.numkeys);
         let mut rng = fastrand::Rng::with_seed(os::random::seed());
-        let mut effects = Effects::default();
+        let mut effects = CommandEffects::default();
         let mut out = Vec::new();
         // Stop all IO threads while copying the keys. This also lets the client's IO thread finish its batch first, so
         // the replies to earlier commands are sent before any debugger output.
         let exclusive = original.gate.enter_exclusive();
-        let batch = Batch::begin(original);
+        let batch = BatchContext::begin(original);
         let rules = batch.rules(&self.session, self.command);
-        let mut keys = Keys::new(&server.data, &mut rng, db, SlotGuards::none(), true, rules, &mut effects);
+        let mut keys =
+            KeyspaceAccess::new(&server.data, &mut rng, db, SlotGuards::none(), true, rules, &mut effects);
         sandbox.copy_keys(&mut keys, db, names.iter());
         keys.unlock();
         drop(exclusive);
@@ -112,7 +113,7 @@ impl DebuggedEval {
             later_batches: &Default::default(),
             stats: &server.stats.thread(),
             now_ms: batch.now_ms,
-            reply: Reply::new(&mut out, self.session.resp()),
+            reply: ReplyWriter::new(&mut out, self.session.resp()),
             session: &mut self.session,
             keys,
             command: self.command,
@@ -129,7 +130,7 @@ impl DebuggedEval {
             busy_server: None,
         };
         let task = ScriptCall {
-            code: Callable::Script(&self.script),
+            code: ScriptOrFunction::Script(&self.script),
             flags: self.script.flags,
             reach: self.script.reach(),
             read_only: self.read_only,

@@ -7,9 +7,9 @@ use crate::scripting::{debug_session, wrapped};
 use command_table::secrets::{self, SecretArgs};
 use persistence::aof::wrapped::WrappedCommand;
 use protocol::Argv;
-use scripting::engine::Callable;
-use scripting::{Retention, Script, Sha};
-use session::{ClientMode, ConnRequest};
+use scripting::engine::ScriptOrFunction;
+use scripting::{Script, ScriptRetention, ScriptSha};
+use session::{ClientMode, DeferredConnAction};
 use std::sync::Arc;
 
 /// Splits the arguments after `numkeys`, which is at position 2, into keys and other arguments.
@@ -38,7 +38,7 @@ fn run_script(
         return debug_session::start(cx, script, argv, keys.len(), read_only);
     }
     let task = ScriptCall {
-        code: Callable::Script(&script),
+        code: ScriptOrFunction::Script(&script),
         flags: script.flags,
         reach: script.reach(),
         read_only,
@@ -50,22 +50,22 @@ fn run_script(
     run(cx, &task)
 }
 
-fn load(cx: &Cx<'_>, body: &[u8], retention: Retention) -> Result<Arc<Script>, ReplyError> {
+fn load(cx: &Cx<'_>, body: &[u8], retention: ScriptRetention) -> Result<Arc<Script>, ReplyError> {
     cx.server.scripts.load(body, retention).map_err(|text| ReplyError::new([b"ERR ", &text[..]].concat()))
 }
 
 fn by_text(cx: &Cx<'_>, body: &[u8]) -> Result<Arc<Script>, ReplyError> {
-    let evictable = Retention::Evictable { limit_bytes: cx.settings.script_memory_limit_bytes };
+    let evictable = ScriptRetention::Evictable { limit_bytes: cx.settings.script_memory_limit_bytes };
     // Pin scripts from the master or the AOF in the cache: a master older than Redis 7 can send EVALSHA for any script
     // that it has already sent.
-    load(cx, body, if cx.session.must_obey() { Retention::Pinned } else { evictable })
+    load(cx, body, if cx.session.must_obey() { ScriptRetention::Pinned } else { evictable })
 }
 
 fn by_sha(cx: &Cx<'_>, sha: &[u8]) -> Result<Arc<Script>, ReplyError> {
     if cx.session.debugger().is_some() {
         return Err(ReplyError::fixed("ERR Please use EVAL instead of EVALSHA for debugging"));
     }
-    Sha::parse(sha)
+    ScriptSha::parse(sha)
         .and_then(|sha| cx.server.scripts.cache.get(&sha))
         .ok_or_else(|| os::identity::error_reply(ReplyError::NO_SCRIPT))
 }
@@ -92,7 +92,7 @@ fn evalsha_ro(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn script_load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let script = load(cx, args.bytes()?, Retention::Pinned)?;
+    let script = load(cx, args.bytes()?, ScriptRetention::Pinned)?;
     cx.reply.bulk(script.sha.as_bytes());
     Ok(())
 }
@@ -100,14 +100,14 @@ fn script_load(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn script_exists(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.array(args.left());
     for sha in args.rest() {
-        let exists = Sha::parse(sha).and_then(|sha| cx.server.scripts.cache.peek(&sha)).is_some();
+        let exists = ScriptSha::parse(sha).and_then(|sha| cx.server.scripts.cache.peek(&sha)).is_some();
         cx.reply.integer(i64::from(exists));
     }
     Ok(())
 }
 
 fn script_show(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let script = Sha::parse(args.bytes()?).and_then(|sha| cx.server.scripts.cache.peek(&sha));
+    let script = ScriptSha::parse(args.bytes()?).and_then(|sha| cx.server.scripts.cache.peek(&sha));
     cx.reply.bulk(&script.ok_or(ReplyError::fixed("NOSCRIPT No matching script."))?.body);
     Ok(())
 }
@@ -133,7 +133,7 @@ fn script_kill(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn script_debug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let on_copy = args.flag("YES");
     if on_copy || args.flag("SYNC") {
-        cx.session.ask(ConnRequest::Debug);
+        cx.session.ask(DeferredConnAction::Debug);
     } else if args.flag("NO") {
         cx.session.take_debugger();
     } else {
@@ -171,7 +171,7 @@ const SCRIPT: &[CommandSpec] = &[
         .summary("Caches a script for EVALSHA, and returns its SHA-1 digest.")
         .complexity("O(B) to compile B bytes.")
         .syntax("script")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::scripting("show", 3, flags!(NOSCRIPT | STALE), script_show)
         .since("8.0.0")
         .summary("Returns the source of a cached script.")
@@ -182,18 +182,18 @@ const SCRIPT: &[CommandSpec] = &[
         .summary("Checks which scripts are cached.")
         .complexity("O(N) for N digests.")
         .syntax("sha1...")
-        .tips(&[Tip::ToAllShards, Tip::AndOfReplies]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AndOfReplies]),
     row::scripting("flush", -2, flags!(NOSCRIPT), script_flush)
         .since("2.6.0")
         .summary("Empties the script cache.")
         .complexity("O(N) for N cached scripts.")
         .syntax("[flush-type(ASYNC|SYNC)@6.2.0]")
-        .tips(&[Tip::ToAllNodes, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
     row::scripting("kill", 2, flags!(NOSCRIPT | ALLOW_BUSY), script_kill)
         .since("2.6.0")
         .summary("Stops the running script, unless it has modified data.")
         .complexity("O(1)")
-        .tips(&[Tip::ToAllShards, Tip::OneMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::OneMustSucceed]),
     row::scripting("debug", 3, flags!(NOSCRIPT), script_debug)
         .since("3.2.0")
         .summary("Sets the debug mode for this connection's scripts.")

@@ -10,7 +10,7 @@ use os::{clock, log};
 use persistence::rdb::{functions, library};
 use protocol::glob;
 use protocol::number::parse_i64;
-use scripting::engine::Callable;
+use scripting::engine::ScriptOrFunction;
 use scripting::{LIBRARY_LOAD_TIMEOUT_MS, Library, LibrarySet, ScriptFlags};
 
 fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult {
@@ -21,7 +21,7 @@ fn call(cx: &mut Cx<'_>, args: &mut Args<'_>, read_only: bool) -> HandlerResult 
     let (keys, args) = keys_and_args(argv, numkeys)?;
     let function = &library.functions[at];
     let task = ScriptCall {
-        code: Callable::Function(&library, &function.name),
+        code: ScriptOrFunction::Function(&library, &function.name),
         flags: function.flags,
         reach: function.reach,
         read_only,
@@ -277,25 +277,25 @@ const FUNCTION: &[CommandSpec] = &[
         .summary("Loads a library of Lua functions.")
         .complexity("O(B) to compile B bytes, plus the time that the library's top level runs.")
         .syntax("[REPLACE] function-code")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::scripting("delete", 3, flags!(NOSCRIPT | WRITE | EXCLUSIVE), delete)
         .since("7.0.0")
         .summary("Deletes a library and its functions.")
         .complexity("O(1)")
         .syntax("library-name")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::scripting("flush", -2, flags!(NOSCRIPT | WRITE | EXCLUSIVE), flush)
         .since("7.0.0")
         .summary("Deletes all libraries.")
         .complexity("O(N) for N functions.")
         .syntax("[flush-type(ASYNC|SYNC)]")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::scripting("list", -2, flags!(NOSCRIPT), list)
         .since("7.0.0")
         .summary("Returns the libraries and their functions.")
         .complexity("O(N) for N functions.")
         .syntax("[LIBRARYNAME=library-name-pattern] [WITHCODE]")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::scripting("dump", 2, flags!(NOSCRIPT), dump)
         .since("7.0.0")
         .summary("Returns all libraries in serialized form.")
@@ -305,17 +305,17 @@ const FUNCTION: &[CommandSpec] = &[
         .summary("Restores libraries from FUNCTION DUMP output.")
         .complexity("One FUNCTION LOAD for each library.")
         .syntax("serialized-value [policy(FLUSH|APPEND|REPLACE)]")
-        .tips(&[Tip::ToAllShards, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::AllMustSucceed]),
     row::scripting("stats", 2, flags!(NOSCRIPT | ALLOW_BUSY | CHANGES_NOTHING), stats)
         .since("7.0.0")
         .summary("Returns the running function, and the number of libraries and functions.")
         .complexity("O(1)")
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards, Tip::SpecialResponse]),
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllShards, CommandTip::SpecialResponse]),
     row::scripting("kill", 2, flags!(NOSCRIPT | ALLOW_BUSY), kill)
         .since("7.0.0")
         .summary("Stops the running function, unless it has modified data.")
         .complexity("O(1)")
-        .tips(&[Tip::ToAllShards, Tip::OneMustSucceed]),
+        .tips(&[CommandTip::ToAllShards, CommandTip::OneMustSucceed]),
     row::scripting("help", 2, flags!(LOADING | STALE), function_help)
         .since("7.0.0")
         .summary("Lists the subcommands.")

@@ -4,11 +4,13 @@ use crate::exec::checks::CheckContext;
 use crate::exec::writes::{self, WriteRefusal, WriteSource};
 use crate::exec::{Cx, ServerConditions, call, permissions, reply_limit, route};
 use crate::scripting::sandbox::Sandbox;
-use acl::Context;
-use command_table::{Command, DbSlot, Flags, SlotTarget, collect_slots, table};
+use acl::AclLogContext;
+use command_table::{Command, CommandSlots, DbSlot, Flags, collect_slots, table};
 use os::{clock, identity, log};
-use protocol::{Argv, ErrorKind, Reply, ReplyError, Resp, Slot};
-use scripting::engine::{self, CallResult, Callable, Host, RunResult, ScriptInvocation, TickResult};
+use protocol::{Argv, ErrorKind, ReplyError, ReplyWriter, RespVersion, Slot};
+use scripting::engine::{
+    self, RedisCallOutcome, ScriptControlFlow, ScriptHost, ScriptInvocation, ScriptOrFunction, ScriptOutcome,
+};
 use scripting::{KeyAccessScope, ScriptFlags, UNBOUNDED};
 use session::{Debugger, ExclusiveAccess, SessionFlags};
 use std::borrow::Cow;
@@ -17,12 +19,12 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use store::SlowScript;
 
-const OTHER_SLOT: CallResult =
-    CallResult::Refused("Script attempted to access keys that do not hash to the same slot");
+const OTHER_SLOT: RedisCallOutcome =
+    RedisCallOutcome::Refused("Script attempted to access keys that do not hash to the same slot");
 
 /// A script or function to run, with its arguments.
 pub(super) struct ScriptCall<'a> {
-    pub code: Callable<'a>,
+    pub code: ScriptOrFunction<'a>,
     pub flags: ScriptFlags,
     pub reach: KeyAccessScope,
     /// True for EVAL_RO, EVALSHA_RO and FCALL_RO.
@@ -36,7 +38,7 @@ pub(super) struct ScriptCall<'a> {
 
 impl ScriptCall<'_> {
     fn is_eval(&self) -> bool {
-        matches!(self.code, Callable::Script(_))
+        matches!(self.code, ScriptOrFunction::Script(_))
     }
 
     fn may_cross_slots(&self) -> bool {
@@ -63,7 +65,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = ScriptRun::new(cx, task);
-    if let Callable::Script(script) = task.code {
+    if let ScriptOrFunction::Script(script) = task.code {
         run.debugger = run.cx.session.take_debugger();
         if let Some(debugger) = &mut run.debugger {
             debugger.begin(script.code());
@@ -82,14 +84,14 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     let kind = if cx.session.must_obey() { settle_failures(cx, earlier) } else { ErrorKind::Refused };
     let error = |text: Vec<u8>| ReplyError::new(identity::error_text(&text)).with_kind(kind);
     match outcome {
-        Outcome::Done => {}
-        Outcome::Counted(text) => {
+        ScriptCommandOutcome::Done => {}
+        ScriptCommandOutcome::Counted(text) => {
             cx.stats.commands[cx.command.id].failed.add(1);
             let error = error(text);
             cx.reply.error(&error);
             cx.session.note_failure(Some(cx.command), &error);
         }
-        Outcome::Failed(text) => return Err(error(text)),
+        ScriptCommandOutcome::Failed(text) => return Err(error(text)),
     }
     // Propagate the commands that the script called, not the script itself.
     cx.keys.effects().keep_out_of_log();
@@ -176,7 +178,7 @@ fn check_may_run(cx: &Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyError> {
     Ok(())
 }
 
-enum Outcome {
+enum ScriptCommandOutcome {
     Done,
     /// An error that has already been counted in the error statistics.
     Counted(Vec<u8>),
@@ -206,8 +208,8 @@ struct ScriptRun<'r, 'c> {
     first_key: Option<(&'r [u8], Slot)>,
     /// In cluster mode, the slot that the script's keys must hash to, unless `may_cross` is set.
     slot: Option<Slot>,
-    resp: Resp,
-    reply_resp: Resp,
+    resp: RespVersion,
+    reply_resp: RespVersion,
     reply_at: usize,
     started: Instant,
     slow: Option<Arc<SlowScript>>,
@@ -233,7 +235,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             is_logged: cx.keys.is_logged(),
             first_key,
             slot: first_key.map(|(_, slot)| slot),
-            resp: Resp::V2,
+            resp: RespVersion::V2,
             reply_resp: cx.reply.resp,
             reply_at: cx.reply.out.len(),
             started: cx.timer.mark(),
@@ -246,7 +248,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         }
     }
 
-    fn finish(mut self, ended: RunResult) -> Outcome {
+    fn finish(mut self, ended: ScriptOutcome) -> ScriptCommandOutcome {
         self.set_propagated(true, true);
         if let Some(debugger) = &mut self.debugger {
             debugger.end();
@@ -261,18 +263,18 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         }
         if self.stop_reason == Some(StopReason::Discarded) {
             self.cx.keys.effects().discard();
-            return Outcome::Failed(b"ERR The server is shutting down".to_vec());
+            return ScriptCommandOutcome::Failed(b"ERR The server is shutting down".to_vec());
         }
         match ended {
-            RunResult::Replied => Outcome::Done,
-            RunResult::Failed { text, counted: true } => Outcome::Counted(text),
-            RunResult::Failed { text, counted: false } => Outcome::Failed(text),
-            RunResult::Aborted { at } => {
+            ScriptOutcome::Replied => ScriptCommandOutcome::Done,
+            ScriptOutcome::Failed { text, counted: true } => ScriptCommandOutcome::Counted(text),
+            ScriptOutcome::Failed { text, counted: false } => ScriptCommandOutcome::Failed(text),
+            ScriptOutcome::Aborted { at } => {
                 let mut text = b"ERR Script killed by user with SCRIPT KILL...".to_vec();
                 if let Some(at) = at {
                     text.extend_from_slice(format!(" script: {}, on {at}.", self.task.name()).as_bytes());
                 }
-                Outcome::Failed(text)
+                ScriptCommandOutcome::Failed(text)
             }
         }
     }
@@ -286,22 +288,22 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
     }
 
     /// Finds a command that the script calls, and checks whether it may be called.
-    fn check_call(&self, argv: Argv<'_>) -> Result<&'static Command, CallResult> {
+    fn check_call(&self, argv: Argv<'_>) -> Result<&'static Command, RedisCallOutcome> {
         let command = table().resolve(argv).ok_or_else(|| {
-            CallResult::Refused(identity::choose(
+            RedisCallOutcome::Refused(identity::choose(
                 "Unknown Redis command called from script",
                 "Unknown command called from script",
             ))
         })?;
         if !command.spec.arity_fits(argv) {
-            return Err(CallResult::Refused(identity::choose(
+            return Err(RedisCallOutcome::Refused(identity::choose(
                 "Wrong number of args calling Redis command from script",
                 "Wrong number of args calling command from script",
             )));
         }
         let refuse = |text| {
             self.cx.stats.commands[command.id].rejected.add(1);
-            CallResult::Refused(text)
+            RedisCallOutcome::Refused(text)
         };
         let denies = || !self.cx.server.config.switches.scripts_not_denied.load(Ordering::Relaxed);
         if command.has(Flags::NOSCRIPT) && denies() {
@@ -311,12 +313,11 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         if batch.is(ServerConditions::STALE) && !command.has(Flags::STALE) {
             return Err(refuse("Can not execute the command on a stale replica"));
         }
-        permissions::check_permission(self.cx.server, self.cx.session, command, argv, Context::Lua).map_err(
-            |(_, text)| {
+        permissions::check_permission(self.cx.server, self.cx.session, command, argv, AclLogContext::Lua)
+            .map_err(|(_, text)| {
                 self.cx.stats.commands[command.id].rejected.add(1);
-                CallResult::RefusedBy([b"-ERR ACL failure in script: ", &*text].concat())
-            },
-        )?;
+                RedisCallOutcome::RefusedBy([b"-ERR ACL failure in script: ", &*text].concat())
+            })?;
         if !self.may_write && command.spec.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE) {
             return Err(refuse("Write commands are not allowed from read-only scripts."));
         }
@@ -325,7 +326,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
                 |refusal| {
                     let error = refusal.error(self.cx.server, batch);
                     self.cx.stats.commands[command.id].rejected.add(1);
-                    CallResult::RefusedBy([b"-", error.as_bytes()].concat())
+                    RedisCallOutcome::RefusedBy([b"-", error.as_bytes()].concat())
                 },
             )?;
         }
@@ -336,7 +337,11 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
     }
 
     /// Checks that the command's keys are served here, and locks their slots.
-    fn check_and_lock_keys(&mut self, command: &'static Command, argv: Argv<'_>) -> Result<(), CallResult> {
+    fn check_and_lock_keys(
+        &mut self,
+        command: &'static Command,
+        argv: Argv<'_>,
+    ) -> Result<(), RedisCallOutcome> {
         let db = self.cx.keys.db();
         if command.one_key_first {
             let place = (db, self.slot_of(argv.get(1)));
@@ -360,7 +365,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         command: &'static Command,
         argv: Argv<'_>,
         places: &[DbSlot],
-    ) -> Result<(), CallResult> {
+    ) -> Result<(), RedisCallOutcome> {
         let batch = self.cx.batch;
         let Some(routing) = batch.routing.as_ref().filter(|_| !self.cx.session.must_obey()) else {
             return Ok(());
@@ -386,7 +391,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
             command,
             flags: command.spec.flags,
             argv,
-            target: SlotTarget::Keys,
+            target: CommandSlots::Keys,
             // Assume ASKING for the declared slot: if that slot is being imported, the script could only have started
             // after ASKING.
             asking: in_slot || self.cx.session.is(SessionFlags::ASKING),
@@ -395,7 +400,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
         };
         route::check_within(routing, &checked, &mut |key| keys.exists(key)).map_err(|error| {
             let is = |other: ReplyError| error.as_bytes().starts_with(other.as_bytes());
-            CallResult::Refused(if is(ReplyError::CLUSTER_DOWN_READ_ONLY) {
+            RedisCallOutcome::Refused(if is(ReplyError::CLUSTER_DOWN_READ_ONLY) {
                 "Script attempted to execute a write command while the cluster is down and readonly"
             } else if is(ReplyError::CLUSTER_DOWN) {
                 "Script attempted to execute a command while the cluster is down"
@@ -414,7 +419,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
     }
 
     /// Locks the slots that the command needs and that are not locked yet.
-    fn lock_slots(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), CallResult> {
+    fn lock_slots(&mut self, command: &'static Command, places: &[DbSlot]) -> Result<(), RedisCallOutcome> {
         if self.cx.exclusive.is_some() {
             if command.spec.flags.intersects(UNBOUNDED) {
                 // Release the slot locks, because the command takes its own. This is safe under exclusive access.
@@ -437,7 +442,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
     /// Refuses a call that static analysis of the script did not predict, which is a bug. The call could deadlock, or
     /// see another command's partial effects.
     #[cold]
-    fn refuse_beyond_reach(&self, command: &Command) -> CallResult {
+    fn refuse_beyond_reach(&self, command: &Command) -> RedisCallOutcome {
         let script = self.task.name();
         let name = &command.full_name;
         log::warning(&format!(
@@ -445,7 +450,9 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
              rejected. This is a bug in Balas: please report it with the script."
         ));
         debug_assert!(false, "{name} is beyond the reach of the script");
-        CallResult::Refused("Script attempted a call for which the server holds no lock. See the server log")
+        RedisCallOutcome::Refused(
+            "Script attempted a call for which the server holds no lock. See the server log",
+        )
     }
 
     /// Registers the script as slow. From then on, other clients get replies while it runs, and it can be killed.
@@ -471,15 +478,15 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
     }
 }
 
-impl Host for ScriptRun<'_, '_> {
-    fn call(&mut self, argv: Argv<'_>) -> CallResult {
+impl ScriptHost for ScriptRun<'_, '_> {
+    fn call(&mut self, argv: Argv<'_>) -> RedisCallOutcome {
         if self.stop_reason.is_some() {
-            return CallResult::Abort;
+            return RedisCallOutcome::Abort;
         }
         let checked = self.check_call(argv).and_then(|command| {
             if let Some(sandbox) = self.task.sandbox {
                 let prepared = sandbox.prepare(&mut self.cx.keys, command, argv);
-                prepared.map_err(|reason| CallResult::Refused(reason.text()))?;
+                prepared.map_err(|reason| RedisCallOutcome::Refused(reason.text()))?;
             }
             self.check_and_lock_keys(command, argv)?;
             Ok(command)
@@ -516,12 +523,12 @@ impl Host for ScriptRun<'_, '_> {
         let elapsed = self.cx.timer.mark().duration_since(self.started);
         if threshold_ms > 0
             && elapsed > Duration::from_millis(threshold_ms)
-            && self.tick() == TickResult::Abort
+            && self.tick() == ScriptControlFlow::Abort
         {
             self.forget_reply();
-            return CallResult::Abort;
+            return RedisCallOutcome::Abort;
         }
-        CallResult::Replied
+        RedisCallOutcome::Replied
     }
 
     fn reply(&self) -> &[u8] {
@@ -536,9 +543,9 @@ impl Host for ScriptRun<'_, '_> {
         self.debugger.as_deref_mut()
     }
 
-    fn tick(&mut self) -> TickResult {
+    fn tick(&mut self) -> ScriptControlFlow {
         if self.stop_reason.is_some() {
-            return TickResult::Abort;
+            return ScriptControlFlow::Abort;
         }
         if let (Some(debugger), Some(_)) = (&mut self.debugger, self.task.sandbox) {
             // A sandboxed script blocks no other client and cannot be stopped with SCRIPT KILL, so break into the
@@ -546,9 +553,9 @@ impl Host for ScriptRun<'_, '_> {
             debugger.stop_if_slow(self.cx.settings.busy_reply_threshold_ms);
             if debugger.is_disconnected() {
                 self.stop_reason = Some(StopReason::Killed);
-                return TickResult::Abort;
+                return ScriptControlFlow::Abort;
             }
-            return TickResult::Continue;
+            return ScriptControlFlow::Continue;
         }
         if let Some(debugger) = &mut self.debugger
             && self.cx.server.shutdown.is_asked()
@@ -557,15 +564,15 @@ impl Host for ScriptRun<'_, '_> {
         }
         if self.cx.server.data.busy().is_ending() {
             self.stop_reason = Some(StopReason::Discarded);
-            return TickResult::Abort;
+            return ScriptControlFlow::Abort;
         }
         self.serve_others();
         if self.slow.as_ref().is_some_and(|slow| slow.is_killed()) {
             log::notice("Lua script killed by user with SCRIPT KILL.");
             self.stop_reason = Some(StopReason::Killed);
-            return TickResult::Abort;
+            return ScriptControlFlow::Abort;
         }
-        TickResult::Continue
+        ScriptControlFlow::Continue
     }
 
     fn serve_others(&mut self) {
@@ -592,19 +599,19 @@ impl Host for ScriptRun<'_, '_> {
         self.cx.frozen_time_us = None;
     }
 
-    fn writer(&mut self) -> Reply<'_> {
-        Reply::new(self.cx.reply.out, self.reply_resp)
+    fn writer(&mut self) -> ReplyWriter<'_> {
+        ReplyWriter::new(self.cx.reply.out, self.reply_resp)
     }
 
     fn has_room_for(&mut self, bytes: usize) -> bool {
         self.cx.reply.room_for(bytes).is_some()
     }
 
-    fn set_resp(&mut self, resp: Resp) {
+    fn set_resp(&mut self, resp: RespVersion) {
         self.resp = resp;
     }
 
-    fn resp(&self) -> Resp {
+    fn resp(&self) -> RespVersion {
         self.resp
     }
 
@@ -628,11 +635,13 @@ impl Host for ScriptRun<'_, '_> {
 }
 
 impl ScriptRun<'_, '_> {
-    fn count(&self, refused: &CallResult) {
+    fn count(&self, refused: &RedisCallOutcome) {
         let code: &[u8] = match refused {
-            CallResult::Refused(text) if !text.starts_with('-') => b"ERR",
-            CallResult::Refused(text) => text[1..].split(' ').next().unwrap_or("ERR").as_bytes(),
-            CallResult::RefusedBy(text) => text.split(|&b| b == b' ').next().unwrap_or_default().trim_ascii(),
+            RedisCallOutcome::Refused(text) if !text.starts_with('-') => b"ERR",
+            RedisCallOutcome::Refused(text) => text[1..].split(' ').next().unwrap_or("ERR").as_bytes(),
+            RedisCallOutcome::RefusedBy(text) => {
+                text.split(|&b| b == b' ').next().unwrap_or_default().trim_ascii()
+            }
             _ => return,
         };
         self.cx.server.stats.count_error(code.strip_prefix(b"-").unwrap_or(code));

@@ -8,13 +8,13 @@
 
 use command_table::{Command, Flags};
 use keyspace::Entry;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use node::Server;
 use protocol::{Argv, Slot};
 use std::cell::RefCell;
 use std::collections::HashSet;
 use std::sync::Arc;
-use store::Keys;
+use store::KeyspaceAccess;
 
 /// The size of the largest database that can be copied in full, in keys.
 const WHOLE_KEYS_MAX: usize = 100_000;
@@ -51,7 +51,7 @@ impl Sandbox {
     /// Copies the keys that a command can access into `copy`, the sandbox's keyspace.
     pub(super) fn prepare(
         &self,
-        copy: &mut Keys<'_>,
+        copy: &mut KeyspaceAccess<'_>,
         command: &Command,
         argv: Argv<'_>,
     ) -> Result<(), SandboxError> {
@@ -60,7 +60,12 @@ impl Sandbox {
         copied
     }
 
-    fn copy_for(&self, copy: &mut Keys<'_>, command: &Command, argv: Argv<'_>) -> Result<(), SandboxError> {
+    fn copy_for(
+        &self,
+        copy: &mut KeyspaceAccess<'_>,
+        command: &Command,
+        argv: Argv<'_>,
+    ) -> Result<(), SandboxError> {
         let affects_server = command.has(Flags::EXCLUSIVE) && command.spec.keys.is_empty();
         if affects_server || command.spec.flags.intersects(Flags::MOVES_KEYS | Flags::ADMIN) {
             return Err(SandboxError::Command);
@@ -85,7 +90,7 @@ impl Sandbox {
     /// Requires: no other thread has exclusive access to the real server.
     pub(super) fn copy_keys<'k>(
         &self,
-        copy: &mut Keys<'_>,
+        copy: &mut KeyspaceAccess<'_>,
         db: usize,
         names: impl Iterator<Item = &'k [u8]>,
     ) {
@@ -99,7 +104,7 @@ impl Sandbox {
     }
 
     /// Copies the keys of the selected database that were not copied before.
-    fn copy_db(&self, copy: &mut Keys<'_>) -> Result<(), SandboxError> {
+    fn copy_db(&self, copy: &mut KeyspaceAccess<'_>) -> Result<(), SandboxError> {
         let db = copy.db();
         let Some(original) = self.original.data.keyspace().db(db) else { return Ok(()) };
         if self.copied_dbs.borrow().contains(&db) {

@@ -5,26 +5,28 @@ use super::permissions::IndexOperation;
 use super::syntax;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
-use indexing::{Cursor, CursorOwner, Deadline, Query, SearchError, SearchService, SearchTarget};
+use indexing::{
+    AggregateCursor, CursorOwner, Deadline, PreparedQuery, SearchError, SearchService, ShardScope,
+};
 use os::clock;
-use protocol::{ArgVec, Reply, Resp};
-use search::{Aggregation, HybridSearch, ResultTable};
+use protocol::{ArgVec, ReplyWriter, RespVersion};
+use search::{AggregationPlan, HybridSearch, ResultTable};
 use std::sync::Arc;
 use store::LiveIndex;
 
 fn owner(cx: &Cx<'_>) -> CursorOwner {
-    let limit_bytes = cx.session.metered_usage().map_or(0, |usage| usage.limit(acl::Resource::Memory));
+    let limit_bytes = cx.session.metered_usage().map_or(0, |usage| usage.limit(acl::LimitedResource::Memory));
     CursorOwner { name: cx.session.user_name().to_vec(), limit_bytes }
 }
 
 fn aggregate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = query::<Aggregation>(cx, args)?;
+    let query = query::<AggregationPlan>(cx, args)?;
     let user = owner(cx);
     let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |searches, place, out| {
         let Some(options) = query.request.cursor else {
             let table = searches.aggregate(&query, place)?;
-            return Ok(table.reply(out, resp == Resp::V3, &|| query.deadline.has_passed())?);
+            return Ok(table.reply(out, resp == RespVersion::V3, &|| query.deadline.has_passed())?);
         };
         let cursor = searches.open_cursor(&query, &user, options, place)?;
         reply_page(searches.read_cursor(cursor, &query, None, place)?, &query.deadline, out, resp)
@@ -35,11 +37,11 @@ fn reply_page(
     (page, id): (ResultTable, u64),
     deadline: &Deadline,
     out: &mut Vec<u8>,
-    resp: Resp,
+    resp: RespVersion,
 ) -> Result<(), SearchError> {
-    Reply::new(out, resp).array(2);
-    page.reply(out, resp == Resp::V3, &|| deadline.has_passed())?;
-    Reply::new(out, resp).integer(id as i64);
+    ReplyWriter::new(out, resp).array(2);
+    page.reply(out, resp == RespVersion::V3, &|| deadline.has_passed())?;
+    ReplyWriter::new(out, resp).integer(id as i64);
     Ok(())
 }
 
@@ -47,11 +49,11 @@ pub(crate) fn hybrid_query(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
-) -> Result<Query<HybridSearch>, ReplyError> {
+) -> Result<PreparedQuery<HybridSearch>, ReplyError> {
     let patterns = readable_patterns(cx, args);
     let request =
         HybridSearch::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
-    Ok(Query {
+    Ok(PreparedQuery {
         deadline: deadline(cx, request.timeout_ms),
         index,
         request: request.with_options(indexing::pattern_options(cx.settings)),
@@ -62,10 +64,10 @@ pub(crate) fn hybrid_query(
 
 pub(crate) fn reply_hybrid(
     searches: &SearchService,
-    query: &Query<HybridSearch>,
-    place: SearchTarget,
+    query: &PreparedQuery<HybridSearch>,
+    place: ShardScope,
     out: &mut Vec<u8>,
-    resp: Resp,
+    resp: RespVersion,
 ) -> Result<(), SearchError> {
     let start = clock::monotonic();
     let table = searches.hybrid(query, place)?;
@@ -86,7 +88,7 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // With WITHCURSOR, the text search and the vector search each get a cursor, and their rankings are not
         // combined. Redis does the same.
         let pages = searches.search_both(&query, place)?;
-        let mut reply = Reply::new(out, resp);
+        let mut reply = ReplyWriter::new(out, resp);
         reply.map(3);
         let mut last_id = None;
         for (search, name) in ["SEARCH", "VSIM"].into_iter().enumerate() {
@@ -94,8 +96,9 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             reply.simple(name);
             let close_first =
                 |_: &SearchError| drop(last_id.map(|id| searches.take_cursor(&query, &user, id)));
-            let id =
-                searches.keep_cursor(Cursor::new(&query, &user, options, table)).inspect_err(close_first)?;
+            let id = searches
+                .keep_cursor(AggregateCursor::new(&query, &user, options, table))
+                .inspect_err(close_first)?;
             reply.integer(id as i64);
             last_id = Some(id);
         }
@@ -106,14 +109,14 @@ fn hybrid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Parses an index name and a cursor ID into a query whose `request` is the ID.
-fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<u64>, ReplyError> {
+fn cursor_query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<PreparedQuery<u64>, ReplyError> {
     let index = find(cx, args, IndexOperation::Search)?;
     let patterns = readable_patterns(cx, args);
     let request = args.u64().map_err(|_| ReplyError::fixed("Bad cursor ID"))?;
     // If the name is an alias, use the cursor's own index: the alias may have moved since the cursor was opened.
     let is_alias = args.argv().get(2) != index.definition.name();
     let index = cx.server.searches.index_of_cursor(request).filter(|_| is_alias).unwrap_or(index);
-    Ok(Query { index, request, args: ArgVec::default(), patterns, deadline: deadline(cx, None) })
+    Ok(PreparedQuery { index, request, args: ArgVec::default(), patterns, deadline: deadline(cx, None) })
 }
 
 fn read_cursor(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -6,12 +6,12 @@ use super::common::{
 use super::permissions::IndexOperation;
 use crate::common::prelude::*;
 use cluster_bus::SlotSet;
-use indexing::{Deadline, JobKind, ProfileRequest, Query, SearchError, ShardRequest};
-use persistence::index_catalog::Catalog;
-use protocol::{ArgVec, Reply, Resp};
-use search::{Aggregation, Request, SpellCheckRequest, TagValsRequest};
+use indexing::{Deadline, JobKind, PreparedQuery, ProfileRequest, SearchError, ShardRequest};
+use persistence::index_catalog::IndexCatalog;
+use protocol::{ArgVec, ReplyWriter, RespVersion};
+use search::{AggregationPlan, SearchRequest, SpellCheckRequest, TagValsRequest};
 use std::sync::Arc;
-use store::{IndexAccess, LiveIndex};
+use store::{IndexerLockMode, LiveIndex};
 
 fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let set = cx.server.data.indexes().current();
@@ -39,8 +39,8 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let answer = match &*String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase() {
         "INFO" => answer_info,
-        Aggregation::NAME => answer::<Aggregation>,
-        Request::NAME => answer::<Request>,
+        AggregationPlan::NAME => answer::<AggregationPlan>,
+        SearchRequest::NAME => answer::<SearchRequest>,
         TagValsRequest::NAME => answer::<TagValsRequest>,
         SpellCheckRequest::NAME => answer::<SpellCheckRequest>,
         ProfileRequest::NAME => answer::<ProfileRequest>,
@@ -55,7 +55,7 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn answer_info(cx: &mut Cx<'_>, _: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
     reply_later(cx, JobKind::ThisNode, Some(&index.clone()), move |searches, out| {
-        indexing::write_info(out, &searches.stats_here(&index, IndexAccess::Background));
+        indexing::write_info(out, &searches.stats_here(&index, IndexerLockMode::Background));
         Ok(())
     })
 }
@@ -74,7 +74,7 @@ fn answer<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<Live
         Err(_) => None,
     };
     let request = Q::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
-    let query = Query { index, request, args: ArgVec::default(), patterns, deadline };
+    let query = PreparedQuery { index, request, args: ArgVec::default(), patterns, deadline };
     reply_later(cx, JobKind::ThisNode, Some(&query.index.clone()), move |searches, out| {
         searches.write_answer(&query, slots.as_ref(), &excluded, out)
     })
@@ -89,7 +89,7 @@ fn merge_catalog(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match args.bytes()? {
         b"" if cx.session.must_obey() => cx.server.data.indexes().clear(),
         bytes => {
-            merge(cx, Catalog::decode(bytes).ok_or(ReplyError::fixed("ERR Invalid catalog of indexes"))?)
+            merge(cx, IndexCatalog::decode(bytes).ok_or(ReplyError::fixed("ERR Invalid catalog of indexes"))?)
         }
     }
     cx.reply.ok();
@@ -102,7 +102,7 @@ fn purge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return reply_later(cx, JobKind::ThisNode, None, move |searches, out| {
             searches
                 .purge_here(&index, store::RemovalReason::Deleted)
-                .map(|()| Reply::new(out, Resp::V2).ok())
+                .map(|()| ReplyWriter::new(out, RespVersion::V2).ok())
         });
     }
     delete_documents(cx, &index);

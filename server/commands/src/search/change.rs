@@ -5,14 +5,14 @@ use super::common::{merge, unknown_index};
 use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{JobKind, SearchError};
-use persistence::index_catalog::{Catalog, Edit, RecordKind};
-use protocol::{Reply, Resp};
-use search::Definition;
+use persistence::index_catalog::{CatalogEdit, IndexCatalog, RecordKind};
+use protocol::{ReplyWriter, RespVersion};
+use search::IndexDefinition;
 use session::WaitCondition;
 use store::IndexSet;
 
 /// The catalog edits, and the integer to reply with (`None` replies OK).
-pub(super) type CatalogEditResult = Result<(Vec<Edit>, Option<usize>), ReplyError>;
+pub(super) type CatalogEditResult = Result<(Vec<CatalogEdit>, Option<usize>), ReplyError>;
 
 /// Applies the catalog change that `edit` computes, if the user may modify every index or alias in `names`.
 pub(super) fn change(
@@ -25,7 +25,7 @@ pub(super) fn change(
     for index in names.iter().filter_map(|name| set.resolve(name)) {
         permissions::check(cx, args, &index.definition, IndexOperation::Change)?;
     }
-    let reply = |reply: &mut Reply<'_>, count: Option<usize>| match count {
+    let reply = |reply: &mut ReplyWriter<'_>, count: Option<usize>| match count {
         Some(count) => reply.integer(count as i64),
         None => reply.ok(),
     };
@@ -39,7 +39,7 @@ pub(super) fn change(
             *kind == RecordKind::Alias || set.catalog.get(*kind, name).is_none_or(|own| own.words != *words)
         });
         drop(set);
-        merge(cx, Catalog::of_edits(edits, cx.server.searches.next_version()));
+        merge(cx, IndexCatalog::of_edits(edits, cx.server.searches.next_version()));
         reply(&mut cx.reply, count);
         return Ok(());
     }
@@ -54,7 +54,7 @@ pub(super) fn change(
             let are_permissions_checked = checked.iter().all(|(name, before)| prefixes(set, name) == *before);
             are_permissions_checked.then_some(change).ok_or(SearchError::Unsettled)
         })?;
-        reply(&mut Reply::new(out, Resp::V2), count);
+        reply(&mut ReplyWriter::new(out, RespVersion::V2), count);
         Ok(())
     })?;
     cx.wait = Some(WaitCondition::Search);
@@ -65,7 +65,7 @@ pub(super) fn change(
 pub(super) fn change_index(
     cx: &mut Cx<'_>,
     args: &Args<'_>,
-    edit: impl FnOnce(&Catalog, &Definition) -> Result<Vec<Edit>, ReplyError> + Send + 'static,
+    edit: impl FnOnce(&IndexCatalog, &IndexDefinition) -> Result<Vec<CatalogEdit>, ReplyError> + Send + 'static,
 ) -> HandlerResult {
     let name = args.argv().get(1).to_vec();
     let db = cx.session.db();

@@ -3,17 +3,17 @@
 use super::permissions::{self, IndexOperation};
 use crate::common::prelude::*;
 use indexing::{
-    Deadline, JobKind, MemoryLimit, Query, SearchError, SearchService, SearchTarget, ShardRequest,
+    Deadline, JobKind, MemoryLimit, PreparedQuery, SearchError, SearchService, ShardRequest, ShardScope,
     with_cpu_nanos,
 };
 use os::clock;
 use persistence::aof::wrapped;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::IndexCatalog;
 use protocol::ArgVec;
 use session::WaitCondition;
-use stats::LogKind;
+use stats::CommandLogKind;
 use std::sync::Arc;
-use store::{IndexAccess, LiveIndex};
+use store::{IndexerLockMode, LiveIndex};
 
 /// The cap on `search-timeout` inside a transaction or script, where a search blocks all other clients.
 const EXCLUSIVE_TIMEOUT_MS: u64 = 500;
@@ -48,7 +48,10 @@ pub(super) fn find(
 }
 
 /// Parses an index name and the remaining arguments into a query.
-pub(super) fn query<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Query<Q>, ReplyError> {
+pub(super) fn query<Q: ShardRequest>(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+) -> Result<PreparedQuery<Q>, ReplyError> {
     let index = find(cx, args, IndexOperation::Search)?;
     query_of(cx, args, index)
 }
@@ -58,7 +61,7 @@ pub(super) fn query_of<Q: ShardRequest>(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     index: Arc<LiveIndex>,
-) -> Result<Query<Q>, ReplyError> {
+) -> Result<PreparedQuery<Q>, ReplyError> {
     let patterns = crate::common::readable_patterns(cx, args);
     let mut words = args.rest().collect::<Vec<_>>();
     // The arguments are forwarded to other shards, so add this node's search settings to them to make all shards use
@@ -73,7 +76,7 @@ pub(super) fn query_of<Q: ShardRequest>(
     }
     let request = Q::parse(&index.definition, &words).map_err(refusal)?;
     let deadline = deadline(cx, request.timeout_ms());
-    Ok(Query { index, request, args: words.into_iter().collect(), patterns, deadline })
+    Ok(PreparedQuery { index, request, args: words.into_iter().collect(), patterns, deadline })
 }
 
 /// Returns a search's deadline. `timeout_ms` is the TIMEOUT argument, if given.
@@ -89,25 +92,26 @@ pub(super) fn deadline(cx: &mut Cx<'_>, timeout_ms: Option<u64>) -> Deadline {
 pub(super) fn run(
     cx: &mut Cx<'_>,
     index: &LiveIndex,
-    job: impl FnOnce(&SearchService, SearchTarget, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
+    job: impl FnOnce(&SearchService, ShardScope, &mut Vec<u8>) -> Result<(), SearchError> + Send + 'static,
 ) -> HandlerResult {
     let reads_here = cx.session.is(SessionFlags::READONLY);
     match (cx.server.cluster.is_some(), cx.may_wait()) {
         (true, true) => reply_later(cx, JobKind::OtherNodes, Some(index), move |searches, out| {
-            job(searches, SearchTarget::AllShards { reads_here }, out)
+            job(searches, ShardScope::AllShards { reads_here }, out)
         }),
         (true, false) => Err(NOT_IN_TRANSACTION),
         (false, true) => reply_later(cx, JobKind::ThisNode, Some(index), |searches, out| {
-            job(searches, SearchTarget::Here(IndexAccess::Background), out)
+            job(searches, ShardScope::Here(IndexerLockMode::Background), out)
         }),
         (false, false) if cx.exclusive.is_none() => Err(ReplyError::NEEDS_EXCLUSIVE),
         (false, false) => {
             cx.keys.unlock();
             let limit = MemoryLimit::new(cx.settings, cx.reply.limit.bytes_max);
-            let access =
-                IndexAccess::Transaction { mark: cx.session.stale_mark().unwrap_or_else(store::stale_mark) };
+            let access = IndexerLockMode::Transaction {
+                mark: cx.session.stale_mark().unwrap_or_else(store::stale_mark),
+            };
             let Some(out) = cx.reply.room_for(1) else { return Ok(()) };
-            Ok(limit.run(|| job(&cx.server.searches, SearchTarget::Here(access), out))?)
+            Ok(limit.run(|| job(&cx.server.searches, ShardScope::Here(access), out))?)
         }
     }
 }
@@ -150,7 +154,7 @@ fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
         let micros = (clock::monotonic() - start).as_micros() as u64;
         if micros >= slower_than {
             let call = (command, args.as_argv());
-            let amount = (LogKind::Slow, micros);
+            let amount = (CommandLogKind::Slow, micros);
             server.stats.commandlog.note(&server.settings(), clock::now_ms(), call, (&peer, &name), amount);
         }
     })
@@ -158,7 +162,7 @@ fn slow_log_entry(cx: &Cx<'_>) -> Option<impl FnOnce() + Send + use<>> {
 
 /// Merges records into the index catalog. Propagates the new records to the AOF and replicas, wrapped in an EVAL that
 /// has no effect on Redis and Valkey.
-pub(super) fn merge(cx: &mut Cx<'_>, records: Catalog) {
+pub(super) fn merge(cx: &mut Cx<'_>, records: IndexCatalog) {
     let taken = cx.server.data.merge_indexes(records);
     if !taken.is_empty() {
         cx.keys.count_changes(1);

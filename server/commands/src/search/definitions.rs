@@ -9,11 +9,11 @@ use super::syntax;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use indexing::{JobKind, SearchError};
-use persistence::index_catalog::{Catalog, Edit, FIRST_RESERVED_ALIAS, RecordKind};
-use protocol::{ArgVec, Reply, Resp};
-use search::Definition;
+use persistence::index_catalog::{CatalogEdit, FIRST_RESERVED_ALIAS, IndexCatalog, RecordKind};
+use protocol::{ArgVec, ReplyWriter, RespVersion};
+use search::IndexDefinition;
 
-fn defining(definition: &Definition) -> Vec<Edit> {
+fn defining(definition: &IndexDefinition) -> Vec<CatalogEdit> {
     vec![(RecordKind::Index, definition.name().to_vec(), definition.arguments().split_off(1))]
 }
 
@@ -26,7 +26,7 @@ fn create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.server.data.indexes().current().resolve(words[0]).is_some() {
         return Err(EXISTS);
     }
-    let definition = Definition::parse(&words).map_err(refusal)?;
+    let definition = IndexDefinition::parse(&words).map_err(refusal)?;
     permissions::check_creation(cx, args, &definition)?;
     change(cx, args, &[], move |set| match set.resolve(definition.name()) {
         Some(_) => Err(EXISTS),
@@ -41,7 +41,9 @@ fn alter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     change_index(cx, args, move |_, definition| {
         let mut edits =
             defining(&definition.altered(&Vec::from_iter(words.as_argv().iter())).map_err(refusal)?);
-        edits.extend(skips_scan.then(|| Catalog::skipping_scan(definition.name(), definition.field_count())));
+        edits.extend(
+            skips_scan.then(|| IndexCatalog::skipping_scan(definition.name(), definition.field_count())),
+        );
         Ok(edits)
     })
 }
@@ -79,7 +81,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, name: &[u8], deletes: bool) -> H
             return reply_later(cx, JobKind::OtherNodes, None, move |searches, out| {
                 searches
                     .purge_and_drop(&index, store::RemovalReason::Deleted)
-                    .map(|()| Reply::new(out, Resp::V2).ok())
+                    .map(|()| ReplyWriter::new(out, RespVersion::V2).ok())
             });
         }
         delete_documents(cx, &index);

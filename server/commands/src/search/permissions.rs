@@ -2,10 +2,10 @@
 
 use crate::common::prelude::*;
 use crate::exec::permissions::{database_scope, deny, restricted_user};
-use acl::{Context, DenialReason, no_perm};
+use acl::{AclLogContext, DenialReason, no_perm};
 use command_table::{Command, table};
 use protocol::{ArgVec, Argv};
-use search::Definition;
+use search::IndexDefinition;
 
 /// What a command does with an index.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ pub(super) enum IndexOperation {
 pub(super) fn check(
     cx: &Cx<'_>,
     args: &Args<'_>,
-    definition: &Definition,
+    definition: &IndexDefinition,
     purpose: IndexOperation,
 ) -> HandlerResult {
     if let IndexOperation::Change = purpose {
@@ -45,7 +45,12 @@ pub(super) fn check_prefixes(
 }
 
 /// Whether the client may run the command `name` on all keys of an index.
-pub(super) fn may_run(cx: &Cx<'_>, name: &str, definition: &Definition, purpose: IndexOperation) -> bool {
+pub(super) fn may_run(
+    cx: &Cx<'_>,
+    name: &str,
+    definition: &IndexDefinition,
+    purpose: IndexOperation,
+) -> bool {
     let words = ArgVec::from_iter([name.as_bytes()]);
     table().original(name.as_bytes()).is_some_and(|command| {
         denied_prefix(cx, (command, words.as_argv()), definition.prefixes(), purpose).is_none()
@@ -64,7 +69,7 @@ fn denied_prefix<'p>(
         IndexOperation::Change => key!(UPDATE),
     };
     let rules = restricted_user(cx.session)?.rules();
-    let call = acl::Call::new(command, argv, database_scope(&cx.server.config, cx.session));
+    let call = acl::CommandToCheck::new(command, argv, database_scope(&cx.server.config, cx.session));
     let of_all_keys = prefixes.is_empty().then_some(&b""[..]);
     prefixes
         .iter()
@@ -77,7 +82,7 @@ fn denied_prefix<'p>(
 ///
 /// FT.CREATE does not require `@write`. However, a temporary index deletes its keys when it expires, which also reveals
 /// which keys match its FILTER. Creating a temporary index therefore requires permission to read and delete those keys.
-pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definition) -> HandlerResult {
+pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &IndexDefinition) -> HandlerResult {
     if definition.idle_max_ms.is_none() {
         return check_prefixes(cx, args, definition.prefixes(), IndexOperation::Change);
     }
@@ -91,9 +96,9 @@ pub(super) fn check_creation(cx: &Cx<'_>, args: &Args<'_>, definition: &Definiti
 
 fn refuse(cx: &Cx<'_>, args: &Args<'_>, denial: (DenialReason, &[u8])) -> ReplyError {
     let context = match (cx.in_script, cx.in_transaction) {
-        (true, _) => Context::Lua,
-        (false, true) => Context::Multi,
-        (false, false) => Context::Toplevel,
+        (true, _) => AclLogContext::Lua,
+        (false, true) => AclLogContext::Multi,
+        (false, false) => AclLogContext::Toplevel,
     };
     no_perm(&deny(cx.server, cx.session, (cx.command, args.argv()), context, denial))
 }

@@ -6,39 +6,39 @@ use super::common::{find, query, query_of, refusal, run};
 use super::permissions::{self, IndexOperation};
 use super::syntax;
 use crate::common::prelude::*;
-use indexing::{Deadline, Query, SearchError, SearchService, SearchTarget};
+use indexing::{Deadline, PreparedQuery, SearchError, SearchService, ShardScope};
 use persistence::index_catalog::RecordKind;
-use protocol::{Reply, Resp};
-use search::{Aggregation, Request, SpellCheckRequest, TagValsRequest};
+use protocol::{ReplyWriter, RespVersion};
+use search::{AggregationPlan, SearchRequest, SpellCheckRequest, TagValsRequest};
 use std::slice;
 
 fn search(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = query::<Request>(cx, args)?;
+    let query = query::<SearchRequest>(cx, args)?;
     let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |searches, place, out| reply_page(searches, &query, place, out, resp))
 }
 
 fn reply_page(
     searches: &SearchService,
-    query: &Query,
-    place: SearchTarget,
+    query: &PreparedQuery,
+    place: ShardScope,
     out: &mut Vec<u8>,
-    resp: Resp,
+    resp: RespVersion,
 ) -> Result<(), SearchError> {
     let mut page = searches.search(query, place)?;
     query.request.mark_up(&query.index.definition, &mut page, &|| query.deadline.has_passed())?;
-    query.request.reply(&page, out, resp == Resp::V3);
+    query.request.reply(&page, out, resp == RespVersion::V3);
     Ok(())
 }
 
 fn explain<const AS_LINES: bool>(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // This needs `Inspect` permission, because the query tree reveals synonyms.
     let index = find(cx, args, IndexOperation::Inspect)?;
-    let query = query_of::<Request>(cx, args, index)?;
+    let query = query_of::<SearchRequest>(cx, args, index)?;
     let resp = cx.reply.resp;
     run(cx, &query.index.clone(), move |_, _, out| {
         let text = query.request.explain(&query.index.definition, &|| query.deadline.has_passed())?;
-        let mut reply = Reply::new(out, resp);
+        let mut reply = ReplyWriter::new(out, resp);
         if AS_LINES {
             reply.array(text.split(['\r', '\n']).count());
             text.split(['\r', '\n']).for_each(|line| reply.simple(line));
@@ -64,15 +64,19 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         b"SEARCH" => {
             let query = query_of(cx, args, index.clone())?;
             run(cx, &index, move |searches, place, out| {
-                searches.profile::<Request>(&query, slice::from_ref(&query.args), place, (out, resp), |out| {
-                    reply_page(searches, &query, place, out, resp)
-                })
+                searches.profile::<SearchRequest>(
+                    &query,
+                    slice::from_ref(&query.args),
+                    place,
+                    (out, resp),
+                    |out| reply_page(searches, &query, place, out, resp),
+                )
             })
         }
-        b"AGGREGATE" => match query_of::<Aggregation>(cx, args, index.clone())? {
+        b"AGGREGATE" => match query_of::<AggregationPlan>(cx, args, index.clone())? {
             query if query.request.cursor.is_some() => no_cursor(),
             query => run(cx, &index, move |searches, place, out| {
-                searches.profile::<Aggregation>(
+                searches.profile::<AggregationPlan>(
                     &query,
                     slice::from_ref(&query.args),
                     place,
@@ -80,7 +84,7 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
                     |out| {
                         Ok(searches
                             .aggregate(&query, place)?
-                            .reply(out, resp == Resp::V3, &|| query.deadline.has_passed())?)
+                            .reply(out, resp == RespVersion::V3, &|| query.deadline.has_passed())?)
                     },
                 )
             }),
@@ -88,9 +92,13 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         b"HYBRID" => match hybrid_query(cx, args, index.clone())? {
             query if query.request.cursor.is_some() => no_cursor(),
             query => run(cx, &index, move |searches, place, out| {
-                searches.profile::<Request>(&query, &query.request.searches, place, (out, resp), |out| {
-                    reply_hybrid(searches, &query, place, out, resp)
-                })
+                searches.profile::<SearchRequest>(
+                    &query,
+                    &query.request.searches,
+                    place,
+                    (out, resp),
+                    |out| reply_hybrid(searches, &query, place, out, resp),
+                )
             }),
         },
         _ => Err(ReplyError::fixed("No `SEARCH`, `AGGREGATE` or `HYBRID` provided")),
@@ -99,7 +107,7 @@ fn profile(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn tag_values(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let query = query::<TagValsRequest>(cx, args)?;
-    let is_resp3 = cx.reply.resp == Resp::V3;
+    let is_resp3 = cx.reply.resp == RespVersion::V3;
     run(cx, &query.index.clone(), move |searches, place, out| {
         searches.ask(&query, place).map(|shards| TagValsRequest::reply(shards, out, is_resp3))
     })
@@ -107,7 +115,7 @@ fn tag_values(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let query = query::<SpellCheckRequest>(cx, args)?;
-    let is_resp3 = cx.reply.resp == Resp::V3;
+    let is_resp3 = cx.reply.resp == RespVersion::V3;
     let set = cx.server.data.indexes().current();
     let dictionary = |name: &Vec<u8>| {
         permissions::check_prefixes(cx, args, std::slice::from_ref(name), IndexOperation::Inspect)?;
@@ -127,15 +135,15 @@ fn spell_check(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let index = find(cx, args, IndexOperation::Inspect)?;
-    let is_resp3 = cx.reply.resp == Resp::V3;
+    let is_resp3 = cx.reply.resp == RespVersion::V3;
     let deadline = Deadline::of_client(cx.session, cx.settings.search_timeout_ms);
     // Hide the last indexing error unless the user may run FT.SEARCH. The error can quote a stored value, and a user
     // without the `@read` ACL category can still run FT.INFO.
     let shows_values = permissions::may_run(cx, "ft.search", &index.definition, IndexOperation::Inspect);
     run(cx, &index.clone(), move |searches, place, out| {
         let (mut stats, scanned) = match place {
-            SearchTarget::Here(access) => searches.stats_here(&index, access),
-            SearchTarget::AllShards { .. } => searches.stats_of_shards(&index, &deadline)?,
+            ShardScope::Here(access) => searches.stats_here(&index, access),
+            ShardScope::AllShards { .. } => searches.stats_of_shards(&index, &deadline)?,
         };
         stats.last_failure.take_if(|_| !shows_values);
         search::info(&index.definition, &stats, scanned, out, is_resp3);

@@ -6,7 +6,7 @@
 
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
-use command_table::{Flags, Group};
+use command_table::{CommandGroup, Flags};
 use keyspace::listpack::Element;
 use keyspace::types::number::parse_double;
 use keyspace::types::zset::{LexBound, LexRange, ZSetValue};
@@ -231,7 +231,7 @@ fn sugget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Declares a suggestion command. Unlike indexes, suggestion keys can be in any database.
 const fn keyed(name: &'static str, arity: i32, flags: Flags, handler: Handler) -> CommandSpec {
-    CommandSpec::new(Group::Module(Module::Search), name, arity, flags, handler)
+    CommandSpec::new(CommandGroup::Module(Module::Search), name, arity, flags, handler)
 }
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[

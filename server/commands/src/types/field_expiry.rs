@@ -5,7 +5,7 @@ use crate::common::expiry::{ExpiryConditions, ExpiryUnit};
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use keyspace::types::ExpiringFields;
-use persistence::Feature;
+use persistence::DialectFeature;
 use persistence::aof::wrapped::CommandWrapper;
 use protocol::Argv;
 use std::collections::BTreeMap;
@@ -16,19 +16,19 @@ const NO_FIELD: i64 = -2;
 const NO_EXPIRY: i64 = -1;
 
 /// The command to propagate and the keyspace event to publish for one kind of change.
-pub(super) struct ChangeNames {
+pub(super) struct CommandAndEventNames {
     pub command: &'static [u8],
     pub event: &'static str,
 }
 
 /// The command names and keywords that a type uses for per-field expiry.
-pub(super) trait FieldExpiryCommands: ExpiringFields + TypeCommands {
-    const FEATURE: &'static Feature;
+pub(super) trait FieldExpiryNames: ExpiringFields + TypeCommands {
+    const FEATURE: &'static DialectFeature;
     /// The keyword that precedes the field count: FIELDS or MEMBERS.
     const KEYWORD: &'static [u8];
-    const EXPIRE: ChangeNames;
-    const PERSIST: ChangeNames;
-    const REMOVE: ChangeNames;
+    const EXPIRE: CommandAndEventNames;
+    const PERSIST: CommandAndEventNames;
+    const REMOVE: CommandAndEventNames;
 }
 
 /// The arguments of HEXPIRE, SEXPIRE and their variants, after the key.
@@ -50,7 +50,7 @@ fn is_of_valkey<T: ExpiringFields>(cx: &Cx<'_>) -> bool {
 }
 
 /// Counts the changes and publishes their keyspace event. The event includes the field names only for hashes.
-fn publish<'f, T: FieldExpiryCommands>(
+fn publish<'f, T: FieldExpiryNames>(
     cx: &mut Cx<'_>,
     changes: usize,
     key: &[u8],
@@ -67,7 +67,7 @@ fn publish<'f, T: FieldExpiryCommands>(
 
 /// Updates the statistics and publishes the keyspace event for fields that were removed because their new expiry is in
 /// the past. Removes the key if it is now empty.
-pub(super) fn publish_expired<'f, T: FieldExpiryCommands>(
+pub(super) fn publish_expired<'f, T: FieldExpiryNames>(
     cx: &mut Cx<'_>,
     key: &[u8],
     changes: usize,
@@ -80,7 +80,7 @@ pub(super) fn publish_expired<'f, T: FieldExpiryCommands>(
 
 /// Propagates a command to the AOF and replicas. It consists of `head`, followed by `count` and that many fields.
 /// `name(i)` returns field `i`.
-fn log<'n, T: FieldExpiryCommands>(
+fn log<'n, T: FieldExpiryNames>(
     cx: &mut Cx<'_>,
     head: &[&[u8]],
     count: usize,
@@ -107,7 +107,7 @@ fn log<'n, T: FieldExpiryCommands>(
 }
 
 /// Propagates the new expiry of `count` fields as an absolute time. `name(i)` returns field `i`.
-pub(super) fn log_times<'n, T: FieldExpiryCommands>(
+pub(super) fn log_times<'n, T: FieldExpiryNames>(
     cx: &mut Cx<'_>,
     key: &[u8],
     at_ms: i64,
@@ -123,7 +123,7 @@ pub(super) fn log_times<'n, T: FieldExpiryCommands>(
 }
 
 /// Propagates the expiry times of all expiring fields of a key.
-pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8]) {
+pub(super) fn log_all_times<T: FieldExpiryNames>(cx: &mut Cx<'_>, key: &[u8]) {
     let Some(timed) = cx.keys.held(key).and_then(Entry::timed_fields) else { return };
     let mut by_time = BTreeMap::<_, Vec<_>>::new();
     for field in timed.fields() {
@@ -137,11 +137,11 @@ pub(super) fn log_all_times<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8])
 }
 
 /// Propagates the removal of the fields' TTLs.
-pub(super) fn log_persist<T: FieldExpiryCommands>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
+pub(super) fn log_persist<T: FieldExpiryNames>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) {
     log::<T>(cx, &[T::PERSIST.command, key, T::KEYWORD], fields.len(), |at| fields.get(at));
 }
 
-pub(super) fn expire<T: FieldExpiryCommands>(
+pub(super) fn expire<T: FieldExpiryNames>(
     cx: &mut Cx<'_>,
     key: &[u8],
     args: ExpireArgs<'_>,
@@ -204,11 +204,7 @@ pub(super) fn reply_expiry<T: ExpiringFields>(
     Ok(())
 }
 
-pub(super) fn persist<T: FieldExpiryCommands>(
-    cx: &mut Cx<'_>,
-    key: &[u8],
-    fields: Argv<'_>,
-) -> HandlerResult {
+pub(super) fn persist<T: FieldExpiryNames>(cx: &mut Cx<'_>, key: &[u8], fields: Argv<'_>) -> HandlerResult {
     let mut persisted = cx.keys.no_changed_fields();
     let mut value = cx.keys.timed_mut::<T>(key, fields.iter())?;
     cx.reply.array(fields.len());

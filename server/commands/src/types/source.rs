@@ -139,7 +139,7 @@ pub(super) fn subtract<'k>(sources: &[Option<SetOperand<'k>>]) -> Vec<ScoredMemb
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keyspace::types::Limits;
+    use keyspace::types::EncodingLimits;
     use keyspace::types::set::SetValue;
 
     #[test]
@@ -150,7 +150,7 @@ mod tests {
                 let (mut set, prefixes) = (SetValue::new(), &["", "m"][..rng.usize(1..=2)]);
                 for _ in 0..1 << rng.u8(..10) {
                     let member = format!("{}{}", rng.choice(prefixes).unwrap(), rng.u32(..1000));
-                    set.insert(member.as_bytes(), &Limits::default());
+                    set.insert(member.as_bytes(), &EncodingLimits::default());
                 }
                 set
             }));

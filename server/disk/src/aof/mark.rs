@@ -19,10 +19,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 #[derive(Default)]
-pub struct SyncMark(Mutex<State>);
+pub struct SyncMark(Mutex<SyncMarkState>);
 
 #[derive(Default)]
-struct State {
+struct SyncMarkState {
     end: SyncedPosition,
     /// `None` while the mark is not maintained, or after an error.
     file: Option<Arc<File>>,

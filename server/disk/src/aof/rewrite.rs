@@ -10,12 +10,12 @@ use crate::snapshot::SnapshotFormat;
 use crate::write_back::{WriteBackFile, drop_cache};
 use config::{Settings, strerror};
 use os::{clock, log};
-use persistence::aof::{AofChecksum, AofNames, AofWriter, ChecksumWriter, plan};
+use persistence::aof::{AofChecksum, AofFileNames, AofWriter, ChecksumWriter, plan};
 use persistence::storage::{self, Storage, StorageFile};
-use session::Mail;
+use session::IoThreadMessage;
 use std::io;
 use std::sync::atomic::Ordering;
-use store::Throttle;
+use store::BackgroundThrottle;
 use threads::{ExclusiveProof, OrderedGuard};
 
 /// The maximum number of old files to hold open while installing a new base. It is small because few file descriptors
@@ -35,7 +35,7 @@ fn backoff_ms(failures: u64) -> i64 {
 
 /// The outcome of a rewrite request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum RewriteStatus {
+pub enum RewriteRequestOutcome {
     Started,
     /// The rewrite starts when the running snapshot has ended.
     Scheduled,
@@ -53,12 +53,16 @@ struct TemporaryBase {
 impl Aof {
     /// Starts a rewrite unless one is running or scheduled. Set `later` if the caller has exclusive access to the
     /// dataset, because the rewrite cannot start until the caller releases it.
-    pub fn ask_for_rewrite(&self, later: bool) -> RewriteStatus {
+    pub fn ask_for_rewrite(&self, later: bool) -> RewriteRequestOutcome {
         let phase =
             if later || self.must_wait() { RewritePhase::Scheduled } else { RewritePhase::InProgress };
-        let Some(number) = self.rewrite.request(phase) else { return RewriteStatus::UnderWay };
+        let Some(number) = self.rewrite.request(phase) else { return RewriteRequestOutcome::UnderWay };
         self.snapshots.submit(move |disk| disk.aof.run_rewrite(number));
-        if phase == RewritePhase::Scheduled { RewriteStatus::Scheduled } else { RewriteStatus::Started }
+        if phase == RewritePhase::Scheduled {
+            RewriteRequestOutcome::Scheduled
+        } else {
+            RewriteRequestOutcome::Started
+        }
     }
 
     /// Counts a client write on a writable replica. Such a write bypasses the write log that feeds the AOF, so it
@@ -165,9 +169,9 @@ impl Aof {
         if result.is_err() {
             let core = self.core.lock();
             let settings = self.config.settings_shared();
-            remove_temporary(&settings, AofNames::temporary_base);
+            remove_temporary(&settings, AofFileNames::temporary_base);
             if core.is_none() {
-                remove_temporary(&settings, AofNames::temporary_incr);
+                remove_temporary(&settings, AofFileNames::temporary_incr);
             }
         }
         result
@@ -201,7 +205,7 @@ impl Aof {
             files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
         let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
-        let mut throttle = Throttle::new(self.gate.threads());
+        let mut throttle = BackgroundThrottle::new(self.gate.threads());
         for file in &old_files {
             drop_cache(file, || _ = throttle.pause_if_due());
         }
@@ -251,7 +255,7 @@ impl Aof {
         self.write_wakeup.notify();
         self.waits_for_base.store(false, Ordering::Relaxed);
         // Wake the clients in WAITAOF, which cannot complete before the first base exists.
-        self.mailboxes.post_all(|| Mail::LogMoved);
+        self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         Ok(())
     }
 
@@ -259,7 +263,7 @@ impl Aof {
     fn write_base(&self, number: u64) -> io::Result<TemporaryBase> {
         let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let unlogged_writes = self.unlogged_writes.load(Ordering::Relaxed);
-        let begin = |_: &mut session::Exclusive<'_>| {
+        let begin = |_: &mut session::ExclusiveGuard<'_>| {
             let (idle, mut locked) = self.lock_idle();
             let core = self.rewritten(&mut locked, number)?;
             core.drain(self)?;
@@ -316,7 +320,7 @@ impl Aof {
     /// that AOF has been disabled or has failed.
     fn discard_base(&self) {
         let settings = self.config.settings_shared();
-        remove_temporary(&settings, AofNames::temporary_base);
+        remove_temporary(&settings, AofFileNames::temporary_base);
         let (_idle, mut core) = self.lock_idle();
         let is_useless =
             |core: &OpenAof| core.writer.is_waiting() && (!settings.appendonly || core.writer.is_poisoned());
@@ -328,7 +332,7 @@ impl Aof {
 
     /// Closes an AOF that has no base yet, and removes its file.
     fn close_waiting(&self, settings: &Settings) {
-        remove_temporary(settings, AofNames::temporary_incr);
+        remove_temporary(settings, AofFileNames::temporary_incr);
         self.waits_for_base.store(false, Ordering::Relaxed);
         self.closed();
     }
@@ -369,7 +373,7 @@ impl Aof {
                 },
             )?;
         }
-        if self.ask_for_rewrite(false) == RewriteStatus::Scheduled {
+        if self.ask_for_rewrite(false) == RewriteRequestOutcome::Scheduled {
             log::notice(
                 "AOF was enabled while a snapshot is running. An AOF background was scheduled to follow it.",
             );
@@ -416,7 +420,7 @@ impl Aof {
             None => {}
         }
         if self.replies.open(u64::MAX) {
-            self.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         }
     }
 

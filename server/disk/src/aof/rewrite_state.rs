@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 ///             └───────────────────────────────▲
 /// ```
 #[derive(Default)]
-pub(super) struct RewriteState(Mutex<State>);
+pub(super) struct RewriteTracker(Mutex<RewriteTrackerState>);
 
 #[derive(Default)]
-struct State {
+struct RewriteTrackerState {
     /// The number of the last requested rewrite.
     last: u64,
     wanted: Option<(u64, RewritePhase)>,
@@ -31,7 +31,7 @@ pub(super) enum RewritePhase {
     InProgress,
 }
 
-impl RewriteState {
+impl RewriteTracker {
     /// Requests a rewrite and returns its number. Returns `None` if a rewrite is already scheduled or in progress.
     pub(super) fn request(&self, phase: RewritePhase) -> Option<u64> {
         let mut state = self.0.lock();
@@ -89,7 +89,7 @@ impl RewriteState {
     }
 }
 
-impl State {
+impl RewriteTrackerState {
     fn is_wanted(&self, number: u64) -> bool {
         self.wanted.is_some_and(|(wanted, _)| wanted == number)
     }
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_cancelled_rewrite_does_not_end_the_next_one() {
-        let rewrites = RewriteState::default();
+        let rewrites = RewriteTracker::default();
         let first = rewrites.request(RewritePhase::InProgress).expect("the first request");
         assert!(rewrites.begin(first));
         assert_eq!(rewrites.request(RewritePhase::InProgress), None, "one at a time");

@@ -17,7 +17,7 @@ use persistence::json_writers::{FINAL_SEAL as FINAL, RUNNING_SEAL as RUNNING, SI
 use persistence::storage::DiskStorage;
 use std::io::{self, Write};
 use std::ops::Range;
-use store::{History, Position};
+use store::{ReplicationHistory, ReplicationPosition};
 
 const REPLID_LEN: usize = 40;
 const CHECKSUM_LEN: usize = 8;
@@ -38,7 +38,7 @@ struct WrittenSeal {
 
 impl SealWriter {
     /// Whether the file needs a seal even if no commands are written.
-    pub(super) fn is_due(&self, writer: &AofWriter<DiskStorage>, history: &History) -> bool {
+    pub(super) fn is_due(&self, writer: &AofWriter<DiskStorage>, history: &ReplicationHistory) -> bool {
         history.shared_id_version().is_some_and(|version| {
             self.last.is_none_or(|last| (last.id_version, last.file_bytes) != (version, writer.size_bytes()))
         })
@@ -58,7 +58,7 @@ impl SealWriter {
     pub(super) fn write(
         &mut self,
         writer: &mut AofWriter<DiskStorage>,
-        history: &History,
+        history: &ReplicationHistory,
         commands: &mut Vec<u8>,
         offset: u64,
     ) -> io::Result<()> {
@@ -84,9 +84,9 @@ impl SealWriter {
     pub(crate) fn write_final(
         &mut self,
         writer: &mut AofWriter<DiskStorage>,
-        position: &Position,
+        position: &ReplicationPosition,
     ) -> io::Result<()> {
-        let Position { replid, offset, stream_db } = position;
+        let ReplicationPosition { replid, offset, stream_db } = position;
         writer.write_with_annotation(&mut Vec::new(), |out, checksum| {
             write!(out, "{FINAL}{replid} {offset} {stream_db} {checksum:08x} {SIGN}\r\n")
         })?;
@@ -105,8 +105,8 @@ fn end_line(out: &mut Vec<u8>, checksum: u32) {
 }
 
 /// The last seal that was read from a file.
-pub struct Seal {
-    pub position: Position,
+pub struct ParsedSeal {
+    pub position: ReplicationPosition,
     /// Whether another node may know the replication ID. If not, the file contains only shutdown seals.
     pub is_shared: bool,
     checksum: Option<u32>,
@@ -117,16 +117,23 @@ pub struct Seal {
     quiet_from: Option<u64>,
 }
 
-impl Seal {
+impl ParsedSeal {
     /// Creates a seal from the replication position in the header of an RDB base file. Commands may follow the base, so
-    /// this is only a lower bound on the AOF's position, and the seal is never [valid](Seal::is_valid).
-    pub fn of_base(position: Position) -> Seal {
-        Seal { position, is_shared: false, checksum: None, line: Vec::new(), end: u64::MAX, quiet_from: None }
+    /// this is only a lower bound on the AOF's position, and the seal is never [valid](ParsedSeal::is_valid).
+    pub fn of_base(position: ReplicationPosition) -> ParsedSeal {
+        ParsedSeal {
+            position,
+            is_shared: false,
+            checksum: None,
+            line: Vec::new(),
+            end: u64::MAX,
+            quiet_from: None,
+        }
     }
 
     /// Parses the annotation `line` and, if it is a seal, stores it in `last`. `start` is the line's file offset, and
     /// `db` is the database selected at that point.
-    pub fn read(last: &mut Option<Seal>, line: &[u8], start: u64, db: usize) -> Option<()> {
+    pub fn read(last: &mut Option<ParsedSeal>, line: &[u8], start: u64, db: usize) -> Option<()> {
         let text = std::str::from_utf8(line).ok()?.trim_end();
         let end = start + line.len() as u64;
         let hex = |word: &str| u32::from_str_radix(word, 16).ok().filter(|_| word.len() == CHECKSUM_LEN);
@@ -150,11 +157,11 @@ impl Seal {
         };
         let quiet_from =
             last.as_ref().and_then(|seal| seal.quiet_from).map_or(offset, |from| from.min(offset));
-        let position = Position { replid, offset, stream_db };
+        let position = ReplicationPosition { replid, offset, stream_db };
         let is_shared = !text.starts_with(FINAL)
             || checksum.is_none()
             || last.as_ref().is_some_and(|seal| seal.is_shared);
-        *last = Some(Seal {
+        *last = Some(ParsedSeal {
             position,
             is_shared,
             checksum,
@@ -186,7 +193,7 @@ impl Seal {
     }
 
     /// Whether the AOF ends with this seal, but the preceding bytes do not match its checksum. Has the same
-    /// precondition as [`Seal::is_valid`].
+    /// precondition as [`ParsedSeal::is_valid`].
     pub fn detects_edit(&self, writer: &AofWriter<DiskStorage>) -> bool {
         self.end == writer.size_bytes() && !self.is_valid(writer)
     }

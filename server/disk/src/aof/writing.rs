@@ -14,13 +14,13 @@ use os::work_memory::{MemoryCharge, QUEUED};
 use os::{clock, log};
 use persistence::aof::{AofWriter, SyncOutcome, commands};
 use persistence::storage;
-use session::Mail;
+use session::IoThreadMessage;
 use stats::ThreadStats;
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use threads::ExclusiveProof;
-use write_log::Cursor;
+use write_log::LogCursor;
 
 /// The maximum size of one write by the `aof` thread.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -61,7 +61,7 @@ const SYNC_FAILED: &str = "Fail to fsync the AOF file";
 pub(super) struct OpenAof {
     pub(super) writer: AofWriter<storage::DiskStorage>,
     pub(super) sealer: SealWriter,
-    cursor: Cursor,
+    cursor: LogCursor,
     /// Bytes that were read from the log, but not written yet.
     pub(super) pending: Vec<u8>,
     /// Memory accounting for `pending`. As in Redis, this buffer does not count toward `maxmemory`.
@@ -545,7 +545,7 @@ impl OpenAof {
         aof.note_progress();
         // Always wake the IO threads: even if no reply is held back, clients in WAITAOF may be waiting for this sync.
         let _is_awaited = aof.open_reply_gate(&aof.config.settings_shared(), Some(self));
-        aof.mailboxes.post_all(|| Mail::LogMoved);
+        aof.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         let (lock, ended) = &aof.sync_ended;
         // Taking the lock prevents a lost wakeup: any thread in `pause_for_sync` that saw the old offset is now
         // waiting.
@@ -580,7 +580,7 @@ impl Aof {
             log::warning(&format!("{what}: {}", strerror(error)));
             self.make_room_after(error);
             // Wake the IO threads to send any held replies to reads, which do not wait for a failed AOF.
-            self.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         }
     }
 
@@ -589,7 +589,7 @@ impl Aof {
     /// Requires: the caller holds the `Aof::core` lock.
     pub(super) fn release_replies(&self, settings: &Settings, core: Option<&OpenAof>) {
         if self.open_reply_gate(settings, core) {
-            self.mailboxes.post_all(|| Mail::LogMoved);
+            self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         }
     }
 

@@ -5,9 +5,9 @@
 //! is known. A large value is shared with the keyspace, so it costs only the parts that commands have since changed or
 //! deleted. [`KeyCollector::measure`] measures those parts.
 
-use super::Progress;
+use super::SnapshotProgressTracker;
 use super::writer::{KeyEncoder, SnapshotWriter};
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::types::counted;
 use keyspace::types::string::PatchedString;
 use keyspace::{Entry, FlushedSlot, KeyChangeKind, Keyspace, Object, SharedObject, SlotSaver, ValueRef};
@@ -41,12 +41,12 @@ const WRITE_BUFFER_BYTES: usize = 320 * 1024;
 /// Encodes captured keys and queues them until they are written. Any thread can add keys.
 pub(super) struct KeyCollector {
     pub encoder: KeyEncoder,
-    pub progress: Arc<Progress>,
+    pub progress: Arc<SnapshotProgressTracker>,
     /// The thread that visits all slots. Any other thread that saves keys is running a command that is about to change
     /// them.
     snapshot_thread: ThreadId,
     /// `None` after [`KeyCollector::close`].
-    queue: Mutex<Option<Queue>>,
+    queue: Mutex<Option<CapturedKeyQueue>>,
     /// The large values that may still share parts with the keyspace.
     shared: Mutex<Vec<Weak<LargeValue>>>,
     /// The flushed slots whose memory usage has not been measured yet.
@@ -60,15 +60,15 @@ pub(super) struct KeyCollector {
 }
 
 #[derive(Default)]
-struct Queue {
-    chunks: VecDeque<Chunk>,
+struct CapturedKeyQueue {
+    chunks: VecDeque<CapturedChunk>,
     /// Slot contents that FLUSHDB or FLUSHALL handed over to the snapshot. Their keys are encoded only when `chunks` is
     /// empty.
     flushed: Vec<Arc<FlushedSlotEntry>>,
 }
 
 /// An entry of the queue.
-enum Chunk {
+enum CapturedChunk {
     Small(Box<SmallValueBatch>),
     Large(Arc<LargeValue>),
 }
@@ -102,7 +102,8 @@ impl SmallValueBatch {
     fn update_charge(&mut self) {
         let blocks =
             [size_of::<Self>(), self.encoded.capacity(), self.copies.capacity() * size_of::<Entry>()];
-        self.charge.set(blocks.map(counted).iter().sum::<usize>() + self.copied_bytes + size_of::<Chunk>());
+        self.charge
+            .set(blocks.map(counted).iter().sum::<usize>() + self.copied_bytes + size_of::<CapturedChunk>());
     }
 }
 
@@ -147,7 +148,8 @@ impl LargeValue {
         let (own, shared) = &mut *self.charges.lock();
         /// The fixed overhead: this struct, the object, reference counts, and the entries in the queue and in
         /// [`KeyCollector::shared`].
-        const OWN_BYTES: usize = size_of::<LargeValue>() + size_of::<Object>() + 2 * size_of::<Chunk>() + 48;
+        const OWN_BYTES: usize =
+            size_of::<LargeValue>() + size_of::<Object>() + 2 * size_of::<CapturedChunk>() + 48;
         own.set(unshared_bytes + OWN_BYTES + self.key.len());
         shared.set(self.whole_bytes.saturating_sub(unshared_bytes));
     }
@@ -169,12 +171,12 @@ impl LargeValue {
 }
 
 impl KeyCollector {
-    pub(super) fn new(encoder: KeyEncoder, progress: Arc<Progress>) -> Arc<KeyCollector> {
+    pub(super) fn new(encoder: KeyEncoder, progress: Arc<SnapshotProgressTracker>) -> Arc<KeyCollector> {
         Arc::new(KeyCollector {
             encoder,
             progress,
             snapshot_thread: std::thread::current().id(),
-            queue: Mutex::new(Some(Queue::default())),
+            queue: Mutex::new(Some(CapturedKeyQueue::default())),
             shared: Mutex::default(),
             unmeasured: Mutex::default(),
             keys: AtomicUsize::new(0),
@@ -236,8 +238,8 @@ impl KeyCollector {
     ) -> io::Result<()> {
         while let Some(chunk) = self.next_chunk(&mut pause)? {
             let (db, keys) = match &chunk {
-                Chunk::Small(small) => (small.db, small.keys),
-                Chunk::Large(large) => (large.db, 1),
+                CapturedChunk::Small(small) => (small.db, small.keys),
+                CapturedChunk::Large(large) => (large.db, 1),
             };
             if !delay(keys) && !self.is_closed() {
                 return Err(io::Error::new(io::ErrorKind::Interrupted, "it is no longer needed"));
@@ -246,7 +248,7 @@ impl KeyCollector {
                 writer.select_db(db as u64)?;
             }
             match chunk {
-                Chunk::Small(mut small) => {
+                CapturedChunk::Small(mut small) => {
                     // Encode only a few entries at a time, because a compressed string can grow a hundredfold.
                     for some in std::mem::take(&mut small.copies).chunks(COPIES_PER_WRITE) {
                         self.encoder.entries(&mut small.encoded, some.iter());
@@ -258,13 +260,13 @@ impl KeyCollector {
                     }
                     writer.entries(&small.encoded)?;
                 }
-                Chunk::Large(large) => self.write_large(keyspace, writer, large, &mut pause)?,
+                CapturedChunk::Large(large) => self.write_large(keyspace, writer, large, &mut pause)?,
             }
         }
         Ok(())
     }
 
-    fn next_chunk(&self, pause: &mut impl FnMut()) -> io::Result<Option<Chunk>> {
+    fn next_chunk(&self, pause: &mut impl FnMut()) -> io::Result<Option<CapturedChunk>> {
         loop {
             pause();
             let mut guard = self.queue.lock();
@@ -316,16 +318,16 @@ impl KeyCollector {
         Ok(())
     }
 
-    fn edit_queue(&self, edit: impl FnOnce(&mut Queue)) {
+    fn edit_queue(&self, edit: impl FnOnce(&mut CapturedKeyQueue)) {
         if let Some(queue) = &mut *self.queue.lock() {
             edit(queue);
         }
     }
 }
 
-impl Queue {
+impl CapturedKeyQueue {
     fn push_small(&mut self, mut small: SmallValueBatch) {
-        if let Some(Chunk::Small(last)) = self.chunks.back_mut() {
+        if let Some(CapturedChunk::Small(last)) = self.chunks.back_mut() {
             if last.db == small.db && last.bytes() + small.bytes() <= CHUNK_BYTES {
                 last.keys += small.keys;
                 last.encoded.append(&mut small.encoded);
@@ -338,7 +340,7 @@ impl Queue {
             last.update_charge();
         }
         small.update_charge();
-        self.chunks.push_back(Chunk::Small(Box::new(small)));
+        self.chunks.push_back(CapturedChunk::Small(Box::new(small)));
     }
 }
 
@@ -397,7 +399,7 @@ impl SlotSaver for KeyCollector {
         }
         if !large.is_empty() {
             self.shared.lock().extend(large.iter().map(Arc::downgrade));
-            self.edit_queue(|queue| queue.chunks.extend(large.into_iter().map(Chunk::Large)));
+            self.edit_queue(|queue| queue.chunks.extend(large.into_iter().map(CapturedChunk::Large)));
         }
     }
 

@@ -1,19 +1,22 @@
 //! SAVE and BGSAVE, and the locking around creating or replacing this node's RDB file (`dbfilename`).
 
-use super::{Recipient, SnapshotFormat, SnapshotPurpose, SnapshotService};
+use super::{SnapshotFormat, SnapshotPurpose, SnapshotRecipient, SnapshotService};
 use crate::write_back::WriteBackFile;
 use config::{Settings, strerror};
 use os::{clock, log};
 use persistence::storage::{TemporaryFile, parent_dir};
-use session::Exclusive;
+use session::ExclusiveGuard;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
 
 /// The format of this node's RDB file.
-const DUMP: SnapshotFormat =
-    SnapshotFormat { recipient: Recipient::OwnFiles, purpose: SnapshotPurpose::Dump, is_commands: false };
+const DUMP: SnapshotFormat = SnapshotFormat {
+    recipient: SnapshotRecipient::OwnFiles,
+    purpose: SnapshotPurpose::Dump,
+    is_commands: false,
+};
 
 impl SnapshotService {
     /// Prepares a BGSAVE, so that it appears in INFO and can be canceled even before the `snapshot` thread picks it up.
@@ -118,7 +121,7 @@ impl SnapshotService {
         let temporary_name = os::temporary_background_dump();
         let claim = || self.claim_save_file();
         let result = write_dump(&settings, &temporary_name, claim, |file| {
-            let begin = |_: &mut Exclusive<'_>| {
+            let begin = |_: &mut ExclusiveGuard<'_>| {
                 changes = self.data.changes();
                 self.check_save()
             };

@@ -8,11 +8,11 @@ use os::clock;
 use persistence::rdb::{
     BacklenEncoding, Dialect, FeatureSummary, ReplicationInfo, SaveMetadata, ServerFamily,
 };
-use threads::SoleAccess;
+use threads::SoleAccessProof;
 
 /// The format of a snapshot.
 pub struct SnapshotFormat {
-    pub recipient: Recipient,
+    pub recipient: SnapshotRecipient,
     pub purpose: SnapshotPurpose,
     /// Whether the snapshot is written as commands rather than in RDB format.
     pub is_commands: bool,
@@ -22,27 +22,27 @@ impl SnapshotFormat {
     /// Returns the format for an AOF base file.
     pub(crate) fn aof_base(settings: &Settings) -> SnapshotFormat {
         SnapshotFormat {
-            recipient: Recipient::OwnFiles,
+            recipient: SnapshotRecipient::OwnFiles,
             purpose: SnapshotPurpose::AofBase,
             is_commands: !settings.aof_use_rdb_preamble,
         }
     }
 
-    pub(super) fn encoder(&self, encoding: Encoding, settings: &Settings) -> KeyEncoder {
+    pub(super) fn encoder(&self, encoding: KeyEncodingOptions, settings: &Settings) -> KeyEncoder {
         if self.is_commands { KeyEncoder::Commands } else { KeyEncoder::rdb(encoding, settings) }
     }
 }
 
 /// How the keys of a snapshot are written.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Encoding {
+pub struct KeyEncodingOptions {
     pub dialect: Dialect,
     pub backlens: BacklenEncoding,
 }
 
 /// The server that will load a snapshot, which determines the dialect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Recipient {
+pub enum SnapshotRecipient {
     /// The server that this node's own files must be compatible with. Also used for backups.
     OwnFiles,
     /// A replica that does not report its version: Redis 7.0 to 7.4.
@@ -67,19 +67,19 @@ pub enum SnapshotPurpose {
 
 impl SnapshotService {
     /// Returns the encoding of a snapshot that begins now.
-    pub fn encoding_for(&self, format: &SnapshotFormat) -> Encoding {
+    pub fn encoding_for(&self, format: &SnapshotFormat) -> KeyEncodingOptions {
         let dialect = self.dialect_for(format);
         let own = self.saves.dialect.get(&self.config.settings_shared());
         let reader = match format.recipient {
-            Recipient::Named(named) if named.fork() == Some(ServerFamily::Valkey) => named,
+            SnapshotRecipient::Named(named) if named.fork() == Some(ServerFamily::Valkey) => named,
             // Redis 8.8 changed how listpacks encode the trailing length (backlen) of some elements, but replicas
             // running Redis 8.0 to 8.12 cannot be told apart. Assume that they need the same encoding as this node's
             // own files.
-            Recipient::Named(Dialect::Redis88) if own.backlens() == BacklenEncoding::Short => own,
-            Recipient::OwnFiles | Recipient::Balas if own.reads(dialect) => own,
+            SnapshotRecipient::Named(Dialect::Redis88) if own.backlens() == BacklenEncoding::Short => own,
+            SnapshotRecipient::OwnFiles | SnapshotRecipient::Balas if own.reads(dialect) => own,
             _ => dialect,
         };
-        Encoding { dialect, backlens: reader.backlens() }
+        KeyEncodingOptions { dialect, backlens: reader.backlens() }
     }
 
     /// Returns the dialect for a snapshot that begins now. Files use the data directory's dialect. Replicas get the
@@ -97,10 +97,10 @@ impl SnapshotService {
         };
         let oldest = |fork| Dialect::Redis70.or_newer(features, fork);
         match format.recipient {
-            Recipient::OwnFiles => oldest(dir.fork(&settings)),
-            Recipient::Redis7 | Recipient::Balas => oldest(ServerFamily::Redis),
+            SnapshotRecipient::OwnFiles => oldest(dir.fork(&settings)),
+            SnapshotRecipient::Redis7 | SnapshotRecipient::Balas => oldest(ServerFamily::Redis),
             // Unless the data needs fork-specific types, all replicas get the same dialect and can share a snapshot.
-            Recipient::Named(dialect) => dialect
+            SnapshotRecipient::Named(dialect) => dialect
                 .form_for(features)
                 .filter(|form| form.fork().is_some())
                 .unwrap_or(oldest(ServerFamily::Redis)),
@@ -109,7 +109,7 @@ impl SnapshotService {
 
     /// Returns the auxiliary fields for an RDB header. The replication ID and offset match the dataset, because no
     /// command is running.
-    pub(super) fn saved_by(&self, _: &SoleAccess<'_>, format: &SnapshotFormat) -> SaveMetadata {
+    pub(super) fn saved_by(&self, _: &SoleAccessProof<'_>, format: &SnapshotFormat) -> SaveMetadata {
         let history = self.data.history();
         let log = self.data.log();
         // Record the selected database, because after a restart the replication stream can resume at this offset

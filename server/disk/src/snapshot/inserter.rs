@@ -3,7 +3,7 @@
 
 use crate::EntryError;
 use keyspace::hash::hash;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Db, Entry};
 use protocol::Slot;
 use std::mem;
@@ -17,36 +17,36 @@ const QUEUED_BATCHES: usize = 16;
 /// The number of entries whose buckets are prefetched together.
 const PREFETCHED: usize = 16;
 
-type Batch<'k> = (&'k Db, Vec<Entry>);
+type EntryBatch<'k> = (&'k Db, Vec<Entry>);
 
 /// Inserts entries in batches.
 ///
 /// **Invariant:** entries are inserted in order, so the last entry for a key wins.
-pub(super) struct Inserter<'scope, 'k> {
+pub(super) struct BatchInserter<'scope, 'k> {
     scope: &'scope Scope<'scope, 'k>,
     /// If set, a duplicate key overwrites the existing entry. Otherwise, it is an error.
     replaces: bool,
-    batch: Option<Batch<'k>>,
+    batch: Option<EntryBatch<'k>>,
     /// The helper thread. It is spawned for the first full batch, so small files need no thread.
     helper: Option<InserterThread<'scope, 'k>>,
     may_start_helper: bool,
 }
 
 struct InserterThread<'scope, 'k> {
-    batches: SyncSender<Batch<'k>>,
+    batches: SyncSender<EntryBatch<'k>>,
     thread: ScopedJoinHandle<'scope, Result<(), EntryError>>,
 }
 
-impl<'scope, 'k> Inserter<'scope, 'k> {
+impl<'scope, 'k> BatchInserter<'scope, 'k> {
     pub(super) fn new(scope: &'scope Scope<'scope, 'k>, replaces: bool) -> Self {
-        Inserter { scope, replaces, batch: None, helper: None, may_start_helper: true }
+        BatchInserter { scope, replaces, batch: None, helper: None, may_start_helper: true }
     }
 
     /// Queues an entry for insertion. A returned error may come from an earlier entry.
     #[inline]
     pub(super) fn add(&mut self, db: &'k Db, entry: Entry) -> Result<(), EntryError> {
         let is_due =
-            |(of, entries): &mut Batch<'k>| entries.len() == BATCH_ENTRIES || of.index() != db.index();
+            |(of, entries): &mut EntryBatch<'k>| entries.len() == BATCH_ENTRIES || of.index() != db.index();
         if let Some(batch) = self.batch.take_if(is_due) {
             self.send(batch)?;
         }
@@ -61,7 +61,7 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
         self.batch.take().map_or(Ok(()), |batch| insert(batch, self.replaces))
     }
 
-    fn send(&mut self, batch: Batch<'k>) -> Result<(), EntryError> {
+    fn send(&mut self, batch: EntryBatch<'k>) -> Result<(), EntryError> {
         if batch.1.len() == BATCH_ENTRIES && mem::take(&mut self.may_start_helper) {
             self.helper = self.start_helper();
         }
@@ -90,7 +90,7 @@ impl<'scope, 'k> Inserter<'scope, 'k> {
     }
 }
 
-fn insert((db, entries): Batch<'_>, replaces: bool) -> Result<(), EntryError> {
+fn insert((db, entries): EntryBatch<'_>, replaces: bool) -> Result<(), EntryError> {
     let places = Vec::from_iter(entries.iter().map(|entry| (Slot::of(entry.key()), hash(entry.key()))));
     let mut entries = entries.into_iter();
     for some in places.chunks(PREFETCHED) {
@@ -121,7 +121,7 @@ mod tests {
     /// database 1.
     fn load(keyspace: &Keyspace, count: usize, keys: usize, replaces: bool) -> Result<(), EntryError> {
         thread::scope(|scope| {
-            let mut inserter = Inserter::new(scope, replaces);
+            let mut inserter = BatchInserter::new(scope, replaces);
             let added = (0..count).try_for_each(|n| {
                 let entry = Entry::new((n % keys).to_string().as_bytes(), NewValue::Int(n as i64), None);
                 inserter.add(&keyspace.dbs()[usize::from(n / BATCH_ENTRIES % 3 == 2)], entry)

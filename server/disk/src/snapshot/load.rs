@@ -1,15 +1,15 @@
 //! Loads RDB data from a file or socket, either into the live dataset or into a staged dataset that replaces it later.
 
-use super::inserter::Inserter;
+use super::inserter::BatchInserter;
 use crate::{Disk, EntryError, LoadError};
 use config::VersionCheck;
 use keyspace::Keyspace;
 use keyspace::compression::DictionaryContent;
-use keyspace::evict::Policy;
+use keyspace::evict::EvictionPolicy;
 use os::{clock, data_clock, log};
-use persistence::index_catalog::{self, Catalog};
+use persistence::index_catalog::{self, IndexCatalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{self, Dialect, LoadedEntry, ReadOptions, Reader, Sink};
+use persistence::rdb::{self, Dialect, LoadSink, LoadedEntry, ReadOptions, Reader};
 use scripting::LibrarySet;
 use std::fs::File;
 use std::io::Read;
@@ -17,16 +17,16 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use store::{LoadedItem, SlotImports};
-use threads::SoleAccess;
+use threads::SoleAccessProof;
 
 /// Stores the keys of an RDB file in a keyspace.
 pub struct DatasetLoader<'s> {
     disk: &'s Disk,
     keyspace: &'s Keyspace,
-    functions: FunctionTarget<'s>,
+    functions: LibraryDestination<'s>,
     db: usize,
     now_ms: i64,
-    policy: Policy,
+    policy: EvictionPolicy,
     /// Whether to skip expired keys. False on a replica, which waits for its master to delete them.
     drops_expired: bool,
     /// If set, a duplicate key overwrites the existing entry. Otherwise, it is an error.
@@ -36,31 +36,31 @@ pub struct DatasetLoader<'s> {
     delay_micros: i64,
     /// The expired keys that were not loaded, if the caller needs them.
     expired_keys: Option<Vec<(usize, Vec<u8>)>>,
-    replication: SavedPosition,
+    replication: SavedReplicationPosition,
     imports: SlotImports,
-    indexes: Catalog,
+    indexes: IndexCatalog,
     graphs: Vec<Vec<u8>>,
     restore_note: Option<Vec<u8>>,
 }
 
 /// Where a [`DatasetLoader`] stores functions.
-enum FunctionTarget<'s> {
+enum LibraryDestination<'s> {
     /// In the server's live libraries.
-    Current(&'s SoleAccess<'s>),
+    Current(&'s SoleAccessProof<'s>),
     /// In a separate set that will replace the live libraries later.
     StagedDataset(&'s mut LibrarySet),
 }
 
 impl<'s> DatasetLoader<'s> {
     /// Creates a loader that adds to the current dataset.
-    pub fn new(disk: &'s Disk, sole: &'s SoleAccess<'s>) -> DatasetLoader<'s> {
-        DatasetLoader::storing_in(disk, disk.data.keyspace(), FunctionTarget::Current(sole))
+    pub fn new(disk: &'s Disk, sole: &'s SoleAccessProof<'s>) -> DatasetLoader<'s> {
+        DatasetLoader::storing_in(disk, disk.data.keyspace(), LibraryDestination::Current(sole))
     }
 
     fn storing_in(
         disk: &'s Disk,
         keyspace: &'s Keyspace,
-        functions: FunctionTarget<'s>,
+        functions: LibraryDestination<'s>,
     ) -> DatasetLoader<'s> {
         DatasetLoader {
             disk,
@@ -75,9 +75,9 @@ impl<'s> DatasetLoader<'s> {
             entries: 0,
             delay_micros: 0,
             expired_keys: None,
-            replication: SavedPosition::default(),
+            replication: SavedReplicationPosition::default(),
             imports: SlotImports::default(),
-            indexes: Catalog::default(),
+            indexes: IndexCatalog::default(),
             graphs: Vec::new(),
             restore_note: None,
         }
@@ -108,14 +108,14 @@ impl<'s> DatasetLoader<'s> {
     pub fn load(mut self, reader: &mut Reader<'_>) -> Result<RdbMetadata, rdb::LoadError<EntryError>> {
         let report = std::thread::scope(|scope| {
             let keyspace = self.keyspace;
-            let inserter = Inserter::new(scope, self.replaces);
+            let inserter = BatchInserter::new(scope, self.replaces);
             let mut loading = LoaderSink { loader: &mut self, keyspace, inserter };
             let report = rdb::load(reader, &mut loading);
             // Finish inserting even after an error: as in Redis, the keys read so far are kept.
             loading.inserter.finish().map_err(rdb::LoadError::Sink).and(report)
         })?;
         self.disk.data.finish_compressing_loaded(self.keyspace);
-        if let FunctionTarget::Current(sole) = self.functions {
+        if let LibraryDestination::Current(sole) = self.functions {
             self.disk.data.indexes().add_loaded(std::mem::take(&mut self.indexes));
             self.disk.data.restore().replace(self.restore_note.take());
             self.disk.data.record_load(sole);
@@ -152,10 +152,10 @@ impl<'s> DatasetLoader<'s> {
 struct LoaderSink<'l, 's, 'scope, 'k> {
     loader: &'l mut DatasetLoader<'s>,
     keyspace: &'k Keyspace,
-    inserter: Inserter<'scope, 'k>,
+    inserter: BatchInserter<'scope, 'k>,
 }
 
-impl Sink for LoaderSink<'_, '_, '_, '_> {
+impl LoadSink for LoaderSink<'_, '_, '_, '_> {
     type Error = EntryError;
 
     #[inline]
@@ -205,10 +205,12 @@ impl Sink for LoaderSink<'_, '_, '_, '_> {
     fn function(&mut self, code: Vec<u8>) -> Result<(), EntryError> {
         let scripts = &self.loader.disk.scripts;
         let loaded = match &mut self.loader.functions {
-            FunctionTarget::StagedDataset(set) => {
+            LibraryDestination::StagedDataset(set) => {
                 scripts.load_library(set, &code, self.loader.replaces, None)
             }
-            FunctionTarget::Current(sole) => scripts.install_library(sole, &code, self.loader.replaces, None),
+            LibraryDestination::Current(sole) => {
+                scripts.install_library(sole, &code, self.loader.replaces, None)
+            }
         };
         loaded.map(drop).map_err(EntryError::Library)
     }
@@ -229,7 +231,7 @@ impl Sink for LoaderSink<'_, '_, '_, '_> {
             b"redis-ver" => log::notice(&format!("Loading RDB produced by version {text}")),
             b"valkey-ver" => log::notice(&format!("Loading RDB produced by Valkey version {text}")),
             b"cluster-asm-task" => self.loader.imports.note_redis_task(value),
-            index_catalog::AUX_FIELD => match Catalog::decode(value) {
+            index_catalog::AUX_FIELD => match IndexCatalog::decode(value) {
                 Some(catalog) => self.loader.indexes = catalog,
                 None => log::warning("Skipping the search indexes, whose definitions cannot be read"),
             },
@@ -298,7 +300,7 @@ impl Disk {
     /// instead of failing.
     pub fn read_into_dataset(
         &self,
-        sole: &SoleAccess<'_>,
+        sole: &SoleAccessProof<'_>,
         path: &Path,
         replaces: bool,
     ) -> Result<(), LoadError> {
@@ -308,7 +310,7 @@ impl Disk {
     }
 
     /// Loads an RDB file into the empty dataset.
-    pub fn load_file(&self, sole: &SoleAccess<'_>, path: &Path) -> Result<RdbMetadata, LoadError> {
+    pub fn load_file(&self, sole: &SoleAccessProof<'_>, path: &Path) -> Result<RdbMetadata, LoadError> {
         let file = File::open(path)?;
         let len = file.metadata().map_or(0, |metadata| metadata.len());
         let loader = DatasetLoader { expired_keys: Some(Vec::new()), ..DatasetLoader::new(self, sole) };
@@ -342,7 +344,7 @@ impl Disk {
         let mut libraries = LibrarySet::default();
         let mut reader = Reader::new(source, self.read_options());
         let loader =
-            DatasetLoader::storing_in(self, &keyspace, FunctionTarget::StagedDataset(&mut libraries))
+            DatasetLoader::storing_in(self, &keyspace, LibraryDestination::StagedDataset(&mut libraries))
                 .keeping_expired();
         self.saves.loading.begin(clock::now_ms(), 0);
         let loaded = loader.load(&mut reader).inspect_err(|error| {
@@ -359,7 +361,7 @@ struct ValidatingSink<'s> {
     libraries: LibrarySet,
 }
 
-impl Sink for ValidatingSink<'_> {
+impl LoadSink for ValidatingSink<'_> {
     type Error = EntryError;
 
     fn entry(&mut self, _: LoadedEntry) -> Result<(), EntryError> {
@@ -388,11 +390,11 @@ pub struct RdbMetadata {
     /// the file's header.
     pub producer: Dialect,
     pub written_in: Dialect,
-    pub replication: SavedPosition,
+    pub replication: SavedReplicationPosition,
     /// The expired keys that were not loaded, with their databases.
     pub expired: Vec<(usize, Vec<u8>)>,
     /// The search indexes of a [staged](StagedDataset) dataset.
-    pub indexes: Catalog,
+    pub indexes: IndexCatalog,
     pub graphs: Vec<Vec<u8>>,
     /// For a staged dataset: the metadata of the `balas restore` run that was in progress when the file was saved, if
     /// any.
@@ -401,14 +403,14 @@ pub struct RdbMetadata {
 
 /// The replication position recorded in an RDB file.
 #[derive(Default)]
-pub struct SavedPosition {
+pub struct SavedReplicationPosition {
     id: Option<String>,
     offset: Option<u64>,
     /// The database that is selected in the replication stream after the snapshot.
     pub stream_db: usize,
 }
 
-impl SavedPosition {
+impl SavedReplicationPosition {
     /// Returns the replication ID and offset, if the file has both.
     pub fn point(&self) -> Option<(String, u64)> {
         self.id.clone().zip(self.offset)

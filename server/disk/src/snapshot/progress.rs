@@ -4,7 +4,7 @@ use os::clock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 #[derive(Default)]
-pub struct Progress {
+pub struct SnapshotProgressTracker {
     /// The Unix time at which the running snapshot began, or 0 if none is running.
     began_ms: AtomicI64,
     keys_total: AtomicU64,
@@ -12,13 +12,13 @@ pub struct Progress {
     /// The number of bytes that commands copied for the snapshot before changing keys (`current_cow_size` in INFO).
     pub copied_bytes: AtomicU64,
     copied_peak_bytes: AtomicU64,
-    rdb: LastSnapshot,
-    aof: LastSnapshot,
+    rdb: LastSnapshotStats,
+    aof: LastSnapshotStats,
 }
 
 /// Statistics for the most recent RDB snapshot or AOF rewrite.
 #[derive(Default)]
-struct LastSnapshot {
+struct LastSnapshotStats {
     /// One more than the duration in seconds, or 0 if there has been no snapshot.
     duration_s_plus_one: AtomicI64,
     copied_bytes: AtomicU64,
@@ -26,7 +26,7 @@ struct LastSnapshot {
 
 /// The progress of the running snapshot. All fields are 0 if there is none.
 #[derive(Default)]
-pub struct CurrentProgress {
+pub struct RunningSnapshotStats {
     pub keys_total: u64,
     pub keys_processed: u64,
     pub copied_bytes: u64,
@@ -34,13 +34,13 @@ pub struct CurrentProgress {
     pub seconds: i64,
 }
 
-impl CurrentProgress {
+impl RunningSnapshotStats {
     pub fn percent(&self) -> f64 {
         if self.keys_total == 0 { 0.0 } else { self.keys_processed as f64 * 100.0 / self.keys_total as f64 }
     }
 }
 
-impl Progress {
+impl SnapshotProgressTracker {
     pub fn begin(&self, keys_total: u64) {
         for counter in [&self.keys_processed, &self.copied_bytes, &self.copied_peak_bytes] {
             counter.store(0, Relaxed);
@@ -61,13 +61,13 @@ impl Progress {
         past.copied_bytes.store(self.copied_bytes.load(Relaxed), Relaxed);
     }
 
-    pub fn now(&self) -> CurrentProgress {
+    pub fn now(&self) -> RunningSnapshotStats {
         let began_ms = self.began_ms.load(Relaxed);
         if began_ms == 0 {
-            return CurrentProgress::default();
+            return RunningSnapshotStats::default();
         }
         let copied_bytes = self.copied_bytes.load(Relaxed);
-        CurrentProgress {
+        RunningSnapshotStats {
             keys_total: self.keys_total.load(Relaxed),
             keys_processed: self.keys_processed.load(Relaxed),
             copied_bytes,

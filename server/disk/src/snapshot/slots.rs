@@ -4,30 +4,30 @@
 use super::collector::KeyCollector;
 use super::pace::delay_keys;
 use super::writer::{KeyEncoder, SnapshotWriter};
-use super::{Progress, SnapshotService};
+use super::{SnapshotProgressTracker, SnapshotService};
 use keyspace::SlotSaver;
 use protocol::Slot;
 use std::io::{self, Write};
 use std::sync::Arc;
-use store::Throttle;
+use store::BackgroundThrottle;
 
 /// Snapshots one slot at a time. Must be used on the thread that created it.
 pub struct SlotSnapshotter<'s> {
     snapshots: &'s SnapshotService,
     collector: Arc<KeyCollector>,
-    throttle: Throttle,
+    throttle: BackgroundThrottle,
 }
 
 impl SnapshotService {
     pub fn of_slots(&self) -> SlotSnapshotter<'_> {
         let collector = KeyCollector::new(KeyEncoder::Migration, Arc::default());
         self.running.lock().push((None, collector.clone()));
-        SlotSnapshotter { snapshots: self, collector, throttle: Throttle::new(self.gate.threads()) }
+        SlotSnapshotter { snapshots: self, collector, throttle: BackgroundThrottle::new(self.gate.threads()) }
     }
 }
 
 impl SlotSnapshotter<'_> {
-    pub fn progress(&self) -> &Progress {
+    pub fn progress(&self) -> &SnapshotProgressTracker {
         &self.collector.progress
     }
 

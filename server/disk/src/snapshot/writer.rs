@@ -2,15 +2,15 @@
 //!
 //! The format is an enum and not a trait, because the configuration can change at runtime.
 
-use super::Encoding;
+use super::KeyEncodingOptions;
 use crate::warn_if_ambiguous;
 use config::Settings;
 use keyspace::compression::DictionaryContent;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Entry, ValueRef};
 use persistence::aof::{self, commands};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{AccessEncoding, Dialect, EncodeOptions, Encoder, SaveMetadata, Writer};
+use persistence::rdb::{Dialect, EncodeOptions, Encoder, EvictionMetadataKind, SaveMetadata, Writer};
 use persistence::streaming_buffer::StreamingBuffer;
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
@@ -28,12 +28,15 @@ pub(super) enum KeyEncoder {
 impl KeyEncoder {
     /// Creates an RDB encoder. As in Redis, it writes idle times or access frequencies only if the eviction policy
     /// needs them.
-    pub(super) fn rdb(Encoding { dialect, backlens }: Encoding, settings: &Settings) -> KeyEncoder {
+    pub(super) fn rdb(
+        KeyEncodingOptions { dialect, backlens }: KeyEncodingOptions,
+        settings: &Settings,
+    ) -> KeyEncoder {
         let now_ms = os::data_clock::now_ms();
         let access = match settings.maxmemory_policy {
-            policy if policy.is_lfu() => AccessEncoding::Freq { now_ms, config: settings.lfu_config() },
-            policy if policy.uses_access_bits() => AccessEncoding::Idle { now_ms },
-            _ => AccessEncoding::None,
+            policy if policy.is_lfu() => EvictionMetadataKind::Freq { now_ms, config: settings.lfu_config() },
+            policy if policy.uses_access_bits() => EvictionMetadataKind::Idle { now_ms },
+            _ => EvictionMetadataKind::None,
         };
         let options = EncodeOptions { dialect, compress: settings.rdb_compression, access };
         KeyEncoder::Rdb(Encoder::new(options).with_backlens(backlens))

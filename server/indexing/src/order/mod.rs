@@ -12,5 +12,5 @@ mod turn;
 #[cfg(test)]
 mod simulation;
 
-pub(crate) use turn::{Action, CatalogChange, Vote};
+pub(crate) use turn::{CatalogChange, CatalogChangeAction, Vote};
 pub(crate) use voter::Voter;

@@ -5,11 +5,11 @@
 //! Set `BALAS_SEEDS=first..end` to run a different range of seeds.
 
 use super::voter::TURN_MS;
-use super::{Action, CatalogChange, Voter};
+use super::{CatalogChange, CatalogChangeAction, Voter};
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
 use fastrand::Rng;
-use persistence::index_catalog::{Catalog, Edit, RecordKind};
+use persistence::index_catalog::{CatalogEdit, IndexCatalog, RecordKind};
 use std::io::ErrorKind;
 
 const STEPS: usize = 1000;
@@ -17,28 +17,28 @@ const STEPS: usize = 1000;
 const RESTART_MS: i64 = 100;
 
 #[derive(Clone, Debug)]
-enum Change {
+enum SimulatedChange {
     AddWord(Vec<u8>),
     Create { name: Vec<u8>, schema: Vec<u8> },
 }
 
-impl Change {
-    fn edits(&self, catalog: &Catalog) -> Result<Vec<Edit>> {
+impl SimulatedChange {
+    fn edits(&self, catalog: &IndexCatalog) -> Result<Vec<CatalogEdit>> {
         match self.clone() {
-            Change::AddWord(word) => {
+            SimulatedChange::AddWord(word) => {
                 Ok(catalog.list(RecordKind::Dictionary, b"words").changing_terms(&[word], true).unwrap().0)
             }
-            Change::Create { name, .. } if catalog.get(RecordKind::Index, &name).is_some() => {
+            SimulatedChange::Create { name, .. } if catalog.get(RecordKind::Index, &name).is_some() => {
                 Err(SearchError::OtherIndex)
             }
-            Change::Create { name, schema } => Ok(vec![(RecordKind::Index, name, vec![schema])]),
+            SimulatedChange::Create { name, schema } => Ok(vec![(RecordKind::Index, name, vec![schema])]),
         }
     }
 
-    fn is_in(&self, catalog: &Catalog) -> bool {
+    fn is_in(&self, catalog: &IndexCatalog) -> bool {
         match self {
-            Change::AddWord(word) => catalog.list(RecordKind::Dictionary, b"words").contains(word),
-            Change::Create { name, schema } => {
+            SimulatedChange::AddWord(word) => catalog.list(RecordKind::Dictionary, b"words").contains(word),
+            SimulatedChange::Create { name, schema } => {
                 catalog.get(RecordKind::Index, name).is_some_and(|record| record.words[0] == *schema)
             }
         }
@@ -46,60 +46,60 @@ impl Change {
 }
 
 #[derive(Clone)]
-enum Message {
+enum SimulatedMessage {
     Begin(NodeId, u64),
-    Merge(Catalog),
+    Merge(IndexCatalog),
     End(NodeId, u64),
 }
 
 /// A change in progress.
 struct PendingChange {
-    change: Change,
+    change: SimulatedChange,
     turn: CatalogChange,
-    learned: Catalog,
+    learned: IndexCatalog,
     /// `failures` and `confirmations` accumulate the results of an action that calls several slot owners, one per
     /// simulation step.
     failures: Vec<(NodeId, SearchError)>,
     confirmations: usize,
 }
 
-struct Master {
+struct SimulatedMaster {
     id: NodeId,
     clock_offset_ms: i64,
-    catalog: Catalog,
+    catalog: IndexCatalog,
     voter: Voter,
     /// The number of masters that own slots, in this master's view. The owners are a prefix of `masters`.
     owners: usize,
     paused_until_ms: i64,
-    job: Option<(PendingChange, Action)>,
+    job: Option<(PendingChange, CatalogChangeAction)>,
     /// A failed change that the client may retry.
-    failed: Option<Change>,
+    failed: Option<SimulatedChange>,
 }
 
-struct World {
+struct SimulatedCluster {
     rng: Rng,
     now_ms: i64,
-    masters: Vec<Master>,
+    masters: Vec<SimulatedMaster>,
     has_restarts: bool,
     loss_percent: u8,
     /// The new number of owners, which each master learns at a different time.
     later_owners: usize,
-    late: Vec<(NodeId, Message)>,
+    late: Vec<(NodeId, SimulatedMessage)>,
     /// The confirmed changes, with their versions.
-    confirmed: Vec<(u64, Change)>,
+    confirmed: Vec<(u64, SimulatedChange)>,
 }
 
-impl World {
-    fn new(seed: u64) -> World {
+impl SimulatedCluster {
+    fn new(seed: u64) -> SimulatedCluster {
         let mut rng = Rng::with_seed(seed);
         let count = rng.usize(3..=5);
         let has_restarts = rng.bool();
         let loss_percent = rng.u8(..40);
         let [owners, later_owners] = [(); 2].map(|()| rng.usize(count - 1..=count));
-        let master = |_| Master {
+        let master = |_| SimulatedMaster {
             id: NodeId::random(&mut rng),
             clock_offset_ms: rng.i64(0..if has_restarts { RESTART_MS } else { 10_000_000 }),
-            catalog: Catalog::default(),
+            catalog: IndexCatalog::default(),
             voter: Voter::new(0),
             owners,
             paused_until_ms: 0,
@@ -107,7 +107,7 @@ impl World {
             failed: None,
         };
         let masters = (0..count).map(master).collect();
-        World {
+        SimulatedCluster {
             rng,
             now_ms: 0,
             masters,
@@ -121,17 +121,18 @@ impl World {
 
     /// Delivers a message. Returns the integer reply (a version, or a confirmation flag for `End`) and the receiver's
     /// catalog.
-    fn deliver(&mut self, to: NodeId, message: Message) -> Result<(u64, Catalog)> {
-        let Master { voter, catalog, .. } = self.masters.iter_mut().find(|master| master.id == to).unwrap();
+    fn deliver(&mut self, to: NodeId, message: SimulatedMessage) -> Result<(u64, IndexCatalog)> {
+        let SimulatedMaster { voter, catalog, .. } =
+            self.masters.iter_mut().find(|master| master.id == to).unwrap();
         let number = match message {
-            Message::Begin(sender, version) => voter.begin(sender, version, catalog, self.now_ms)?,
-            Message::Merge(records) => catalog.merge(records).last_version(),
-            Message::End(sender, version) => voter.end(sender, version).into(),
+            SimulatedMessage::Begin(sender, version) => voter.begin(sender, version, catalog, self.now_ms)?,
+            SimulatedMessage::Merge(records) => catalog.merge(records).last_version(),
+            SimulatedMessage::End(sender, version) => voter.end(sender, version).into(),
         };
         Ok((number, catalog.clone()))
     }
 
-    fn call(&mut self, from: NodeId, to: NodeId, message: Message) -> Result<(u64, Catalog)> {
+    fn call(&mut self, from: NodeId, to: NodeId, message: SimulatedMessage) -> Result<(u64, IndexCatalog)> {
         if from == to || self.rng.u8(..100) >= self.loss_percent {
             return self.deliver(to, message);
         }
@@ -147,66 +148,73 @@ impl World {
     }
 
     /// Performs one call of `action`. Returns the remainder of that action, or the next action.
-    fn act(&mut self, at: usize, job: &mut PendingChange, action: Action) -> Action {
+    fn act(
+        &mut self,
+        at: usize,
+        job: &mut PendingChange,
+        action: CatalogChangeAction,
+    ) -> CatalogChangeAction {
         let master = &mut self.masters[at];
         let version = job.turn.version();
         let id = master.id;
         match action {
-            Action::Start => {
+            CatalogChangeAction::Start => {
                 let lowest = master.voter.next_version(&master.catalog, self.now_ms + master.clock_offset_ms);
                 let owners = master.owners;
                 job.turn.start(owners, self.masters[..owners].iter().map(|owner| owner.id).collect(), lowest)
             }
-            Action::Begin(to) => {
-                let reply = self.call(id, to, Message::Begin(id, version));
+            CatalogChangeAction::Begin(to) => {
+                let reply = self.call(id, to, SimulatedMessage::Begin(id, version));
                 job.turn.voted(reply)
             }
-            Action::Learn(catalogs) => {
+            CatalogChangeAction::Learn(catalogs) => {
                 catalogs.into_iter().for_each(|catalog| drop(master.catalog.merge(catalog)));
                 job.learned = master.catalog.clone();
                 job.turn.learned(Ok(master.catalog.clone()))
             }
-            Action::Edit => {
+            CatalogChangeAction::Edit => {
                 for (_, change) in self.confirmed.iter().filter(|(earlier, _)| *earlier <= version) {
                     assert!(change.is_in(&job.learned), "turn {version} does not see {change:?}");
                 }
-                let records = job.change.edits(&job.learned).map(|edits| Catalog::of_edits(edits, version));
+                let records =
+                    job.change.edits(&job.learned).map(|edits| IndexCatalog::of_edits(edits, version));
                 job.turn.edited(records.inspect(|records| drop(master.catalog.merge(records.clone()))))
             }
-            Action::Store(mut rest) => {
+            CatalogChangeAction::Store(mut rest) => {
                 let Some((to, records)) = rest.pop() else {
                     return job.turn.stored(std::mem::take(&mut job.failures));
                 };
-                job.failures
-                    .extend(self.call(id, to, Message::Merge(records)).err().map(|error| (to, error)));
-                Action::Store(rest)
+                job.failures.extend(
+                    self.call(id, to, SimulatedMessage::Merge(records)).err().map(|error| (to, error)),
+                );
+                CatalogChangeAction::Store(rest)
             }
-            Action::End(mut rest) => {
+            CatalogChangeAction::End(mut rest) => {
                 let Some(to) = rest.pop() else {
                     return job.turn.ended(std::mem::take(&mut job.confirmations), self.now_ms);
                 };
                 job.confirmations +=
-                    usize::from(matches!(self.call(id, to, Message::End(id, version)), Ok((1, _))));
-                Action::End(rest)
+                    usize::from(matches!(self.call(id, to, SimulatedMessage::End(id, version)), Ok((1, _))));
+                CatalogChangeAction::End(rest)
             }
-            Action::Finish(_) => unreachable!("the job has ended"),
+            CatalogChangeAction::Finish(_) => unreachable!("the job has ended"),
         }
     }
 
-    fn submit(&mut self, at: usize, change: Change) {
+    fn submit(&mut self, at: usize, change: SimulatedChange) {
         let turn = CatalogChange::new(self.now_ms);
-        let learned = Catalog::default();
+        let learned = IndexCatalog::default();
         self.masters[at].job = Some((
             PendingChange { change, turn, learned, failures: Vec::new(), confirmations: 0 },
-            Action::Start,
+            CatalogChangeAction::Start,
         ));
     }
 
     fn advance(&mut self, at: usize) {
         let Some((mut job, action)) = self.masters[at].job.take() else { return };
         match self.act(at, &mut job, action) {
-            Action::Finish(Ok(())) => self.confirmed.push((job.turn.version(), job.change)),
-            Action::Finish(Err(_)) => self.masters[at].failed = Some(job.change),
+            CatalogChangeAction::Finish(Ok(())) => self.confirmed.push((job.turn.version(), job.change)),
+            CatalogChangeAction::Finish(Err(_)) => self.masters[at].failed = Some(job.change),
             action => self.masters[at].job = Some((job, action)),
         }
     }
@@ -241,8 +249,8 @@ impl World {
             draw => {
                 let change = match master.failed.take() {
                     Some(change) if draw < 70 => change,
-                    _ if draw < 90 => Change::AddWord(word),
-                    _ => Change::Create { name: vec![self.rng.u8(..4)], schema: word },
+                    _ if draw < 90 => SimulatedChange::AddWord(word),
+                    _ => SimulatedChange::Create { name: vec![self.rng.u8(..4)], schema: word },
                 };
                 self.submit(at, change);
             }
@@ -257,7 +265,7 @@ impl World {
         for at in 0..count {
             let word = self.new_word();
             self.masters[at].owners = self.later_owners;
-            self.submit(at, Change::AddWord(word));
+            self.submit(at, SimulatedChange::AddWord(word));
         }
         while self.masters.iter().any(|master| master.job.is_some()) {
             self.now_ms += 1;
@@ -275,8 +283,8 @@ fn confirmed_changes_survive() {
     let (first, end) = seeds.split_once("..").expect("first..end");
     for seed in first.parse().unwrap()..end.parse::<u64>().unwrap() {
         println!("seed {seed}");
-        let mut world = World::new(seed);
-        let mut merged = Catalog::default();
+        let mut world = SimulatedCluster::new(seed);
+        let mut merged = IndexCatalog::default();
         (0..STEPS).for_each(|_| world.step());
         world.heal();
         world.masters.into_iter().for_each(|master| drop(merged.merge(master.catalog)));
@@ -290,7 +298,7 @@ fn confirmed_changes_survive() {
 fn a_restarted_owner_neither_grants_an_earlier_turn_nor_confirms_that_of_another_master() {
     let [first, second] = [1, 2].map(|seed| NodeId::random(&mut Rng::with_seed(seed)));
     let mut voter = Voter::new(100);
-    let catalog = Catalog::default();
+    let catalog = IndexCatalog::default();
     assert!(matches!(voter.begin(first, 99, &catalog, 0), Ok(100)) && !voter.end(first, 99));
     assert!(matches!(voter.begin(second, 500, &catalog, 0), Ok(100)));
     assert!(!voter.end(first, 500) && voter.end(second, 500));

@@ -3,31 +3,31 @@
 
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::IndexCatalog;
 use std::collections::BTreeMap;
 
 /// How long a change keeps trying to acquire a turn.
 const TIMEOUT_MS: i64 = 5000;
 
 /// What the master must do next. Each variant links to the method that accepts its result.
-pub(crate) enum Action {
+pub(crate) enum CatalogChangeAction {
     /// Find the owners of slots: [`CatalogChange::start`].
     Start,
     /// Ask an owner for the turn: [`CatalogChange::voted`].
     Begin(NodeId),
     /// Merge these catalogs into the local one: [`CatalogChange::learned`].
-    Learn(Vec<Catalog>),
+    Learn(Vec<IndexCatalog>),
     /// Compute the change from the merged catalog, and store it locally: [`CatalogChange::edited`].
     Edit,
     /// Send records to owners: [`CatalogChange::stored`].
-    Store(Vec<(NodeId, Catalog)>),
+    Store(Vec<(NodeId, IndexCatalog)>),
     /// Ask these owners to confirm the turn: [`CatalogChange::ended`].
     End(Vec<NodeId>),
     Finish(Result<()>),
 }
 
 /// An owner's response: the highest version it had seen before the request, and its catalog.
-pub(crate) type Vote = (u64, Catalog);
+pub(crate) type Vote = (u64, IndexCatalog);
 
 /// The phase of the current attempt.
 ///
@@ -37,7 +37,7 @@ pub(crate) type Vote = (u64, Catalog);
 ///   ╰── Yielding ◀──────╯ no turn
 /// ```
 #[derive(Default)]
-enum Phase {
+enum CatalogChangePhase {
     #[default]
     Idle,
     /// Waiting for a vote from the last node in `unanswered`. `shortage` is the error to report if no majority
@@ -48,7 +48,7 @@ enum Phase {
     },
     Learning,
     Editing {
-        before: Catalog,
+        before: IndexCatalog,
     },
     Storing,
     Ending(Result<()>),
@@ -59,7 +59,7 @@ enum Phase {
 /// The state of one catalog change, across all of its attempts.
 #[derive(Default)]
 pub(crate) struct CatalogChange {
-    phase: Phase,
+    phase: CatalogChangePhase,
     /// The start time on the steady clock.
     began_ms: i64,
     version: u64,
@@ -68,11 +68,11 @@ pub(crate) struct CatalogChange {
     /// The number of owners that count toward the quorum: all except those known not to support search.
     voters: usize,
     /// The owners that granted the turn and have responded to every step since, with their catalogs.
-    granting: BTreeMap<NodeId, Catalog>,
+    granting: BTreeMap<NodeId, IndexCatalog>,
 }
 
 impl CatalogChange {
-    /// Creates a change. The caller must begin by performing [`Action::Start`].
+    /// Creates a change. The caller must begin by performing [`CatalogChangeAction::Start`].
     pub(crate) fn new(now_ms: i64) -> CatalogChange {
         CatalogChange { began_ms: now_ms, ..CatalogChange::default() }
     }
@@ -82,8 +82,13 @@ impl CatalogChange {
     }
 
     /// Begins an attempt. `owners` is the number of slot owners, and `reachable` lists those that have not failed.
-    pub(crate) fn start(&mut self, owners: usize, mut reachable: Vec<NodeId>, lowest_version: u64) -> Action {
-        debug_assert!(matches!(self.phase, Phase::Idle) && reachable.len() <= owners);
+    pub(crate) fn start(
+        &mut self,
+        owners: usize,
+        mut reachable: Vec<NodeId>,
+        lowest_version: u64,
+    ) -> CatalogChangeAction {
+        debug_assert!(matches!(self.phase, CatalogChangePhase::Idle) && reachable.len() <= owners);
         let version = self.last_version.saturating_add(1).max(lowest_version);
         *self = CatalogChange {
             version,
@@ -97,20 +102,21 @@ impl CatalogChange {
         self.ask_next(reachable, SearchError::ClusterDown)
     }
 
-    fn ask_next(&mut self, unanswered: Vec<NodeId>, shortage: SearchError) -> Action {
+    fn ask_next(&mut self, unanswered: Vec<NodeId>, shortage: SearchError) -> CatalogChangeAction {
         if let Some(&node) = unanswered.last() {
-            self.phase = Phase::Asking { unanswered, shortage };
-            return Action::Begin(node);
+            self.phase = CatalogChangePhase::Asking { unanswered, shortage };
+            return CatalogChangeAction::Begin(node);
         }
         if !self.is_majority(self.granting.len()) {
-            return self.end(Phase::Yielding(shortage));
+            return self.end(CatalogChangePhase::Yielding(shortage));
         }
-        self.phase = Phase::Learning;
-        Action::Learn(self.granting.values().cloned().collect())
+        self.phase = CatalogChangePhase::Learning;
+        CatalogChangeAction::Learn(self.granting.values().cloned().collect())
     }
 
-    pub(crate) fn voted(&mut self, vote: Result<Vote>) -> Action {
-        let Phase::Asking { mut unanswered, mut shortage } = std::mem::take(&mut self.phase) else {
+    pub(crate) fn voted(&mut self, vote: Result<Vote>) -> CatalogChangeAction {
+        let CatalogChangePhase::Asking { mut unanswered, mut shortage } = std::mem::take(&mut self.phase)
+        else {
             unreachable!("no owner was asked")
         };
         let node = unanswered.pop().expect("it was asked");
@@ -121,33 +127,35 @@ impl CatalogChange {
             Ok((_, catalog)) => _ = self.granting.insert(node, catalog),
             Err(SearchError::NoSearch { .. }) => self.voters -= 1,
             Err(error @ SearchError::Silent { .. }) => shortage = error,
-            Err(error) => return self.end(Phase::Yielding(error)),
+            Err(error) => return self.end(CatalogChangePhase::Yielding(error)),
         }
         self.ask_next(unanswered, shortage)
     }
 
-    /// Handles the result of [`Action::Learn`]: the merged catalog.
-    pub(crate) fn learned(&mut self, catalog: Result<Catalog>) -> Action {
-        debug_assert!(matches!(self.phase, Phase::Learning));
+    /// Handles the result of [`CatalogChangeAction::Learn`]: the merged catalog.
+    pub(crate) fn learned(&mut self, catalog: Result<IndexCatalog>) -> CatalogChangeAction {
+        debug_assert!(matches!(self.phase, CatalogChangePhase::Learning));
         match catalog {
             Ok(before) if before.last_version() >= self.version => self.yield_to(before.last_version()),
             Ok(before) => {
-                self.phase = Phase::Editing { before };
-                Action::Edit
+                self.phase = CatalogChangePhase::Editing { before };
+                CatalogChangeAction::Edit
             }
-            Err(error) => self.end(Phase::Yielding(error)),
+            Err(error) => self.end(CatalogChangePhase::Yielding(error)),
         }
     }
 
-    /// Handles the result of [`Action::Edit`]: the new records. Each owner is also sent any older records that it
+    /// Handles the result of [`CatalogChangeAction::Edit`]: the new records. Each owner is also sent any older records that it
     /// lacks, because the change may depend on a record that has not reached a majority.
-    pub(crate) fn edited(&mut self, records: Result<Catalog>) -> Action {
-        let Phase::Editing { before } = std::mem::replace(&mut self.phase, Phase::Storing) else {
+    pub(crate) fn edited(&mut self, records: Result<IndexCatalog>) -> CatalogChangeAction {
+        let CatalogChangePhase::Editing { before } =
+            std::mem::replace(&mut self.phase, CatalogChangePhase::Storing)
+        else {
             unreachable!("there is no turn")
         };
         let records = match records {
             Ok(records) => records,
-            Err(error) => return self.end(Phase::Ending(Err(error))),
+            Err(error) => return self.end(CatalogChangePhase::Ending(Err(error))),
         };
         debug_assert!(records.is_empty() || records.last_version() == self.version);
         let granting = self.granting.iter().map(|(&node, theirs)| {
@@ -157,12 +165,12 @@ impl CatalogChange {
             }
             (node, missing)
         });
-        Action::Store(granting.filter(|(_, records)| !records.is_empty()).collect())
+        CatalogChangeAction::Store(granting.filter(|(_, records)| !records.is_empty()).collect())
     }
 
-    /// Handles the result of [`Action::Store`]: the owners that may not have stored the records.
-    pub(crate) fn stored(&mut self, failures: Vec<(NodeId, SearchError)>) -> Action {
-        debug_assert!(matches!(self.phase, Phase::Storing));
+    /// Handles the result of [`CatalogChangeAction::Store`]: the owners that may not have stored the records.
+    pub(crate) fn stored(&mut self, failures: Vec<(NodeId, SearchError)>) -> CatalogChangeAction {
+        debug_assert!(matches!(self.phase, CatalogChangePhase::Storing));
         let mut result = Ok(());
         for (node, error) in failures {
             if let SearchError::Refused { .. } = error {
@@ -171,16 +179,22 @@ impl CatalogChange {
                 self.granting.remove(&node);
             }
         }
-        self.end(Phase::Ending(result))
+        self.end(CatalogChangePhase::Ending(result))
     }
 
-    pub(crate) fn ended(&mut self, confirmations: usize, now_ms: i64) -> Action {
+    pub(crate) fn ended(&mut self, confirmations: usize, now_ms: i64) -> CatalogChangeAction {
         debug_assert!(confirmations <= self.granting.len());
         match std::mem::take(&mut self.phase) {
-            Phase::Yielding(SearchError::Unsettled) if now_ms - self.began_ms <= TIMEOUT_MS => Action::Start,
-            Phase::Yielding(error) | Phase::Ending(Err(error)) => Action::Finish(Err(error)),
-            Phase::Ending(Ok(())) if self.is_majority(confirmations) => Action::Finish(Ok(())),
-            Phase::Ending(Ok(())) => Action::Finish(Err(SearchError::Unconfirmed)),
+            CatalogChangePhase::Yielding(SearchError::Unsettled) if now_ms - self.began_ms <= TIMEOUT_MS => {
+                CatalogChangeAction::Start
+            }
+            CatalogChangePhase::Yielding(error) | CatalogChangePhase::Ending(Err(error)) => {
+                CatalogChangeAction::Finish(Err(error))
+            }
+            CatalogChangePhase::Ending(Ok(())) if self.is_majority(confirmations) => {
+                CatalogChangeAction::Finish(Ok(()))
+            }
+            CatalogChangePhase::Ending(Ok(())) => CatalogChangeAction::Finish(Err(SearchError::Unconfirmed)),
             _ => unreachable!("the turn is not ending"),
         }
     }
@@ -189,13 +203,13 @@ impl CatalogChange {
         self.voters == 0 || 2 * granting > self.voters
     }
 
-    fn yield_to(&mut self, later_version: u64) -> Action {
+    fn yield_to(&mut self, later_version: u64) -> CatalogChangeAction {
         self.last_version = later_version;
-        self.end(Phase::Yielding(SearchError::Unsettled))
+        self.end(CatalogChangePhase::Yielding(SearchError::Unsettled))
     }
 
-    fn end(&mut self, phase: Phase) -> Action {
+    fn end(&mut self, phase: CatalogChangePhase) -> CatalogChangeAction {
         self.phase = phase;
-        Action::End(self.granting.keys().copied().collect())
+        CatalogChangeAction::End(self.granting.keys().copied().collect())
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::{Result, SearchError};
 use cluster_bus::NodeId;
-use persistence::index_catalog::Catalog;
+use persistence::index_catalog::IndexCatalog;
 
 /// How long a turn stays exclusive. After that, another master can be granted a turn, in which case the first turn can
 /// no longer be confirmed.
@@ -27,7 +27,7 @@ impl Voter {
     }
 
     /// Returns a version above all known ones.
-    pub(crate) fn next_version(&self, catalog: &Catalog, unix_ms: i64) -> u64 {
+    pub(crate) fn next_version(&self, catalog: &IndexCatalog, unix_ms: i64) -> u64 {
         self.version.max(catalog.last_version()).saturating_add(1).max(unix_ms.max(0) as u64)
     }
 
@@ -46,7 +46,7 @@ impl Voter {
         &mut self,
         sender: NodeId,
         version: u64,
-        catalog: &Catalog,
+        catalog: &IndexCatalog,
         now_ms: i64,
     ) -> Result<u64> {
         if self.has_open_turn(now_ms) && self.holder != Some(sender) {

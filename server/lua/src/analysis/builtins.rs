@@ -2,7 +2,7 @@
 //! to. A value *escapes* if it reaches code that the analysis does not model.
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
-use super::{Analysis, KEYS};
+use super::{KEYS, ScriptAnalysis};
 use crate::value::Str;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,7 +34,7 @@ impl Builtin {
     }
 }
 
-impl Analysis<'_> {
+impl ScriptAnalysis<'_> {
     /// Returns a global's possible values, or `None` if using that global makes analysis impossible, as with `_G`,
     /// `getfenv`, `setfenv` and `loadstring`.
     pub(super) fn global(&mut self, name: Str) -> Option<ValueSet> {

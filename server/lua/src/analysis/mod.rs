@@ -25,7 +25,7 @@ use std::ptr;
 
 /// A possible value of a command argument. Values that `redis.call` rejects are omitted.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Argument<'l> {
+pub enum InferredArgument<'l> {
     Text(&'l [u8]),
     Number(f64),
     /// One of the keys that the caller has declared.
@@ -35,7 +35,7 @@ pub enum Argument<'l> {
 
 /// A call site of `redis.call` or `redis.pcall`.
 pub struct CommandCall<'a> {
-    analysis: &'a Analysis<'a>,
+    analysis: &'a ScriptAnalysis<'a>,
     arguments: &'a ValueList,
 }
 
@@ -52,12 +52,12 @@ impl CommandCall<'_> {
     }
 
     /// Returns an argument's possible values. The command name is at position 0.
-    pub fn argument(&self, position: usize) -> impl Iterator<Item = Argument<'_>> {
+    pub fn argument(&self, position: usize) -> impl Iterator<Item = InferredArgument<'_>> {
         self.analysis.sets.atoms(self.arguments.get(position)).iter().filter_map(|&atom| match atom {
-            AbstractValue::Text(text) => Some(Argument::Text(self.analysis.lua.bytes(Str(text)))),
-            AbstractValue::Number(bits) => Some(Argument::Number(f64::from_bits(bits))),
-            AbstractValue::DeclaredKey => Some(Argument::DeclaredKey),
-            AbstractValue::Unknown => Some(Argument::Unknown),
+            AbstractValue::Text(text) => Some(InferredArgument::Text(self.analysis.lua.bytes(Str(text)))),
+            AbstractValue::Number(bits) => Some(InferredArgument::Number(f64::from_bits(bits))),
+            AbstractValue::DeclaredKey => Some(InferredArgument::DeclaredKey),
+            AbstractValue::Unknown => Some(InferredArgument::Unknown),
             AbstractValue::Table(_) | AbstractValue::Function(_) | AbstractValue::Builtin(_) => None,
         })
     }
@@ -78,7 +78,7 @@ impl Lua {
             FunctionData::Lua(closure) => Some(&*closure.prototype),
             _ => None,
         };
-        let mut analysis = Analysis::new(self, code_of(chunk)?);
+        let mut analysis = ScriptAnalysis::new(self, code_of(chunk)?);
         let by_code: HashMap<_, _> =
             analysis.functions.iter().map(|function| ptr::from_ref(function.code)).zip(0..).collect();
         let find = |&callback| by_code.get(&ptr::from_ref(code_of(callback)?)).copied();
@@ -113,7 +113,7 @@ struct FunctionFacts<'l> {
     results: ValueList,
     has_escaped: bool,
     /// The register state at each jump target.
-    at_targets: HashMap<usize, Vec<walk::Register>>,
+    at_targets: HashMap<usize, Vec<walk::AbstractRegister>>,
     /// Each table constructor's instruction position and table index.
     constructors: Vec<(usize, usize)>,
     /// The indexes of the functions that this function may call.
@@ -132,7 +132,7 @@ struct TableFacts {
     has_escaped: bool,
 }
 
-struct Analysis<'l> {
+struct ScriptAnalysis<'l> {
     lua: &'l Lua,
     sets: SetInterner,
     functions: Vec<FunctionFacts<'l>>,
@@ -140,8 +140,8 @@ struct Analysis<'l> {
     variables: HashMap<CapturedVariable, ValueSet>,
 }
 
-impl<'l> Analysis<'l> {
-    fn new(lua: &'l Lua, chunk: &'l Prototype) -> Analysis<'l> {
+impl<'l> ScriptAnalysis<'l> {
+    fn new(lua: &'l Lua, chunk: &'l Prototype) -> ScriptAnalysis<'l> {
         let facts = |code, upvalues| FunctionFacts {
             code,
             first_child: 0,
@@ -173,7 +173,7 @@ impl<'l> Analysis<'l> {
             all: ValueSet::DECLARED_KEY,
             ..TableFacts::default()
         };
-        Analysis {
+        ScriptAnalysis {
             lua,
             sets: SetInterner::new(),
             functions,

@@ -2,7 +2,7 @@
 //! *escapes* if it reaches code that the analysis does not model, such as a metamethod.
 
 use super::sets::{AbstractValue, ValueList, ValueSet};
-use super::{Analysis, CHUNK, TableFacts};
+use super::{CHUNK, ScriptAnalysis, TableFacts};
 use crate::code::{Instruction, Op, Operand, Prototype, UpvalueSource, VarargMode};
 use crate::value::{Str, Value, ValueView};
 
@@ -11,7 +11,7 @@ use crate::value::{Str, Value, ValueView};
 const CONSTRUCTORS_MAX: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Register {
+pub(super) struct AbstractRegister {
     values: ValueSet,
     /// Whether a closure may have captured this register. If so, the register can also hold any value assigned to the
     /// captured [variable](super::CapturedVariable).
@@ -19,11 +19,11 @@ pub(super) struct Register {
 }
 
 struct FunctionWalker<'a, 'l> {
-    analysis: &'a mut Analysis<'l>,
+    analysis: &'a mut ScriptAnalysis<'l>,
     function: usize,
     code: &'l Prototype,
     pc: usize,
-    registers: Vec<Register>,
+    registers: Vec<AbstractRegister>,
     /// Whether control can fall through from the previous instruction.
     is_reached: bool,
     varargs: ValueList,
@@ -31,14 +31,14 @@ struct FunctionWalker<'a, 'l> {
     open: Option<(usize, ValueList)>,
 }
 
-impl Analysis<'_> {
+impl ScriptAnalysis<'_> {
     pub(super) fn walk(&mut self, function: usize) -> Option<()> {
         self.sets.spend(1)?;
         let facts = &mut self.functions[function];
         let Some(parameters) = &facts.parameters else { return Some(()) };
         let code = facts.code;
         let count = usize::from(facts.code.parameters);
-        let mut registers = vec![Register::default(); code.registers.into()];
+        let mut registers = vec![AbstractRegister::default(); code.registers.into()];
         (0..count).zip(&mut registers).for_each(|(at, register)| register.values = parameters.get(at));
         let varargs = parameters.skip(count);
         facts.callees.clear();
@@ -115,7 +115,7 @@ impl FunctionWalker<'_, '_> {
 
     /// Returns the abstract table that represents the table constructor at the current instruction.
     fn new_table(&mut self) -> ValueSet {
-        let Analysis { functions, tables, sets, .. } = &mut *self.analysis;
+        let ScriptAnalysis { functions, tables, sets, .. } = &mut *self.analysis;
         let constructors = &mut functions[self.function].constructors;
         let known =
             constructors.iter().find(|&&(pc, _)| pc == self.pc).or(constructors.get(CONSTRUCTORS_MAX - 1));
@@ -133,7 +133,7 @@ impl FunctionWalker<'_, '_> {
             Op::LoadNil => (a..=b).try_for_each(|at| self.set(at, ValueSet::EMPTY))?,
             Op::SetUpvalue => {
                 let value = self.get(a)?;
-                let Analysis { functions, variables, sets, .. } = &mut *self.analysis;
+                let ScriptAnalysis { functions, variables, sets, .. } = &mut *self.analysis;
                 sets.grow(variables.entry(functions[self.function].upvalues[b]).or_default(), value);
             }
             // Nothing to record: globals are read-only, so this instruction always fails at runtime.
@@ -167,7 +167,7 @@ impl FunctionWalker<'_, '_> {
             Op::Closure => self.closure(a, i.x() as usize)?,
             Op::Close => {
                 for at in a..self.registers.len() {
-                    self.registers[at] = Register { values: self.get(at)?, is_captured: false };
+                    self.registers[at] = AbstractRegister { values: self.get(at)?, is_captured: false };
                 }
             }
             _ => self.jump(i, (a, b, c))?,
@@ -217,13 +217,13 @@ impl FunctionWalker<'_, '_> {
 
     /// Merges the current registers into the state at `target`. Returns whether that state grew.
     fn merge_into(&mut self, target: usize) -> Option<bool> {
-        let Analysis { functions, sets, .. } = &mut *self.analysis;
+        let ScriptAnalysis { functions, sets, .. } = &mut *self.analysis;
         let known = functions[self.function].at_targets.entry(target).or_default();
         let mut has_grown = known.is_empty();
-        known.resize(self.registers.len(), Register::default());
+        known.resize(self.registers.len(), AbstractRegister::default());
         for (known, own) in known.iter_mut().zip(&self.registers) {
             let values = sets.union(known.values, own.values);
-            let merged = Register { values, is_captured: known.is_captured || own.is_captured };
+            let merged = AbstractRegister { values, is_captured: known.is_captured || own.is_captured };
             has_grown |= std::mem::replace(known, merged) != merged;
         }
         sets.spend(1).map(|()| has_grown)
@@ -254,7 +254,7 @@ impl FunctionWalker<'_, '_> {
     }
 
     fn get(&mut self, at: usize) -> Option<ValueSet> {
-        let Register { values, is_captured } = *self.registers.get(at)?;
+        let AbstractRegister { values, is_captured } = *self.registers.get(at)?;
         let shared = is_captured.then(|| self.analysis.variables.get(&(self.function, at)).copied());
         Some(self.analysis.sets.union(values, shared.flatten().unwrap_or_default()))
     }

@@ -4,9 +4,11 @@ use super::Compiler;
 use super::jumps::JumpList;
 use super::lexer::Lexer;
 use super::operands::ExprKind;
-use crate::code::{Instruction, Local, Op, Operand, Prototype, UpvalueDesc, UpvalueSource, VarargMode};
+use crate::code::{
+    Instruction, LocalVariable, Op, Operand, Prototype, UpvalueDesc, UpvalueSource, VarargMode,
+};
 use crate::heap::strings::StringInterner;
-use crate::meter::{MeteredVec, Reservation};
+use crate::meter::{MemoryReservation, MeteredVec};
 use crate::value::{Result, Str, Table, Value};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -18,7 +20,7 @@ const UPVALUES_MAX: usize = 60;
 /// The maximum number of constants, and of nested functions, per function.
 const CONSTANTS_MAX: usize = (1 << 18) - 1;
 
-pub(super) struct Block {
+pub(super) struct BlockScope {
     /// The number of local variables in scope when the block was entered.
     pub outer_locals: u8,
     /// Whether a closure captures any variable declared in this block.
@@ -31,7 +33,7 @@ pub(super) struct FunctionState {
     pub prototype: Prototype,
     /// Maps each constant to its index.
     constant_indexes: Table,
-    pub blocks: Vec<Block>,
+    pub blocks: Vec<BlockScope>,
     /// Maps each declared variable's register to its index in `prototype.locals`.
     declared: Vec<usize>,
     /// The number of variables that are in scope.
@@ -46,7 +48,7 @@ pub(super) struct FunctionState {
 impl FunctionState {
     pub(super) fn new(lexer: &mut Lexer<'_>, line_defined: u32) -> Result<FunctionState> {
         let meter = lexer.meter;
-        let mut reservation = Reservation::new(meter);
+        let mut reservation = MemoryReservation::new(meter);
         // The extra words cover the `Rc` counters and the entry in the parent's `children`.
         reservation.grow(size_of::<Prototype>() + 4 * size_of::<usize>())?;
         let prototype = Prototype {
@@ -210,7 +212,7 @@ impl Compiler<'_> {
             return Err(self.lexer.raise(b"too many local variables"));
         }
         function.declared.push(function.prototype.locals.len());
-        function.prototype.locals.push(Local { name, start: 0, end: 0 })
+        function.prototype.locals.push(LocalVariable { name, start: 0, end: 0 })
     }
 
     pub(super) fn declare_hidden(&mut self, names: &[&str]) -> Result<()> {

@@ -2,13 +2,13 @@
 
 use super::{short_source, until_nul};
 use crate::heap::Heap;
-use crate::meter::{CHUNK_LEN, Meter, MeteredVec};
+use crate::meter::{CHUNK_LEN, MeteredVec, ResourceMeter};
 use crate::number;
 use crate::value::{Error, Result, Str};
 use std::fmt;
 use std::rc::Rc;
 
-/// The cost of reading and compiling one token, in the work steps that `Meter` counts to decide when to check for an
+/// The cost of reading and compiling one token, in the work steps that `ResourceMeter` counts to decide when to check for an
 /// interruption.
 const TOKEN_STEPS: usize = 16;
 
@@ -106,7 +106,7 @@ const PARTIAL: Option<Token> = Some(Token::Number(0.0));
 
 pub(super) struct Lexer<'a> {
     pub heap: &'a mut Heap,
-    pub meter: &'a Rc<Meter>,
+    pub meter: &'a Rc<ResourceMeter>,
     pub chunk_name: Str,
     /// The source that has not been read.
     rest: &'a [u8],
@@ -125,7 +125,7 @@ impl<'a> Lexer<'a> {
         source: &'a [u8],
         chunk_name: Str,
         heap: &'a mut Heap,
-        meter: &'a Rc<Meter>,
+        meter: &'a Rc<ResourceMeter>,
     ) -> Lexer<'a> {
         let token = Token::End;
         let text = MeteredVec::new(meter);

@@ -13,7 +13,7 @@ mod statements;
 
 use crate::code::{Prototype, VarargMode};
 use crate::heap::Heap;
-use crate::meter::{CHUNK_LEN, Meter};
+use crate::meter::{CHUNK_LEN, ResourceMeter};
 use crate::value::{Result, Str};
 use function::FunctionState;
 use lexer::{Lexer, Token};
@@ -37,7 +37,7 @@ pub(crate) fn compile(
     name: &[u8],
     depth: usize,
     heap: &mut Heap,
-    meter: &Rc<Meter>,
+    meter: &Rc<ResourceMeter>,
 ) -> Result<Rc<Prototype>> {
     let name = heap.strings.intern(until_nul(name))?;
     let mut lexer = Lexer::new(source, name, heap, meter);

@@ -1,6 +1,6 @@
 //! Parses statements.
 
-use super::function::Block;
+use super::function::BlockScope;
 use super::jumps::{JumpList, LIST_END};
 use super::lexer::{Keyword, Token};
 use super::operands::{Expr, ExprKind};
@@ -56,7 +56,8 @@ impl Compiler<'_> {
     }
 
     fn open_block(&mut self, is_loop: bool) {
-        let block = Block { outer_locals: self.function.active, is_captured: false, is_loop, breaks: None };
+        let block =
+            BlockScope { outer_locals: self.function.active, is_captured: false, is_loop, breaks: None };
         self.function.blocks.push(block);
     }
 

@@ -146,7 +146,7 @@ fn unpack(lua: &mut Lua, limit: i64, offset: i64) -> Result<usize> {
     };
     let is_all = limit == 0 && offset == 0;
     let mut values = lua.buffer_of::<Value>();
-    let mut reader = Reader { lua, rest };
+    let mut reader = MsgpackDecoder { lua, rest };
     while !reader.rest.is_empty() && (is_all || (values.len() as i64) < limit) {
         if !reader.lua.check_stack(values.len() + 1) {
             return Err(lua.error(
@@ -163,12 +163,12 @@ fn unpack(lua: &mut Lua, limit: i64, offset: i64) -> Result<usize> {
     Ok(values.len() + usize::from(!is_all))
 }
 
-struct Reader<'a> {
+struct MsgpackDecoder<'a> {
     lua: &'a mut Lua,
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> MsgpackDecoder<'a> {
     #[inline]
     fn take(&mut self, len: usize) -> Result<&'a [u8]> {
         self.rest.split_off(..len).ok_or_else(|| self.lua.error("Missing bytes in input."))

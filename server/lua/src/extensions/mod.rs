@@ -12,7 +12,7 @@ mod structs;
 #[cfg(test)]
 mod tests;
 
-pub use cjson::Settings as CjsonSettings;
+pub use cjson::CjsonSettings;
 pub use random::share_random_seed;
 
 use crate::{Lua, Result, Table, Value};

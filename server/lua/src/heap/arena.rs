@@ -1,6 +1,6 @@
 //! An arena allocator for heap objects of one type.
 
-use crate::meter::Meter;
+use crate::meter::ResourceMeter;
 use crate::value::{Error, Result};
 use std::ops::{Index, IndexMut};
 
@@ -28,7 +28,7 @@ impl<T: Default> Arena<T> {
 
     /// Allocates a slot, and returns its index and its default-initialized object.
     #[inline]
-    pub(crate) fn allocate(&mut self, meter: &Meter) -> Result<(u32, &mut T)> {
+    pub(crate) fn allocate(&mut self, meter: &ResourceMeter) -> Result<(u32, &mut T)> {
         if self.used.get(self.first_free).is_none_or(|&word| word == u64::MAX) {
             self.find_free_block(meter)?;
         }
@@ -40,7 +40,7 @@ impl<T: Default> Arena<T> {
     }
 
     #[cold]
-    fn find_free_block(&mut self, meter: &Meter) -> Result<()> {
+    fn find_free_block(&mut self, meter: &ResourceMeter) -> Result<()> {
         while self.used.get(self.first_free) == Some(&u64::MAX) {
             self.first_free += 1;
         }
@@ -81,7 +81,11 @@ impl<T: Default> Arena<T> {
 
     /// Frees unmarked objects. `forget` is called on each object before it is freed, and must return the size in bytes
     /// of the object's own allocations.
-    pub(crate) fn sweep(&mut self, meter: &Meter, mut forget: impl FnMut(u32, &T) -> usize) -> Result<()> {
+    pub(crate) fn sweep(
+        &mut self,
+        meter: &ResourceMeter,
+        mut forget: impl FnMut(u32, &T) -> usize,
+    ) -> Result<()> {
         self.first_free = 0;
         for (number, block) in self.blocks.iter_mut().enumerate() {
             let mut dead = self.used[number] & !self.marked[number];
@@ -110,7 +114,7 @@ impl<T: Default> Arena<T> {
     }
 
     /// Returns the total size of the free slots in bytes.
-    pub(crate) fn free_bytes(&self, meter: &Meter) -> usize {
+    pub(crate) fn free_bytes(&self, meter: &ResourceMeter) -> usize {
         meter.spend(self.used.len());
         self.used.iter().map(|word| word.count_zeros() as usize).sum::<usize>() * size_of::<T>()
     }

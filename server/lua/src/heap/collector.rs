@@ -22,7 +22,7 @@ struct WeakMode {
 /// The maximum number of table entries traced at a time. Tracing large tables in batches keeps the work list short.
 const ENTRIES_PER_VISIT: usize = 1024;
 
-struct Marker<'a> {
+struct GcMarker<'a> {
     heap: &'a mut Heap,
     /// The work list of marked objects that are not fully traced yet. For a table, the number is the index of the next
     /// entry to trace.
@@ -40,7 +40,7 @@ impl Heap {
         self.upvalues.clear_marks();
         self.threads.clear_marks();
 
-        let mut marker = Marker { heap: self, pending: Vec::new(), weak: Vec::new() };
+        let mut marker = GcMarker { heap: self, pending: Vec::new(), weak: Vec::new() };
         marker.mark_roots()?;
         marker.visit_stack(stack)?;
         marker.propagate()?;
@@ -87,7 +87,7 @@ impl Heap {
     }
 }
 
-impl Marker<'_> {
+impl GcMarker<'_> {
     #[inline]
     fn mark(&mut self, value: Value) {
         if !value.is_object() {

@@ -9,15 +9,15 @@ pub(crate) mod stack;
 pub(crate) mod roots;
 mod collector;
 
-use crate::meter::Meter;
+use crate::meter::ResourceMeter;
 use crate::value::{Function, Result, TYPE_NAMES, Table, Thread, Value};
 use arena::Arena;
 use objects::{Coroutine, CoroutineStatus, FunctionData, Upvalue};
-use roots::Roots;
+use roots::GcRootSet;
 use stack::Stack;
 use std::cell::RefCell;
 use std::rc::Rc;
-use string_hash::StringHash;
+use string_hash::StringHashAlgorithm;
 use strings::StringInterner;
 use table::TableData;
 
@@ -85,16 +85,20 @@ pub(crate) struct Heap {
     pub functions: Arena<FunctionData>,
     pub upvalues: Arena<Upvalue>,
     pub threads: Arena<Coroutine>,
-    pub roots: Rc<RefCell<Roots>>,
+    pub roots: Rc<RefCell<GcRootSet>>,
     pub fixed: PermanentObjects,
     /// The number of collections that have begun.
     collections: u64,
-    meter: Rc<Meter>,
+    meter: Rc<ResourceMeter>,
 }
 
 impl Heap {
     /// Creates a heap and the stack for its main Lua thread.
-    pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<(Heap, Stack)> {
+    pub(crate) fn new(
+        seed: u64,
+        string_hash: StringHashAlgorithm,
+        meter: &Rc<ResourceMeter>,
+    ) -> Result<(Heap, Stack)> {
         let mut heap = Heap {
             strings: StringInterner::new(seed, string_hash, meter)?,
             tables: Arena::new(),

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 #[derive(Default)]
-pub(crate) struct Roots {
+pub(crate) struct GcRootSet {
     pub values: Vec<Value>,
     free: Vec<usize>,
 }
@@ -14,11 +14,11 @@ pub(crate) struct Roots {
 pub struct Root {
     value: Value,
     index: usize,
-    roots: Rc<RefCell<Roots>>,
+    roots: Rc<RefCell<GcRootSet>>,
 }
 
 impl Root {
-    pub(crate) fn new(roots: &Rc<RefCell<Roots>>, value: Value) -> Root {
+    pub(crate) fn new(roots: &Rc<RefCell<GcRootSet>>, value: Value) -> Root {
         let mut list = roots.borrow_mut();
         let index = list.free.pop().unwrap_or(list.values.len());
         match list.values.get_mut(index) {

@@ -2,7 +2,7 @@
 
 use super::arena::Arena;
 use super::objects::Upvalue;
-use crate::meter::{Meter, MeteredVec};
+use crate::meter::{MeteredVec, ResourceMeter};
 use crate::value::{Function, Result, Table, Thread, Value};
 use std::rc::Rc;
 
@@ -60,7 +60,7 @@ pub(crate) struct Stack {
 }
 
 impl Stack {
-    pub(crate) fn new(thread: Thread, globals: Table, meter: &Rc<Meter>) -> Stack {
+    pub(crate) fn new(thread: Thread, globals: Table, meter: &Rc<ResourceMeter>) -> Stack {
         let values = MeteredVec::new(meter);
         let frames = MeteredVec::new(meter);
         let open = MeteredVec::new(meter);
@@ -100,7 +100,7 @@ impl Stack {
         &mut self,
         position: u32,
         upvalues: &mut Arena<Upvalue>,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<u32> {
         let above = self.open.iter().rev().take_while(|open| open.position >= position).count();
         let index = self.open.len() - above;

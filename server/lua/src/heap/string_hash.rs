@@ -2,7 +2,7 @@
 
 /// The hash function for the strings of a Lua state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum StringHash {
+pub enum StringHashAlgorithm {
     /// The Lua 5.1 hash, applied to all bytes.
     #[default]
     Redis,
@@ -10,14 +10,14 @@ pub enum StringHash {
     Valkey,
 }
 
-impl StringHash {
+impl StringHashAlgorithm {
     pub(crate) fn of(self, bytes: &[u8]) -> u32 {
         let len = bytes.len() as u32;
         match self {
-            StringHash::Redis => bytes.iter().rfold(len, |hash, &byte| {
+            StringHashAlgorithm::Redis => bytes.iter().rfold(len, |hash, &byte| {
                 hash ^ (hash << 5).wrapping_add(hash >> 2).wrapping_add(byte.into())
             }),
-            StringHash::Valkey => murmur3(bytes, len),
+            StringHashAlgorithm::Valkey => murmur3(bytes, len),
         }
     }
 }

@@ -4,8 +4,8 @@
 //! used by Lua tables, so that `pairs` order matches the C implementation.
 
 use super::arena::Arena;
-use super::string_hash::StringHash;
-use crate::meter::{BYTES_PER_STEP, CHUNK_LEN, Meter, MeteredVec};
+use super::string_hash::StringHashAlgorithm;
+use crate::meter::{BYTES_PER_STEP, CHUNK_LEN, MeteredVec, ResourceMeter};
 use crate::value::{Result, Str, Value};
 use foldhash::SharedSeed;
 use foldhash::fast::FoldHasher;
@@ -25,10 +25,10 @@ const INDEX_MIN_LEN: usize = 1024;
 
 /// The bytes of a string. A clone is cheap, and does not borrow the Lua state.
 #[derive(Clone)]
-pub struct StringBytes(Storage);
+pub struct StringBytes(StringStorage);
 
 #[derive(Clone)]
-enum Storage {
+enum StringStorage {
     Inline(u8, [u8; INLINE_BYTES]),
     Shared(Rc<[u8]>),
     /// A long string, kept in the buffer where it was built to avoid a copy.
@@ -40,11 +40,11 @@ impl StringBytes {
     #[inline]
     pub(crate) fn new(bytes: &[u8]) -> StringBytes {
         if bytes.len() > INLINE_BYTES {
-            return StringBytes(Storage::Shared(bytes.into()));
+            return StringBytes(StringStorage::Shared(bytes.into()));
         }
         let mut inline = [0; INLINE_BYTES];
         inline[..bytes.len()].copy_from_slice(bytes);
-        StringBytes(Storage::Inline(bytes.len() as u8, inline))
+        StringBytes(StringStorage::Inline(bytes.len() as u8, inline))
     }
 }
 
@@ -57,7 +57,7 @@ fn allocated_bytes(len: usize) -> usize {
 impl Default for StringBytes {
     #[inline]
     fn default() -> StringBytes {
-        StringBytes(Storage::Inline(0, [0; INLINE_BYTES]))
+        StringBytes(StringStorage::Inline(0, [0; INLINE_BYTES]))
     }
 }
 
@@ -67,9 +67,9 @@ impl Deref for StringBytes {
     #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Storage::Inline(len, bytes) => &bytes[..usize::from(*len)],
-            Storage::Shared(bytes) => bytes,
-            Storage::Built(buffer) => buffer,
+            StringStorage::Inline(len, bytes) => &bytes[..usize::from(*len)],
+            StringStorage::Shared(bytes) => bytes,
+            StringStorage::Built(buffer) => buffer,
         }
     }
 }
@@ -83,13 +83,13 @@ pub(crate) struct InternedString {
 }
 
 #[derive(Clone, Copy)]
-struct Bucket {
+struct InternerBucket {
     hash: u32,
     string: u32,
 }
 
-impl Bucket {
-    const EMPTY: Bucket = Bucket { hash: 0, string: u32::MAX };
+impl InternerBucket {
+    const EMPTY: InternerBucket = InternerBucket { hash: 0, string: u32::MAX };
 
     #[inline]
     fn is_empty(self) -> bool {
@@ -100,19 +100,23 @@ impl Bucket {
 pub(crate) struct StringInterner {
     pub arena: Arena<InternedString>,
     /// The intern table. It uses linear probing, and is kept at most half full.
-    index: Vec<Bucket>,
+    index: Vec<InternerBucket>,
     count: usize,
     seed: u64,
     shared_seed: SharedSeed,
-    string_hash: StringHash,
-    meter: Rc<Meter>,
+    string_hash: StringHashAlgorithm,
+    meter: Rc<ResourceMeter>,
 }
 
 impl StringInterner {
-    pub(crate) fn new(seed: u64, string_hash: StringHash, meter: &Rc<Meter>) -> Result<StringInterner> {
+    pub(crate) fn new(
+        seed: u64,
+        string_hash: StringHashAlgorithm,
+        meter: &Rc<ResourceMeter>,
+    ) -> Result<StringInterner> {
         Ok(StringInterner {
             arena: Arena::new(),
-            index: meter.vector(&[], INDEX_MIN_LEN, Bucket::EMPTY)?,
+            index: meter.vector(&[], INDEX_MIN_LEN, InternerBucket::EMPTY)?,
             count: 0,
             seed,
             shared_seed: SharedSeed::from_u64(seed),
@@ -164,7 +168,7 @@ impl StringInterner {
                 buffer = exact;
             }
         }
-        self.insert(hash as u32, || StringBytes(Storage::Built(Rc::new(buffer))))
+        self.insert(hash as u32, || StringBytes(StringStorage::Built(Rc::new(buffer))))
     }
 
     /// Looks up an interned string. Requires: `bytes` is at most `CHUNK_LEN` bytes long.
@@ -205,14 +209,14 @@ impl StringInterner {
         }
         let (string, entry) = self.arena.allocate(&self.meter)?;
         *entry = InternedString { text: text(), seeded_hash: hash, lua_hash: Cell::new(0) };
-        place(&mut self.index, Bucket { hash, string });
+        place(&mut self.index, InternerBucket { hash, string });
         self.count += 1;
         Ok(Str(string))
     }
 
     #[cold]
     fn resize_index(&mut self, len: usize) -> Result<()> {
-        let mut index = self.meter.vector(&[], len, Bucket::EMPTY)?;
+        let mut index = self.meter.vector(&[], len, InternerBucket::EMPTY)?;
         for piece in self.index.chunks(CHUNK_LEN) {
             self.meter.charge(piece.len()).inspect_err(|_| self.meter.release(size_of_val(&*index)))?;
             piece.iter().filter(|bucket| !bucket.is_empty()).for_each(|&bucket| place(&mut index, bucket));
@@ -255,12 +259,12 @@ impl StringInterner {
     pub(crate) fn sweep(&mut self) -> Result<()> {
         let before = self.count;
         self.arena.sweep(&self.meter, |string, entry| {
-            remove(&mut self.index, Bucket { hash: entry.seeded_hash, string });
+            remove(&mut self.index, InternerBucket { hash: entry.seeded_hash, string });
             self.count -= 1;
             match &entry.text.0 {
-                Storage::Shared(bytes) => allocated_bytes(bytes.len()),
-                Storage::Inline(..) => 0,
-                Storage::Built(buffer) => {
+                StringStorage::Shared(bytes) => allocated_bytes(bytes.len()),
+                StringStorage::Inline(..) => 0,
+                StringStorage::Built(buffer) => {
                     self.meter.spend(buffer.len() / 256);
                     0
                 }
@@ -270,8 +274,8 @@ impl StringInterner {
         // probably be needed again.
         let expected = before.min(self.count + CHUNK_LEN);
         let len = (expected * 4).next_power_of_two().max(INDEX_MIN_LEN);
-        if len * 2 < self.index.len() && self.meter.reserve(len * size_of::<Bucket>()).is_ok() {
-            self.meter.release(len * size_of::<Bucket>());
+        if len * 2 < self.index.len() && self.meter.reserve(len * size_of::<InternerBucket>()).is_ok() {
+            self.meter.release(len * size_of::<InternerBucket>());
             self.resize_index(len)?;
         }
         Ok(())
@@ -279,7 +283,7 @@ impl StringInterner {
 }
 
 #[inline]
-fn place(index: &mut [Bucket], bucket: Bucket) {
+fn place(index: &mut [InternerBucket], bucket: InternerBucket) {
     let mask = index.len() - 1;
     let mut position = bucket.hash as usize & mask;
     while !index[position].is_empty() {
@@ -290,7 +294,7 @@ fn place(index: &mut [Bucket], bucket: Bucket) {
 
 /// Removes a bucket with backward-shift deletion, which keeps later probe sequences intact.
 #[inline]
-fn remove(index: &mut [Bucket], bucket: Bucket) {
+fn remove(index: &mut [InternerBucket], bucket: InternerBucket) {
     let mask = index.len() - 1;
     let mut gap = bucket.hash as usize & mask;
     while index[gap].string != bucket.string {
@@ -305,11 +309,11 @@ fn remove(index: &mut [Bucket], bucket: Bucket) {
         }
         position = (position + 1) & mask;
     }
-    index[gap] = Bucket::EMPTY;
+    index[gap] = InternerBucket::EMPTY;
 }
 
 /// Compares two byte strings lexicographically, charging the work to `meter`.
-pub(crate) fn compare(meter: &Meter, left: &[u8], right: &[u8]) -> Result<Ordering> {
+pub(crate) fn compare(meter: &ResourceMeter, left: &[u8], right: &[u8]) -> Result<Ordering> {
     for (left, right) in left.chunks(CHUNK_LEN).zip(right.chunks(CHUNK_LEN)) {
         meter.charge(1 + left.len() / BYTES_PER_STEP)?;
         let order = left.cmp(right);

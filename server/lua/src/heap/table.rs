@@ -8,7 +8,7 @@
 //! to seeded hashes when one of its chains gets too long.
 
 use super::strings::StringInterner;
-use crate::meter::{CHUNK_LEN, Meter};
+use crate::meter::{CHUNK_LEN, ResourceMeter};
 use crate::value::{Error, Result, Table, Value};
 
 /// The array part and the hash part each have at most `2^SIZE_MAX_BITS` entries.
@@ -21,15 +21,15 @@ const CHAIN_MAX: usize = 48;
 const END: u32 = u32::MAX;
 
 #[derive(Clone, Copy)]
-pub(crate) struct Node {
+pub(crate) struct HashNode {
     /// The key is kept when its value is set to nil, so that `next` can continue a traversal from it.
     pub key: Value,
     pub value: Value,
     next: u32,
 }
 
-impl Node {
-    const FREE: Node = Node { key: Value::NIL, value: Value::NIL, next: END };
+impl HashNode {
+    const FREE: HashNode = HashNode { key: Value::NIL, value: Value::NIL, next: END };
 }
 
 /// Why a key was not inserted.
@@ -42,7 +42,7 @@ enum InsertError {
 #[derive(Default)]
 pub(crate) struct HashPart {
     /// The length is zero or a power of two.
-    pub slots: Box<[Node]>,
+    pub slots: Box<[HashNode]>,
     /// All nodes at or after this index are in use.
     last_free: u32,
     is_seeded: bool,
@@ -50,13 +50,13 @@ pub(crate) struct HashPart {
 
 impl HashPart {
     #[inline]
-    fn new(len: usize, is_seeded: bool, meter: &Meter) -> Result<HashPart> {
+    fn new(len: usize, is_seeded: bool, meter: &ResourceMeter) -> Result<HashPart> {
         if len == 0 {
             return Ok(HashPart { is_seeded, ..HashPart::default() });
         } else if len > 1 << SIZE_MAX_BITS {
             return Err(Error::Memory);
         }
-        let slots = meter.vector(&[], len.next_power_of_two(), Node::FREE)?.into_boxed_slice();
+        let slots = meter.vector(&[], len.next_power_of_two(), HashNode::FREE)?.into_boxed_slice();
         Ok(HashPart { last_free: slots.len() as u32, slots, is_seeded })
     }
 
@@ -133,7 +133,7 @@ impl HashPart {
         let main = self.main_position(key, strings);
         let occupant = self.slots[main];
         if occupant.value.is_nil() {
-            self.slots[main] = Node { key, value, next: occupant.next };
+            self.slots[main] = HashNode { key, value, next: occupant.next };
             return Ok(());
         }
         if occupant.next != END && !self.is_seeded && self.chain(main).nth(CHAIN_MAX).is_some() {
@@ -142,14 +142,14 @@ impl HashPart {
         let free = self.take_free().ok_or(InsertError::Full)?;
         let occupants_main = self.main_position(occupant.key, strings);
         if occupants_main == main {
-            self.slots[free] = Node { key, value, next: occupant.next };
+            self.slots[free] = HashNode { key, value, next: occupant.next };
             self.slots[main].next = free as u32;
         } else {
             // The occupant belongs to another chain, so move it to the free node.
             let previous = self.chain(occupants_main).find(|&node| self.slots[node].next as usize == main);
             self.slots[previous.expect("a key is in the chain of its main position")].next = free as u32;
             self.slots[free] = occupant;
-            self.slots[main] = Node { key, value, next: END };
+            self.slots[main] = HashNode { key, value, next: END };
         }
         Ok(())
     }
@@ -182,7 +182,12 @@ fn normalize(key: Value) -> Value {
 impl TableData {
     /// Preallocates the array part and the hash part of an empty table.
     #[inline]
-    pub(crate) fn presize(&mut self, array_len: usize, nodes_len: usize, meter: &Meter) -> Result<()> {
+    pub(crate) fn presize(
+        &mut self,
+        array_len: usize,
+        nodes_len: usize,
+        meter: &ResourceMeter,
+    ) -> Result<()> {
         if array_len > 0 {
             self.array = meter.vector(&[], array_len, Value::NIL)?.into_boxed_slice();
         }
@@ -255,7 +260,7 @@ impl TableData {
         key: Value,
         value: Value,
         strings: &StringInterner,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<()> {
         match self.slot(key, strings) {
             Some(slot) => *slot = value,
@@ -270,7 +275,7 @@ impl TableData {
         key: Value,
         value: Value,
         strings: &StringInterner,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<()> {
         let key = normalize(key);
         loop {
@@ -293,7 +298,7 @@ impl TableData {
 
     /// Returns the array and hash sizes needed for the current entries plus `new_key`. The array size is the largest
     /// power of two that would be more than half full.
-    fn best_sizes(&self, new_key: Value, meter: &Meter) -> Result<(usize, usize)> {
+    fn best_sizes(&self, new_key: Value, meter: &ResourceMeter) -> Result<(usize, usize)> {
         // `counts[n]` is the number of integer keys `k` with 2^(n-1) < k <= 2^n.
         let mut counts = [0; SIZE_MAX_BITS + 1];
         let bits_for = |position: usize| (usize::BITS - position.leading_zeros()) as usize;
@@ -334,7 +339,12 @@ impl TableData {
     }
 
     /// Grows the array part to at least `len` slots.
-    pub(crate) fn grow_array(&mut self, len: usize, strings: &StringInterner, meter: &Meter) -> Result<()> {
+    pub(crate) fn grow_array(
+        &mut self,
+        len: usize,
+        strings: &StringInterner,
+        meter: &ResourceMeter,
+    ) -> Result<()> {
         if len <= self.array.len() {
             return Ok(());
         }
@@ -348,7 +358,7 @@ impl TableData {
         nodes_len: usize,
         is_seeded: bool,
         strings: &StringInterner,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<()> {
         let mut new =
             TableData { nodes: HashPart::new(nodes_len, is_seeded, meter)?, ..TableData::default() };
@@ -371,7 +381,7 @@ impl TableData {
         new: &mut TableData,
         array_len: usize,
         strings: &StringInterner,
-        meter: &Meter,
+        meter: &ResourceMeter,
     ) -> Result<bool> {
         let (kept, cut_off) = self.array.split_at(array_len.min(self.array.len()));
         if array_len != self.array.len() {
@@ -398,7 +408,7 @@ impl TableData {
     }
 
     /// Returns the result of `#t`: an index `n` such that `t[n + 1]` is nil, and either `n` is 0 or `t[n]` is not nil.
-    pub(crate) fn border(&self, strings: &StringInterner, meter: &Meter) -> usize {
+    pub(crate) fn border(&self, strings: &StringInterner, meter: &ResourceMeter) -> usize {
         let len = self.array.len();
         if self.array.last().is_some_and(|last| last.is_nil()) {
             return bisect(0, len, |index| self.array[index - 1].is_nil());
@@ -445,7 +455,7 @@ impl TableData {
 
     /// Returns the first entry at or after `cursor`, and advances the cursor past it.
     #[inline]
-    pub(crate) fn next(&self, cursor: &mut usize, meter: &Meter) -> Result<Option<(Value, Value)>> {
+    pub(crate) fn next(&self, cursor: &mut usize, meter: &ResourceMeter) -> Result<Option<(Value, Value)>> {
         while let Some(&value) = self.array.get(*cursor) {
             *cursor += 1;
             if !value.is_nil() {

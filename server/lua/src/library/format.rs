@@ -2,7 +2,7 @@
 
 use crate::Lua;
 use crate::meter::{CHUNK_LEN, MeteredVec};
-use crate::number::{Notation, append_float, to_integer};
+use crate::number::{FloatNotation, append_float, to_integer};
 use crate::patterns::find_byte;
 use crate::value::Result;
 use std::io::Write;
@@ -10,7 +10,7 @@ use std::io::Write;
 const FLAGS: &[u8] = b"-+ #0";
 
 /// The flags, width and precision of a `%` conversion.
-struct Spec<'a> {
+struct ConversionSpec<'a> {
     flags: &'a [u8],
     width: usize,
     precision: Option<usize>,
@@ -33,7 +33,7 @@ pub(super) fn format(lua: &mut Lua) -> Result<usize> {
         if number > lua.arg_count() {
             return Err(lua.arg_error(number, "no value"));
         }
-        let spec = Spec::parse(&mut rest).map_err(|problem| lua.error(problem))?;
+        let spec = ConversionSpec::parse(&mut rest).map_err(|problem| lua.error(problem))?;
         let letter = rest.split_off_first().copied().unwrap_or(0);
         convert(lua, &mut out, &spec, letter, number)?;
     }
@@ -42,7 +42,13 @@ pub(super) fn format(lua: &mut Lua) -> Result<usize> {
 }
 
 /// Formats argument `number`, and appends it to `out`.
-fn convert(lua: &mut Lua, out: &mut MeteredVec, spec: &Spec<'_>, letter: u8, number: usize) -> Result<()> {
+fn convert(
+    lua: &mut Lua,
+    out: &mut MeteredVec,
+    spec: &ConversionSpec<'_>,
+    letter: u8,
+    number: usize,
+) -> Result<()> {
     match letter {
         b's' => spec.append_text(out, &lua.check_text(number)?),
         b'q' => append_quoted(out, &lua.check_text(number)?),
@@ -96,8 +102,8 @@ fn append_quoted(out: &mut MeteredVec, text: &[u8]) -> Result<()> {
     out.push(b'"')
 }
 
-impl<'a> Spec<'a> {
-    fn parse(text: &mut &'a [u8]) -> std::result::Result<Spec<'a>, &'static str> {
+impl<'a> ConversionSpec<'a> {
+    fn parse(text: &mut &'a [u8]) -> std::result::Result<ConversionSpec<'a>, &'static str> {
         fn take<'a>(text: &mut &'a [u8], max: usize, accepts: impl Fn(&u8) -> bool) -> &'a [u8] {
             let taken;
             (taken, *text) = text.split_at(text.iter().take(max).take_while(|byte| accepts(byte)).count());
@@ -118,7 +124,7 @@ impl<'a> Spec<'a> {
         if text.first().is_some_and(u8::is_ascii_digit) {
             return Err("invalid format (width or precision too long)");
         }
-        Ok(Spec { flags, width, precision })
+        Ok(ConversionSpec { flags, width, precision })
     }
 
     fn has(&self, flag: u8) -> bool {
@@ -195,9 +201,9 @@ impl<'a> Spec<'a> {
 
     fn append_float(&self, out: &mut MeteredVec, letter: u8, number: f64) -> Result<()> {
         let notation = match letter.to_ascii_lowercase() {
-            b'e' => Notation::Exponent,
-            b'f' => Notation::Fixed,
-            _ => Notation::General,
+            b'e' => FloatNotation::Exponent,
+            b'f' => FloatNotation::Fixed,
+            _ => FloatNotation::General,
         };
         let mut digits = Vec::with_capacity(32);
         append_float(&mut digits, number.abs(), notation, self.precision.unwrap_or(6), self.has(b'#'));

@@ -20,7 +20,7 @@ fn raise(lua: &mut Lua, failure: MatchError) -> Error {
 }
 
 /// A successful match. Its captures are stored in `lua.workspace`, and remain valid until the next search.
-struct Match<'a> {
+struct PatternMatch<'a> {
     subject: &'a [u8],
     range: Range<usize>,
 }
@@ -30,14 +30,14 @@ fn search<'a>(
     subject: &'a [u8],
     pattern: Pattern<'_>,
     from: usize,
-) -> Result<Option<Match<'a>>> {
+) -> Result<Option<PatternMatch<'a>>> {
     match pattern.find(subject, from, &mut lua.workspace, &lua.meter) {
-        Ok(range) => Ok(range.map(|range| Match { subject, range })),
+        Ok(range) => Ok(range.map(|range| PatternMatch { subject, range })),
         Err(failure) => Err(raise(lua, failure)),
     }
 }
 
-impl Match<'_> {
+impl PatternMatch<'_> {
     /// Returns capture `index`. The inner result is `Ok(text)` for an ordinary capture, and `Err(position)` for a
     /// position capture. If the pattern has no captures, index 0 is the whole match.
     fn capture(&self, lua: &mut Lua, index: usize) -> Result<std::result::Result<&[u8], Value>> {
@@ -167,7 +167,7 @@ fn append_template(
     lua: &mut Lua,
     out: &mut MeteredVec,
     mut template: &[u8],
-    found: &Match<'_>,
+    found: &PatternMatch<'_>,
 ) -> Result<()> {
     while let Some(percent) = find_byte(&lua.meter, b'%', template)? {
         out.extend(&template[..percent])?;
@@ -187,7 +187,7 @@ fn append_template(
 }
 
 /// Appends the replacement for a match when the third argument is a function or table.
-fn append_lookup(lua: &mut Lua, out: &mut MeteredVec, found: &Match<'_>) -> Result<()> {
+fn append_lookup(lua: &mut Lua, out: &mut MeteredVec, found: &PatternMatch<'_>) -> Result<()> {
     let source = lua.arg(3);
     let value = if source.as_function().is_some() {
         let start = lua.top();

@@ -7,7 +7,7 @@ use super::table::{check_list, item, set_item};
 use crate::Lua;
 use crate::value::{Function, Result, Table, Value};
 
-struct Sorter<'a> {
+struct TableSorter<'a> {
     lua: &'a mut Lua,
     table: Table,
     comparator: Option<Function>,
@@ -16,7 +16,7 @@ struct Sorter<'a> {
 pub(super) fn sort(lua: &mut Lua) -> Result<usize> {
     let (table, len) = check_list(lua)?;
     let comparator = if lua.arg(2).is_nil() { None } else { Some(lua.check_function(2)?) };
-    let mut sorter = Sorter { lua, table, comparator };
+    let mut sorter = TableSorter { lua, table, comparator };
     // A stack of the ranges still to be sorted. Sorting the smaller partition first keeps it shallow.
     let mut ranges = vec![(1, len)];
     while let Some((first, last)) = ranges.pop() {
@@ -31,7 +31,7 @@ pub(super) fn sort(lua: &mut Lua) -> Result<usize> {
     Ok(0)
 }
 
-impl Sorter<'_> {
+impl TableSorter<'_> {
     #[inline]
     fn get(&self, index: i64) -> Value {
         item(self.lua, self.table, index)

@@ -32,7 +32,7 @@ pub struct StackMark {
 
 /// The result of starting a call.
 #[derive(PartialEq, Eq)]
-pub(crate) enum CallStart {
+pub(crate) enum CallStartOutcome {
     /// A Lua function's frame has been pushed, and is ready to run.
     Entered,
     /// A native function has returned.
@@ -60,7 +60,7 @@ impl Lua {
         self.collect_if_due()?;
         self.native_depth += 1;
         let result = match self.begin_call(start, wanted, CallerKind::Native) {
-            Ok(CallStart::Entered) => self.execute(),
+            Ok(CallStartOutcome::Entered) => self.execute(),
             other => other.map(drop),
         };
         self.native_depth -= 1;
@@ -103,7 +103,7 @@ impl Lua {
         start: usize,
         wanted: Option<u8>,
         caller: CallerKind,
-    ) -> Result<CallStart> {
+    ) -> Result<CallStartOutcome> {
         let function = match self.stack.values[start].as_function() {
             Some(function) => function,
             None => self.insert_call_handler(start, caller)?,
@@ -117,12 +117,12 @@ impl Lua {
         let frame = Frame { function, start: start as u32, base, end, pc: 0, tail_calls: 0, wanted, caller };
         let FunctionData::Native { body, .. } = &self.heap.functions[function.0] else {
             self.enter(frame)?;
-            return Ok(CallStart::Entered);
+            return Ok(CallStartOutcome::Entered);
         };
         let body = body.clone();
         self.stack.frames.push(frame)?;
         self.run_native(&body)?;
-        Ok(CallStart::Finished)
+        Ok(CallStartOutcome::Finished)
     }
 
     /// Runs the native function of the innermost frame, and pops that frame.

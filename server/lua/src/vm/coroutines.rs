@@ -4,7 +4,7 @@
 //! exits that interpreter loop and leaves the frames intact. As in Lua 5.1, a coroutine therefore cannot yield across a
 //! native call.
 
-use super::calls::{CallStart, NATIVE_DEPTH_MAX};
+use super::calls::{CallStartOutcome, NATIVE_DEPTH_MAX};
 use crate::Lua;
 use crate::heap::objects::CoroutineStatus;
 use crate::heap::stack::{CallerKind, Stack};
@@ -69,7 +69,7 @@ impl Lua {
     /// arguments on the first resume, and the results of `yield` on later resumes.
     fn run_coroutine(&mut self, first: usize) -> Result<()> {
         let is_running = if self.stack.frames.is_empty() {
-            self.begin_call(0, None, CallerKind::Native)? == CallStart::Entered
+            self.begin_call(0, None, CallerKind::Native)? == CallStartOutcome::Entered
         } else {
             self.finish_call(first)?;
             !self.stack.frames.is_empty()

@@ -1,7 +1,7 @@
 //! The interpreter's outer loop. It runs the line hook, and the *slow-path* instructions that the inner loop
 //! (`Lua::dispatch`) does not handle.
 
-use super::calls::CallStart;
+use super::calls::CallStartOutcome;
 use super::dispatch::ExitReason;
 use crate::Lua;
 use crate::code::{Instruction, LIST_BATCH, Op, Operand, Prototype, UpvalueSource, unpack_size};
@@ -101,7 +101,7 @@ impl Lua {
     }
 
     #[inline]
-    fn call_register(&mut self, i: Instruction, wanted: Option<u8>) -> Result<CallStart> {
+    fn call_register(&mut self, i: Instruction, wanted: Option<u8>) -> Result<CallStartOutcome> {
         let start = self.stack.frame().base as usize + usize::from(i.a);
         if i.b != 0 {
             self.stack.top = start + usize::from(i.b);
@@ -137,7 +137,7 @@ impl Lua {
         if i.op == Op::TailCall {
             // Only a Lua callee replaces the current frame. A native callee runs to completion here, and the following
             // `Return` instruction returns its results.
-            if self.call_register(i, None)? == CallStart::Entered {
+            if self.call_register(i, None)? == CallStartOutcome::Entered {
                 self.replace_caller();
             }
             return Ok(());

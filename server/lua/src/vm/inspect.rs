@@ -41,7 +41,7 @@ pub(crate) enum StackLevel {
 
 /// The variable that a value came from.
 #[derive(Clone, Copy)]
-pub(crate) struct Variable {
+pub(crate) struct VariableInfo {
     /// "local", "global", "upvalue", "field" or "method".
     pub kind: &'static str,
     /// The variable's name, or `None` for a field or method whose key is not a constant string.
@@ -123,12 +123,12 @@ impl Lua {
         text
     }
 
-    pub(crate) fn name_of(&self, variable: Variable) -> StringBytes {
+    pub(crate) fn name_of(&self, variable: VariableInfo) -> StringBytes {
         variable.name.map_or_else(|| StringBytes::new(b"?"), |name| self.text(name))
     }
 
     /// Returns the variable that the caller used to call the function in frame `index`, if it can be determined.
-    pub(crate) fn callee_name(&self, index: usize) -> Option<Variable> {
+    pub(crate) fn callee_name(&self, index: usize) -> Option<VariableInfo> {
         if self.stack.frames[index].tail_calls > 0 {
             return None;
         }
@@ -139,14 +139,14 @@ impl Lua {
     }
 
     /// Returns the variable whose value a register holds.
-    pub(crate) fn variable_in(&self, frame: &Frame, mut register: u8) -> Option<Variable> {
+    pub(crate) fn variable_in(&self, frame: &Frame, mut register: u8) -> Option<VariableInfo> {
         let prototype = self.prototype_of(frame)?;
         let pc = frame.current_pc();
         let constant = |index: usize| prototype.constants[index].as_str();
         loop {
             self.meter.spend(pc + prototype.locals.len());
             if let Some(local) = prototype.locals_at(pc).nth(register.into()) {
-                return Some(Variable { kind: "local", name: Some(local.name) });
+                return Some(VariableInfo { kind: "local", name: Some(local.name) });
             }
             let writer = prototype.code[last_writer(prototype, pc, register)?];
             let key = match writer.operand_c() {
@@ -164,7 +164,7 @@ impl Lua {
                 Op::Method => ("method", key),
                 _ => return None,
             };
-            return Some(Variable { kind, name });
+            return Some(VariableInfo { kind, name });
         }
     }
 }

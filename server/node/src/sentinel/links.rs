@@ -20,7 +20,9 @@ use os::{Socket, clock, log, random, write_some};
 use peers::SourceAddresses;
 use protocol::link::CloseKind;
 use protocol::reply::write_command;
-use sentinel::{Action, Address, Cx, Event, LinkId, LinkPurpose, Machine, Reply};
+use sentinel::{
+    Address, Cx, InstanceReply, LinkId, LinkPurpose, SentinelAction, SentinelInput, SentinelMachine,
+};
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -45,7 +47,7 @@ const WAKE: Token = Token(usize::MAX);
 /// A message from another thread.
 pub(super) enum InboxMessage {
     /// A socket action that results from a SENTINEL command.
-    Action(Action),
+    Action(SentinelAction),
     Resolved {
         name: String,
         ips: Vec<IpAddr>,
@@ -54,13 +56,13 @@ pub(super) enum InboxMessage {
 }
 
 /// Sends messages to the `sentinel` thread.
-pub(super) struct Inbox {
+pub(super) struct InboxSender {
     pub inputs: Sender<InboxMessage>,
     /// Set when the thread starts.
     pub waker: OnceLock<Waker>,
 }
 
-impl Inbox {
+impl InboxSender {
     pub(super) fn send(&self, input: InboxMessage) {
         // Ignore errors: sending and waking fail only while the process is exiting.
         let _ = self.inputs.send(input);
@@ -76,7 +78,7 @@ enum ConnectionState {
     Up(Socket),
 }
 
-struct Link {
+struct InstanceLink {
     id: LinkId,
     address: Address,
     /// The IP address that the host resolved to when the connection attempt started.
@@ -108,7 +110,7 @@ struct LinkEventLoop<'s> {
     poll: Poll,
     inputs: Receiver<InboxMessage>,
     /// The links, keyed by the numeric value of their `LinkId`.
-    links: HashMap<usize, Link>,
+    links: HashMap<usize, InstanceLink>,
     lookups: HostResolver,
     source: SourceAddresses,
     /// The keys of the links that have queued commands to send.
@@ -148,7 +150,7 @@ impl LinkEventLoop<'_> {
 
     /// Does the periodic work, and returns the time of the next tick.
     fn tick(&mut self, rng: &mut fastrand::Rng) -> Instant {
-        self.call(|machine, cx| machine.step(cx, Event::Tick));
+        self.call(|machine, cx| machine.step(cx, SentinelInput::Tick));
         self.lookups.refresh_if_due(self.sentinel);
         self.sentinel.retry_save();
         self.sentinel.run_scripts();
@@ -156,7 +158,7 @@ impl LinkEventLoop<'_> {
     }
 
     /// Calls the state machine and carries out its actions.
-    fn call(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>)) {
+    fn call(&mut self, f: impl FnOnce(&mut SentinelMachine, &mut Cx<'_>)) {
         let ((), actions) = self.sentinel.step(&mut self.sentinel.core.lock(), f);
         // Drain the inbox first, so that actions from earlier SENTINEL commands are performed before the new ones.
         let earlier: Vec<InboxMessage> = self.inputs.try_iter().collect();
@@ -176,20 +178,21 @@ impl LinkEventLoop<'_> {
         }
     }
 
-    fn perform(&mut self, action: Action) {
+    fn perform(&mut self, action: SentinelAction) {
         match action {
-            Action::Connect { link: id, address, purpose } => {
+            SentinelAction::Connect { link: id, address, purpose } => {
                 let key = id.number() as usize;
                 let host = address.host.clone();
                 let state = ConnectionState::Resolving;
                 let (received, unsent) = (Vec::new(), Vec::new());
-                self.links.insert(key, Link { id, address, ip: None, purpose, state, received, unsent });
+                self.links
+                    .insert(key, InstanceLink { id, address, ip: None, purpose, state, received, unsent });
                 match host.parse() {
                     Ok(ip) => self.connect(key, ip),
                     Err(_) => self.look_up(key, &host),
                 }
             }
-            Action::Send { link, command } => {
+            SentinelAction::Send { link, command } => {
                 let key = link.number() as usize;
                 if let Some(link) = self.links.get_mut(&key) {
                     if link.unsent.is_empty() {
@@ -201,10 +204,10 @@ impl LinkEventLoop<'_> {
             }
             // Try to flush queued commands before closing: a failover closes its links right after issuing its last
             // commands.
-            Action::Close { link } => {
+            SentinelAction::Close { link } => {
                 _ = self.links.remove(&(link.number() as usize)).map(|mut link| link.send())
             }
-            Action::Resolve { name } => _ = self.lookups.start(self.sentinel, &name),
+            SentinelAction::Resolve { name } => _ = self.lookups.start(self.sentinel, &name),
             _ => {}
         }
     }
@@ -261,7 +264,7 @@ impl LinkEventLoop<'_> {
     }
 
     /// Handles a socket event for a link, and appends the resulting state machine events to `arrived`.
-    fn advance(&mut self, event: &Ready, buffer: &mut [u8], arrived: &mut Vec<Event>) {
+    fn advance(&mut self, event: &Ready, buffer: &mut [u8], arrived: &mut Vec<SentinelInput>) {
         let Some(link) = self.links.get_mut(&event.token().0) else { return };
         let tls = || {
             let verifies_host = self.sentinel.core.lock().machine.options().tls_verify_hostnames;
@@ -289,12 +292,12 @@ impl LinkEventLoop<'_> {
     }
 }
 
-impl Link {
+impl InstanceLink {
     /// Advances the TCP connect and the TLS handshake as far as possible without blocking.
     fn open(
         &mut self,
         tls: impl FnOnce() -> io::Result<Option<Arc<ClientConfig>>>,
-        arrived: &mut Vec<Event>,
+        arrived: &mut Vec<SentinelInput>,
     ) -> io::Result<()> {
         self.state = match std::mem::replace(&mut self.state, ConnectionState::Resolving) {
             ConnectionState::Connecting(stream) if is_connected(&stream)? => {
@@ -319,7 +322,7 @@ impl Link {
         &self,
         mut socket: Socket,
         (local, peer): (SocketAddr, SocketAddr),
-        arrived: &mut Vec<Event>,
+        arrived: &mut Vec<SentinelInput>,
     ) -> io::Result<ConnectionState> {
         if !socket.handshake()? {
             return Ok(ConnectionState::Handshaking(socket, local, peer));
@@ -329,12 +332,17 @@ impl Link {
         }
         let local_ip = local.ip().to_canonical().to_string();
         let endpoints = os::link_endpoints(local, peer);
-        arrived.push(Event::LinkUp { link: self.id, local_ip, endpoints });
+        arrived.push(SentinelInput::LinkUp { link: self.id, local_ip, endpoints });
         Ok(ConnectionState::Up(socket))
     }
 
     /// Reads the available replies and Pub/Sub messages, and appends them to `arrived` as events.
-    fn receive(&mut self, event: &Ready, buffer: &mut [u8], arrived: &mut Vec<Event>) -> io::Result<()> {
+    fn receive(
+        &mut self,
+        event: &Ready,
+        buffer: &mut [u8],
+        arrived: &mut Vec<SentinelInput>,
+    ) -> io::Result<()> {
         let ConnectionState::Up(socket) = &mut self.state else { return Ok(()) };
         loop {
             let received = match socket.receive(buffer) {
@@ -356,10 +364,10 @@ impl Link {
                 used += len;
                 arrived.push(match published(reply) {
                     Ok(message) if self.purpose == LinkPurpose::Subscription => {
-                        Event::Hello { link: Some(self.id), message }
+                        SentinelInput::Hello { link: Some(self.id), message }
                     }
                     Ok(_) => continue,
-                    Err(reply) => Event::Reply { link: self.id, reply },
+                    Err(reply) => SentinelInput::Reply { link: self.id, reply },
                 });
             }
             if bytes.len() - used > RECEIVED_BYTES_MAX {
@@ -387,12 +395,12 @@ impl Link {
     }
 
     /// Logs why the link was lost, and returns the corresponding state machine event.
-    fn ended(&self, error: &io::Error) -> Event {
+    fn ended(&self, error: &io::Error) -> SentinelInput {
         log::debug(&format!("The link to {} has ended: {error}", self.address));
         match error.kind() {
-            ErrorKind::ConnectionRefused => Event::ConnectRefused { link: self.id },
-            ErrorKind::UnexpectedEof => Event::LinkDown { link: self.id, end: CloseKind::Closed },
-            _ => Event::LinkDown { link: self.id, end: CloseKind::Broken },
+            ErrorKind::ConnectionRefused => SentinelInput::ConnectRefused { link: self.id },
+            ErrorKind::UnexpectedEof => SentinelInput::LinkDown { link: self.id, end: CloseKind::Closed },
+            _ => SentinelInput::LinkDown { link: self.id, end: CloseKind::Broken },
         }
     }
 }
@@ -407,12 +415,14 @@ fn invalid_reply() -> io::Error {
 }
 
 /// Extracts the payload of a Pub/Sub message. Any other reply is returned as `Err`.
-fn published(reply: Reply) -> Result<String, Reply> {
+fn published(reply: InstanceReply) -> Result<String, InstanceReply> {
     match reply {
-        Reply::Array(mut items) if items.len() == 3 && items[0] == Reply::Text("message".to_owned()) => {
+        InstanceReply::Array(mut items)
+            if items.len() == 3 && items[0] == InstanceReply::Text("message".to_owned()) =>
+        {
             match items.pop() {
-                Some(Reply::Text(message)) => Ok(message),
-                _ => Err(Reply::Null),
+                Some(InstanceReply::Text(message)) => Ok(message),
+                _ => Err(InstanceReply::Null),
             }
         }
         reply => Err(reply),

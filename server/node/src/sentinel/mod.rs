@@ -18,11 +18,14 @@ mod scripts;
 
 pub use links::run;
 
-use ::sentinel::{Action, Address, Conf, Cx, Event, HostCache, LogLevel, Machine, Timing};
+use ::sentinel::{
+    Address, Cx, HostCache, LogLevel, SentinelAction, SentinelConf, SentinelInput, SentinelMachine,
+    TimingConfig,
+};
 use acl::Acl;
 use config::{Config, Settings, bytes_of, replace_file, rewritten_file, strerror};
-use links::{Inbox, InboxMessage};
-use os::{Tls, clock, log, random};
+use links::{InboxMessage, InboxSender};
+use os::{ReloadableTlsContext, clock, log, random};
 use parking_lot::{Condvar, Mutex};
 use scripts::ScriptRunner;
 use session::SharedHandles;
@@ -45,19 +48,19 @@ pub struct Sentinel {
     data: Arc<Dataset>,
     config: Arc<Config>,
     acl: Arc<Acl>,
-    tls: Arc<Tls>,
+    tls: Arc<ReloadableTlsContext>,
     file: PathBuf,
     core: Mutex<SentinelState>,
     lookup_ended: Condvar,
-    inbox: Inbox,
+    inbox: InboxSender,
     /// The receiving end of the inbox. The `sentinel` thread takes it at startup.
     thread_end: Mutex<Option<Receiver<InboxMessage>>>,
 }
 
 struct SentinelState {
-    machine: Machine,
+    machine: SentinelMachine,
     rng: fastrand::Rng,
-    timing: Timing,
+    timing: TimingConfig,
     hosts: HostCache,
     scripts: ScriptRunner,
     /// The last save failed.
@@ -65,7 +68,7 @@ struct SentinelState {
     saved_ms: i64,
     /// The state machine's initial actions. These may rewrite sentinel.conf, which also stores the ACL users, so they
     /// are deferred until the users are loaded.
-    start: Vec<Action>,
+    start: Vec<SentinelAction>,
 }
 
 /// The state could not be written to sentinel.conf. The log contains the reason.
@@ -76,14 +79,14 @@ impl Sentinel {
     /// Creates the state machine from `conf`, the parsed sentinel.conf.
     pub(crate) fn open(
         shared: &SharedHandles,
-        conf: Conf,
+        conf: SentinelConf,
         data: Arc<Dataset>,
         acl: Arc<Acl>,
-        tls: Arc<Tls>,
+        tls: Arc<ReloadableTlsContext>,
     ) -> io::Result<Sentinel> {
         let settings = shared.config.settings_shared();
         let file = shared.config.file.clone().expect("checked at startup");
-        let timing = Timing::default();
+        let timing = TimingConfig::default();
         let mut hosts = HostCache::default();
         hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
@@ -92,7 +95,7 @@ impl Sentinel {
         let (steady_ms, unix_ms) = (clock::steady_ms(), clock::now_ms());
         let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng: &mut rng, out: &mut out };
         let own_pass = Some(own_pass).filter(|pass| !pass.is_empty());
-        let machine = Machine::new(&mut cx, conf, port(&settings), own_pass);
+        let machine = SentinelMachine::new(&mut cx, conf, port(&settings), own_pass);
         let (inputs, thread_end) = channel();
         let core = SentinelState {
             start: out,
@@ -106,27 +109,27 @@ impl Sentinel {
         };
         let thread_end = Mutex::new(Some(thread_end));
         let core = Mutex::new(core);
-        let inbox = Inbox { inputs, waker: Default::default() };
+        let inbox = InboxSender { inputs, waker: Default::default() };
         let config = shared.config.clone();
         Ok(Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end })
     }
 
     /// Performs the initial actions, except for socket actions, which it returns.
-    fn start(&self) -> Vec<Action> {
+    fn start(&self) -> Vec<SentinelAction> {
         let mut core = self.core.lock();
         let actions = std::mem::take(&mut core.start);
         self.perform(&mut core, actions)
     }
 
     /// Calls the state machine and carries out its actions.
-    pub fn call<R>(&self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> R {
+    pub fn call<R>(&self, f: impl FnOnce(&mut SentinelMachine, &mut Cx<'_>) -> R) -> R {
         self.change(f).0
     }
 
     /// Like [`Self::call`], but also returns whether the new state was saved.
     pub fn change<R>(
         &self,
-        f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R,
+        f: impl FnOnce(&mut SentinelMachine, &mut Cx<'_>) -> R,
     ) -> (R, Result<(), ConfigSaveError>) {
         let mut core = self.core.lock();
         let (result, actions) = self.step(&mut core, f);
@@ -142,8 +145,8 @@ impl Sentinel {
     fn step<R>(
         &self,
         core: &mut SentinelState,
-        f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R,
-    ) -> (R, Vec<Action>) {
+        f: impl FnOnce(&mut SentinelMachine, &mut Cx<'_>) -> R,
+    ) -> (R, Vec<SentinelAction>) {
         let SentinelState { machine, rng, timing, hosts, .. } = &mut *core;
         let mut out = Vec::new();
         let (steady_ms, unix_ms) = (clock::steady_ms(), clock::now_ms());
@@ -161,7 +164,7 @@ impl Sentinel {
         drop(core);
         self.lookup_ended.notify_all();
         if old.is_none() && ip.is_some() {
-            self.call(|machine, cx| machine.step(cx, Event::NameResolved));
+            self.call(|machine, cx| machine.step(cx, SentinelInput::NameResolved));
         }
         ip
     }
@@ -171,7 +174,7 @@ impl Sentinel {
         let mut core = self.core.lock();
         let is_allowed = core.machine.options().resolve_hostnames && address.is_well_formed();
         if is_allowed && core.hosts.ip(&address.host).is_none() {
-            self.inbox.send(InboxMessage::Action(Action::Resolve { name: address.host.clone() }));
+            self.inbox.send(InboxMessage::Action(SentinelAction::Resolve { name: address.host.clone() }));
             let is_unknown = |core: &mut SentinelState| core.hosts.ip(&address.host).is_none();
             self.lookup_ended.wait_while_for(&mut core, is_unknown, LOOKUP_WAIT);
         }
@@ -186,27 +189,29 @@ impl Sentinel {
     }
 
     /// Gives SENTINEL DEBUG access to the timing parameters.
-    pub fn timing<R>(&self, f: impl FnOnce(&mut Timing) -> R) -> R {
+    pub fn timing<R>(&self, f: impl FnOnce(&mut TimingConfig) -> R) -> R {
         f(&mut self.core.lock().timing)
     }
 
     /// Performs `actions`, except for socket actions, which it returns.
-    fn perform(&self, core: &mut SentinelState, actions: Vec<Action>) -> Vec<Action> {
-        if actions.contains(&Action::SaveConfig) {
+    fn perform(&self, core: &mut SentinelState, actions: Vec<SentinelAction>) -> Vec<SentinelAction> {
+        if actions.contains(&SentinelAction::SaveConfig) {
             self.save(core);
         }
         let mut for_sockets = Vec::new();
         for action in actions {
             match action {
-                Action::SaveConfig => {}
-                Action::Connect { .. }
-                | Action::Send { .. }
-                | Action::Close { .. }
-                | Action::Resolve { .. } => for_sockets.push(action),
-                Action::Emit { level, channel, text } => self.emit(level, channel, &text),
-                Action::Log { level, text } => log_line(level, &text),
-                Action::RunScript { path, args } => core.scripts.queue.push(clock::steady_ms(), path, args),
-                Action::Crash => std::process::exit(99),
+                SentinelAction::SaveConfig => {}
+                SentinelAction::Connect { .. }
+                | SentinelAction::Send { .. }
+                | SentinelAction::Close { .. }
+                | SentinelAction::Resolve { .. } => for_sockets.push(action),
+                SentinelAction::Emit { level, channel, text } => self.emit(level, channel, &text),
+                SentinelAction::Log { level, text } => log_line(level, &text),
+                SentinelAction::RunScript { path, args } => {
+                    core.scripts.queue.push(clock::steady_ms(), path, args)
+                }
+                SentinelAction::Crash => std::process::exit(99),
             }
         }
         for_sockets
@@ -243,7 +248,7 @@ impl Sentinel {
     }
 
     /// Writes the Sentinel state and the server's settings to sentinel.conf.
-    fn write_file(&self, machine: &Machine) -> io::Result<()> {
+    fn write_file(&self, machine: &SentinelMachine) -> io::Result<()> {
         self.acl.rewrite_conf(&self.config, |values, users| {
             let with_settings = rewritten_file(&self.file, values, users)?;
             let text = machine.conf().rewrite(&with_settings);

@@ -2,7 +2,7 @@
 
 use super::Sentinel;
 use super::links::InboxMessage;
-use ::sentinel::{LogLevel, PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue, Timing};
+use ::sentinel::{LogLevel, PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue, TimingConfig};
 use config::path_of;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -41,7 +41,7 @@ impl Sentinel {
     }
 
     pub(super) fn script_ended(self: &Arc<Self>, (script, exit): FinishedScript) {
-        let note_end = |scripts: &mut ScriptRunner, timing: &Timing, out: &mut Vec<ScriptAction>| {
+        let note_end = |scripts: &mut ScriptRunner, timing: &TimingConfig, out: &mut Vec<ScriptAction>| {
             scripts.processes.remove(&script);
             scripts.queue.ended(clock::steady_ms(), timing, script, exit, out);
         };
@@ -64,7 +64,10 @@ impl Sentinel {
     }
 
     /// Calls `f` with the script queue, and performs the actions that it produces.
-    fn with_scripts(self: &Arc<Self>, f: impl FnOnce(&mut ScriptRunner, &Timing, &mut Vec<ScriptAction>)) {
+    fn with_scripts(
+        self: &Arc<Self>,
+        f: impl FnOnce(&mut ScriptRunner, &TimingConfig, &mut Vec<ScriptAction>),
+    ) {
         let mut core = self.core.lock();
         let super::SentinelState { scripts, timing, .. } = &mut *core;
         let mut actions = Vec::new();

@@ -18,8 +18,8 @@ use disk::Disk;
 use os::work_memory::BUS;
 use os::{clock, log};
 use parking_lot::Mutex;
-use policy::{Policy, Sample};
-use session::{Gate, SharedHandles, SubscriptionKind};
+use policy::{StallPolicy, StallSample};
+use session::{IoThreadGate, SharedHandles, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::thread::JoinHandle;
@@ -44,7 +44,7 @@ const UNSENT_MAX_BYTES: u64 = 64 << 20;
 pub struct StallDetector {
     data: Arc<Dataset>,
     config: Arc<Config>,
-    gate: Arc<Gate>,
+    gate: Arc<IoThreadGate>,
     disk: Arc<Disk>,
     cluster: Option<Arc<Cluster>>,
     /// When each IO thread started its current work, or 0 while it waits for events. All times use the steady clock.
@@ -56,12 +56,12 @@ pub struct StallDetector {
     checked_ms: AtomicI64,
     /// The result of the last check.
     service: AtomicCell<ServiceLevel>,
-    state: Mutex<State>,
+    state: Mutex<StallDetectorState>,
 }
 
 #[derive(Default)]
-struct State {
-    policy: Policy,
+struct StallDetectorState {
+    policy: StallPolicy,
     logger: Option<JoinHandle<()>>,
 }
 
@@ -156,7 +156,7 @@ impl StallDetector {
         let stall = self.longest();
         let timeout_ms = stall.and_then(|_| self.timeout_ms());
         let (service, stall) =
-            state.policy.decide(&Sample { now_ms, stall, progress: self.progress(), timeout_ms });
+            state.policy.decide(&StallSample { now_ms, stall, progress: self.progress(), timeout_ms });
         self.checked_ms.store(now_ms, Relaxed);
         let had_withdrawn = self.service() >= ServiceLevel::Withdrawn;
         self.service.store(service);
@@ -212,7 +212,8 @@ impl StallDetector {
 
     /// Whether a Sentinel monitors this server. Balas, Redis and Valkey Sentinels all subscribe to the hello channel.
     pub fn has_sentinels(&self) -> bool {
-        self.data.pubsub().listeners(SubscriptionKind::Channels, sentinel::Hello::CHANNEL.as_bytes()) > 0
+        self.data.pubsub().listeners(SubscriptionKind::Channels, sentinel::HelloMessage::CHANNEL.as_bytes())
+            > 0
     }
 }
 
@@ -236,7 +237,7 @@ impl Stall {
     }
 }
 
-impl State {
+impl StallDetectorState {
     /// Logs the stall from a separate thread, because writing to the log may itself block. Drops the message if the
     /// previous logging thread is still running.
     fn log(&mut self, reason: String) {

@@ -42,7 +42,7 @@ pub enum ServiceLevel {
     Gone,
 }
 
-pub(super) struct Sample {
+pub(super) struct StallSample {
     pub now_ms: i64,
     /// The longest ongoing stall, if any.
     pub stall: Option<Stall>,
@@ -53,7 +53,7 @@ pub(super) struct Sample {
 }
 
 #[derive(Default)]
-pub(super) struct Policy {
+pub(super) struct StallPolicy {
     progress: u64,
     current: Option<CurrentStall>,
 }
@@ -68,9 +68,9 @@ struct CurrentStall {
     timeout_ms: Option<i64>,
 }
 
-impl Policy {
+impl StallPolicy {
     /// Returns the service level and the current stall, whose `since_ms` is set to the time of the last progress.
-    pub(super) fn decide(&mut self, sample: &Sample) -> (ServiceLevel, Option<Stall>) {
+    pub(super) fn decide(&mut self, sample: &StallSample) -> (ServiceLevel, Option<Stall>) {
         let has_advanced = std::mem::replace(&mut self.progress, sample.progress) != sample.progress;
         let previous = self.current.take();
         let counts = |stall: &Stall| {
@@ -106,12 +106,12 @@ mod tests {
     use super::ServiceLevel::{Gone, Normal, Silent, Withdrawn};
     use super::*;
 
-    fn sample(now_ms: i64, cause: StallCause, since_ms: i64) -> Sample {
-        Sample { now_ms, stall: Some(Stall { cause, since_ms }), progress: 0, timeout_ms: Some(2000) }
+    fn sample(now_ms: i64, cause: StallCause, since_ms: i64) -> StallSample {
+        StallSample { now_ms, stall: Some(Stall { cause, since_ms }), progress: 0, timeout_ms: Some(2000) }
     }
 
-    fn services<const N: usize>(samples: [Sample; N]) -> [ServiceLevel; N] {
-        let mut policy = Policy::default();
+    fn services<const N: usize>(samples: [StallSample; N]) -> [ServiceLevel; N] {
+        let mut policy = StallPolicy::default();
         samples.map(|sample| policy.decide(&sample).0)
     }
 
@@ -126,7 +126,7 @@ mod tests {
             services(times.map(|ms| sample(ms, StallCause::DiskFailed, 0))),
             [Normal, Silent, Silent, Gone]
         );
-        let ended = Sample { stall: None, ..sample(3100, StallCause::Disk, 0) };
+        let ended = StallSample { stall: None, ..sample(3100, StallCause::Disk, 0) };
         assert_eq!(services([sample(3000, StallCause::Disk, 0), ended]), [Withdrawn, Normal]);
     }
 
@@ -139,14 +139,14 @@ mod tests {
 
     #[test]
     fn progress_excuses_everything_but_a_failed_disk() {
-        let samples = |cause| [1, 2, 2].map(|progress| Sample { progress, ..sample(3000, cause, 0) });
+        let samples = |cause| [1, 2, 2].map(|progress| StallSample { progress, ..sample(3000, cause, 0) });
         assert_eq!(services(samples(StallCause::Command)), [Normal; 3]);
         assert_eq!(services(samples(StallCause::DiskFailed)), [Gone; 3]);
     }
 
     #[test]
     fn a_node_withdraws_only_if_somebody_could_replace_it_during_the_stall() {
-        let alone = |now_ms| Sample { timeout_ms: None, ..sample(now_ms, StallCause::Disk, 0) };
+        let alone = |now_ms| StallSample { timeout_ms: None, ..sample(now_ms, StallCause::Disk, 0) };
         assert_eq!(services([alone(300), alone(9000)]), [Normal; 2]);
         assert_eq!(services([sample(300, StallCause::Disk, 0), alone(9000)]), [Silent, Withdrawn]);
     }

@@ -37,16 +37,16 @@ impl Visit for EventFields {
 }
 
 /// A log message and its metadata.
-pub(super) struct Line<'a> {
+pub(super) struct LogLine<'a> {
     pub now_ms: i64,
-    /// The letter of a [`Role`](super::Role).
+    /// The letter of a [`ProcessRole`](super::ProcessRole).
     pub role: char,
     pub level: Level,
     pub message: &'a str,
     pub fields: &'a [(&'static str, Value)],
 }
 
-impl Line<'_> {
+impl LogLine<'_> {
     pub(super) fn text(&self, format: LogFormat, timestamps: LogTimestamps) -> String {
         let time = match timestamps {
             LogTimestamps::Legacy => timestamp(self.now_ms),
@@ -130,8 +130,13 @@ fn timestamp(now_ms: i64) -> String {
 mod tests {
     use super::*;
 
-    const LINE: Line<'_> =
-        Line { now_ms: 5, role: 'M', level: Level::Notice, message: "a \"quote\"\nand a line", fields: &[] };
+    const LINE: LogLine<'_> = LogLine {
+        now_ms: 5,
+        role: 'M',
+        level: Level::Notice,
+        message: "a \"quote\"\nand a line",
+        fields: &[],
+    };
 
     #[test]
     fn the_formats_of_valkey_keep_a_message_on_one_line() {

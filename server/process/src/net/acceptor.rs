@@ -6,7 +6,7 @@ use config::strerror;
 use mio::{Events, Poll, Registry, Token};
 use node::Server;
 use os::{AcceptedConnection, AcceptedStream, Socket, clock, seconds_left};
-use session::{Conn, Mail, Session};
+use session::{Conn, IoThreadMessage, Session};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
@@ -115,7 +115,7 @@ impl Acceptor<'_> {
             // Skip threads beyond the `io-threads` maximum, because they are about to be deactivated.
             let threads = self.server.gate.threads().min(self.server.config.settings().io_threads.max);
             let thread = self.next_thread % threads;
-            self.server.mailboxes.post(thread, Mail::Connection(conn));
+            self.server.mailboxes.post(thread, IoThreadMessage::Connection(conn));
             self.next_thread = thread + 1;
         }
     }

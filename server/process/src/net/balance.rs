@@ -10,7 +10,7 @@
 //! | threads spend too much time on exclusive access | half of them are parked, with the same backoff |
 //! | fewer threads could handle the load | the highest-numbered threads are parked |
 
-use session::Reassignment;
+use session::ReassignmentRequest;
 use std::time::Duration;
 
 /// The minimum time over which the load is measured.
@@ -62,10 +62,10 @@ impl LoadWindow {
 }
 
 /// A thread index and the reassignment that the thread must perform.
-pub(super) type ThreadReassignment = (usize, Reassignment);
+pub(super) type ThreadReassignment = (usize, ReassignmentRequest);
 
 #[derive(Default)]
-pub(super) struct Balancer {
+pub(super) struct IoThreadBalancer {
     /// For each thread, the number of busy windows in a row.
     busy_windows: Vec<u32>,
     calm_windows: u32,
@@ -93,7 +93,7 @@ struct ScaleUpBackoff {
     windows_left: u32,
 }
 
-impl Balancer {
+impl IoThreadBalancer {
     /// Returns the reassignments to perform after a window. At most `max` threads may be used.
     pub(super) fn decide(&mut self, load: &LoadWindow, max: usize) -> Vec<ThreadReassignment> {
         let in_use = load.threads.len();
@@ -109,7 +109,7 @@ impl Balancer {
             false => max,
         };
         if needed < in_use {
-            return vec![(in_use - 1, Reassignment::Distribute { threads: needed })];
+            return vec![(in_use - 1, ReassignmentRequest::Distribute { threads: needed })];
         }
         let max = if load.exclusive_rate > MAX_EXCLUSIVE_RATE { in_use } else { max };
         if self.trial.is_some() { Vec::new() } else { self.relieve_busy_threads(load, max) }
@@ -176,7 +176,7 @@ impl Balancer {
             let Some(to) = least_busy.next_if(has_time).or_else(|| further.next()) else { continue };
             let difference = parts[from] - parts.get(to).unwrap_or(&0.0);
             let percent = (50.0 * difference / parts[from]).round() as u64;
-            orders.push((from, Reassignment::Share { to, percent }));
+            orders.push((from, ReassignmentRequest::Share { to, percent }));
             self.busy_windows[from] = 0;
         }
         if further.start > in_use {
@@ -204,7 +204,7 @@ mod tests {
 
     /// Returns the first orders under a constant load and the number of windows until then, if they are at most 100.
     fn first_orders(
-        balancer: &mut Balancer,
+        balancer: &mut IoThreadBalancer,
         load: &LoadWindow,
         max: usize,
     ) -> Option<(u32, Vec<ThreadReassignment>)> {
@@ -212,12 +212,12 @@ mod tests {
     }
 
     fn half(from: usize, to: usize) -> ThreadReassignment {
-        (from, Reassignment::Share { to, percent: 50 })
+        (from, ReassignmentRequest::Share { to, percent: 50 })
     }
 
     #[test]
     fn a_thread_with_time_to_spare_or_a_short_burst_gets_no_help() {
-        let mut balancer = Balancer::default();
+        let mut balancer = IoThreadBalancer::default();
         assert_eq!(first_orders(&mut balancer, &load(&[0.8], 1e5), 8), None);
         for part in [1.0, 0.1, 1.0, 0.1] {
             assert_eq!(balancer.decide(&load(&[part], 1e5), 8), []);
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn busy_threads_double_up_to_the_maximum() {
-        let mut balancer = Balancer::default();
+        let mut balancer = IoThreadBalancer::default();
         assert_eq!(first_orders(&mut balancer, &load(&[1.0], 1e5), 5), Some((2, vec![half(0, 1)])));
         assert_eq!(
             first_orders(&mut balancer, &load(&[1.0; 2], 2e5), 5),
@@ -238,35 +238,38 @@ mod tests {
 
     #[test]
     fn a_thread_in_use_is_preferred_to_a_further_one() {
-        let orders = first_orders(&mut Balancer::default(), &load(&[0.5, 1.0], 1e5), 8);
-        assert_eq!(orders, Some((2, vec![(1, Reassignment::Share { to: 0, percent: 25 })])));
+        let orders = first_orders(&mut IoThreadBalancer::default(), &load(&[0.5, 1.0], 1e5), 8);
+        assert_eq!(orders, Some((2, vec![(1, ReassignmentRequest::Share { to: 0, percent: 25 })])));
     }
 
     #[test]
     fn threads_are_given_up_when_the_load_falls() {
         for (part, threads) in [(0.0, 1), (0.25, 2), (0.4, 3)] {
-            let orders = first_orders(&mut Balancer::default(), &load(&[part; 4], 1e5), 4);
-            assert_eq!(orders, Some((CALM_WINDOWS, vec![(3, Reassignment::Distribute { threads })])));
+            let orders = first_orders(&mut IoThreadBalancer::default(), &load(&[part; 4], 1e5), 4);
+            assert_eq!(orders, Some((CALM_WINDOWS, vec![(3, ReassignmentRequest::Distribute { threads })])));
         }
-        assert_eq!(first_orders(&mut Balancer::default(), &load(&[0.4; 2], 1e5), 4), None);
+        assert_eq!(first_orders(&mut IoThreadBalancer::default(), &load(&[0.4; 2], 1e5), 4), None);
     }
 
     #[test]
     fn a_thread_that_adds_no_throughput_is_given_up_for_longer_each_time() {
-        let (mut balancer, one) = (Balancer::default(), load(&[1.0], 1e5));
+        let (mut balancer, one) = (IoThreadBalancer::default(), load(&[1.0], 1e5));
         first_orders(&mut balancer, &one, 8);
         for (two, pause) in
             [(load(&[0.7; 2], 7e4), PAUSE_WINDOWS), (load(&[1.0; 2], 1.05e5), 2 * PAUSE_WINDOWS)]
         {
             let orders = first_orders(&mut balancer, &two, 8);
-            assert_eq!(orders, Some((TRIAL_WINDOWS, vec![(1, Reassignment::Distribute { threads: 1 })])));
+            assert_eq!(
+                orders,
+                Some((TRIAL_WINDOWS, vec![(1, ReassignmentRequest::Distribute { threads: 1 })]))
+            );
             assert_eq!(first_orders(&mut balancer, &one, 8), Some((pause, vec![half(0, 1)])));
         }
     }
 
     #[test]
     fn a_thread_stays_if_the_clients_are_served_with_time_to_spare() {
-        let mut balancer = Balancer::default();
+        let mut balancer = IoThreadBalancer::default();
         first_orders(&mut balancer, &load(&[1.0], 1e5), 8);
         assert_eq!(first_orders(&mut balancer, &load(&[0.6; 2], 1e5), 8), None);
     }
@@ -278,9 +281,9 @@ mod tests {
             exclusive_time,
             ..load(threads, 1e5)
         };
-        assert_eq!(first_orders(&mut Balancer::default(), &scripts(&[1.0], 0.9), 8), None);
-        assert_eq!(first_orders(&mut Balancer::default(), &scripts(&[1.0; 4], 0.2), 8), None);
-        let orders = first_orders(&mut Balancer::default(), &scripts(&[1.0; 4], 2.0), 8);
-        assert_eq!(orders, Some((2, vec![(3, Reassignment::Distribute { threads: 2 })])));
+        assert_eq!(first_orders(&mut IoThreadBalancer::default(), &scripts(&[1.0], 0.9), 8), None);
+        assert_eq!(first_orders(&mut IoThreadBalancer::default(), &scripts(&[1.0; 4], 0.2), 8), None);
+        let orders = first_orders(&mut IoThreadBalancer::default(), &scripts(&[1.0; 4], 2.0), 8);
+        assert_eq!(orders, Some((2, vec![(3, ReassignmentRequest::Distribute { threads: 2 })])));
     }
 }

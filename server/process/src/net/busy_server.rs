@@ -1,17 +1,17 @@
 //! Serves clients while a slow script runs.
 //!
 //! A script blocks its thread, or all threads if it has exclusive access. The interpreter's instruction hook therefore
-//! calls this module, which serves the connections in rounds with a second [`Worker`]. Most commands get a BUSY error.
+//! calls this module, which serves the connections in rounds with a second [`RequestProcessor`]. Most commands get a BUSY error.
 //! When the script ends, each affected thread rechecks all its connections.
 
 use super::guard::BatchGuard;
-use super::outbox::Phase;
-use super::worker::Worker;
+use super::outbox::OutboxPhase;
+use super::worker::RequestProcessor;
 use commands::BusyScriptResponder;
 use node::Server;
 use os::clock;
 use replication::Replication;
-use session::{Conn, ExclusiveAccess, IoState, Mail, Mailboxes, SessionFlags};
+use session::{Conn, ConnectionTable, ExclusiveAccess, IoThreadMessage, Mailboxes, SessionFlags};
 use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const SHARE: u32 = 20;
 
 thread_local! {
     /// The worker from the last slow script, kept for reuse.
-    static SPARE: Cell<Option<Worker>> = const { Cell::new(None) };
+    static SPARE: Cell<Option<RequestProcessor>> = const { Cell::new(None) };
 }
 
 pub(super) struct BusyResponder<'t> {
@@ -32,13 +32,13 @@ pub(super) struct BusyResponder<'t> {
     thread: usize,
     /// This thread's connections. `None` if the script has exclusive access, which provides the connections of all
     /// threads.
-    own: Option<&'t mut IoState>,
-    work: Option<Box<BusyState>>,
+    own: Option<&'t mut ConnectionTable>,
+    work: Option<Box<BusyResponderState>>,
 }
 
 /// The state for serving clients, allocated only once a script turns out to be slow.
-struct BusyState {
-    worker: Worker,
+struct BusyResponderState {
+    worker: RequestProcessor,
     /// The threads whose connections are served.
     threads: Range<usize>,
     /// Connections accepted during the script. Each session records the thread that will own it.
@@ -50,7 +50,7 @@ impl<'t> BusyResponder<'t> {
     pub(super) fn new(
         server: &'t Arc<Server>,
         thread: usize,
-        own: Option<&'t mut IoState>,
+        own: Option<&'t mut ConnectionTable>,
     ) -> BusyResponder<'t> {
         BusyResponder { server, thread, own, work: None }
     }
@@ -72,7 +72,7 @@ impl BusyScriptResponder for BusyResponder<'_> {
         server.stalls.note_script_round();
         let threads =
             if exclusive.is_some() { 0..server.gate.threads() } else { self.thread..self.thread + 1 };
-        let work = self.work.get_or_insert_with(|| BusyState::begin(server, threads, started));
+        let work = self.work.get_or_insert_with(|| BusyResponderState::begin(server, threads, started));
         if started < work.next_round {
             return;
         }
@@ -92,14 +92,14 @@ impl BusyScriptResponder for BusyResponder<'_> {
     }
 }
 
-impl BusyState {
-    fn begin(server: &Arc<Server>, threads: Range<usize>, now: Instant) -> Box<BusyState> {
-        let mut worker = SPARE.take().unwrap_or_else(|| Worker::new(server.clone()));
-        worker.outbox.phase = Phase::BesideScript;
-        Box::new(BusyState { worker, threads, new_conns: Vec::new(), next_round: now })
+impl BusyResponderState {
+    fn begin(server: &Arc<Server>, threads: Range<usize>, now: Instant) -> Box<BusyResponderState> {
+        let mut worker = SPARE.take().unwrap_or_else(|| RequestProcessor::new(server.clone()));
+        worker.outbox.phase = OutboxPhase::BesideScript;
+        Box::new(BusyResponderState { worker, threads, new_conns: Vec::new(), next_round: now })
     }
 
-    fn serve_round(&mut self, guard: &mut BatchGuard<'_>, states: Vec<&mut IoState>) {
+    fn serve_round(&mut self, guard: &mut BatchGuard<'_>, states: Vec<&mut ConnectionTable>) {
         let worker = &mut self.worker;
         worker.executor.start_batch();
         let old_conns = states.into_iter().flat_map(|state| state.iter_mut().map(|(_, conn)| conn));
@@ -116,10 +116,10 @@ impl BusyState {
     #[cold]
     fn end(self, mailboxes: &Mailboxes) {
         for thread in self.threads {
-            mailboxes.post(thread, Mail::ServedBesideScript);
+            mailboxes.post(thread, IoThreadMessage::ServedBesideScript);
         }
         for conn in self.new_conns {
-            mailboxes.post(conn.session().thread(), Mail::Connection(Box::new(conn)));
+            mailboxes.post(conn.session().thread(), IoThreadMessage::Connection(Box::new(conn)));
         }
         SPARE.set(Some(self.worker));
     }
@@ -130,7 +130,7 @@ impl BusyState {
 /// are in a table, so this client would otherwise get no replies.
 #[cold]
 pub(super) fn serve_until_script_ends(
-    worker: &mut Worker,
+    worker: &mut RequestProcessor,
     guard: &mut BatchGuard<'_>,
     conn: &mut Conn,
     is_open: bool,
@@ -143,12 +143,12 @@ pub(super) fn serve_until_script_ends(
             serve(worker, guard, conn);
         }
     };
-    worker.outbox.phase = Phase::Serving;
+    worker.outbox.phase = OutboxPhase::Serving;
 }
 
 /// Serves one connection. A failed connection is only marked for closing, because its owning thread must do the
 /// cleanup.
-fn serve(worker: &mut Worker, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
+fn serve(worker: &mut RequestProcessor, guard: &mut BatchGuard<'_>, conn: &mut Conn) {
     if conn.feed().is_some() {
         return read_replica(worker.input.room(), &guard.server.replication, conn);
     }

@@ -1,6 +1,6 @@
 //! Clients that are delayed because their user has exceeded a rate limit.
 
-use acl::Usage;
+use acl::UserUsage;
 use os::clock;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ const CHECK_MS: i64 = 100;
 
 /// An IO thread's delayed clients, grouped by user.
 #[derive(Default)]
-pub(super) struct DelayedClients(Vec<DelayedUser>);
+pub(super) struct DelayedClients(Vec<UserDelayQueue>);
 
-struct DelayedUser {
-    usage: Arc<Usage>,
+struct UserDelayQueue {
+    usage: Arc<UserUsage>,
     resume_ms: i64,
     /// The IDs of the user's delayed clients, longest-waiting first. Some may have disconnected.
     clients: VecDeque<u64>,
@@ -33,13 +33,13 @@ impl DelayedClients {
         Some(u64::try_from(resume_ms - clock::steady_ms()).unwrap_or(0))
     }
 
-    pub(super) fn add(&mut self, usage: &Arc<Usage>, client: u64) {
+    pub(super) fn add(&mut self, usage: &Arc<UserUsage>, client: u64) {
         match self.0.iter_mut().find(|user| Arc::ptr_eq(&user.usage, usage)) {
             Some(user) => user.clients.push_back(client),
             None => {
                 let usage = usage.clone();
                 let resume_ms = clock::steady_ms();
-                self.0.push(DelayedUser { usage, resume_ms, clients: [client].into(), left_in_round: 0 });
+                self.0.push(UserDelayQueue { usage, resume_ms, clients: [client].into(), left_in_round: 0 });
             }
         }
     }
@@ -54,7 +54,7 @@ impl DelayedClients {
     /// Removes and returns the next client whose user is back within its rate limits. Returns `None` at the end of the
     /// round.
     pub(super) fn pop(&mut self) -> Option<u64> {
-        let client = self.0.iter_mut().find_map(DelayedUser::pop);
+        let client = self.0.iter_mut().find_map(UserDelayQueue::pop);
         if client.is_none() {
             self.0.retain(|user| !user.clients.is_empty());
         }
@@ -62,7 +62,7 @@ impl DelayedClients {
     }
 }
 
-impl DelayedUser {
+impl UserDelayQueue {
     fn pop(&mut self) -> Option<u64> {
         self.left_in_round = self.left_in_round.checked_sub(1)?;
         let now_ms = clock::steady_ms();

@@ -2,9 +2,9 @@
 //!
 //! The *gate* has one lock per IO thread. A batch holds its own thread's lock, and *exclusive access* holds them all.
 
-use commands::{Batch, ServerConditions};
+use commands::{BatchContext, ServerConditions};
 use node::Server;
-use session::{Conn, Exclusive, IoState, SessionFlags};
+use session::{Conn, ConnectionTable, ExclusiveGuard, SessionFlags};
 use stats::ThreadStats;
 use std::sync::Arc;
 use threads::OrderedGuard;
@@ -18,8 +18,8 @@ pub(super) struct BatchGuard<'s> {
     /// The index of the IO thread.
     pub index: usize,
     /// The thread's connections. `None` during a slow script, which holds the lock.
-    pub cell: Option<OrderedGuard<'s, IoState>>,
-    pub batch: Batch,
+    pub cell: Option<OrderedGuard<'s, ConnectionTable>>,
+    pub batch: BatchContext,
 }
 
 impl<'s> BatchGuard<'s> {
@@ -38,26 +38,30 @@ impl<'s> BatchGuard<'s> {
         }
     }
 
-    fn begin_in(server: &'s Arc<Server>, index: usize, cell: OrderedGuard<'s, IoState>) -> BatchGuard<'s> {
-        let batch = Batch::begin(server);
+    fn begin_in(
+        server: &'s Arc<Server>,
+        index: usize,
+        cell: OrderedGuard<'s, ConnectionTable>,
+    ) -> BatchGuard<'s> {
+        let batch = BatchContext::begin(server);
         server.data.set_batch_clock(index, batch.now_ms);
         BatchGuard { server, index, cell: Some(cell), batch }
     }
 
     /// Begins a batch during a slow script, without locking the gate.
     pub(super) fn beside_script(server: &'s Arc<Server>, index: usize) -> BatchGuard<'s> {
-        BatchGuard { server, index, cell: None, batch: Batch::begin_busy(server) }
+        BatchGuard { server, index, cell: None, batch: BatchContext::begin_busy(server) }
     }
 
     #[inline]
-    pub(super) fn state(&mut self) -> &mut IoState {
+    pub(super) fn state(&mut self) -> &mut ConnectionTable {
         self.cell.as_mut().expect("the thread's own loop has the lock")
     }
 
     /// Runs `f` with exclusive access, then begins a new batch. Returns `None` if a slow script prevents it.
     pub(super) fn with_exclusive<R>(
         &mut self,
-        f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
+        f: impl FnOnce(&mut ExclusiveGuard<'_>, &mut BatchContext) -> R,
     ) -> Option<R> {
         drop(self.cell.take()?);
         let result = self.run_exclusively(f);
@@ -72,7 +76,7 @@ impl<'s> BatchGuard<'s> {
     /// out of its table while it is being served, so this thread must stay free to answer that client itself.
     pub(super) fn with_exclusive_for_client<R>(
         &mut self,
-        f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R,
+        f: impl FnOnce(&mut ExclusiveGuard<'_>, &mut BatchContext) -> R,
     ) -> Option<R> {
         drop(self.cell.take()?);
         let server = self.server;
@@ -85,14 +89,17 @@ impl<'s> BatchGuard<'s> {
 
     /// Runs `f` with exclusive access, or returns `None` if a slow script prevents that. Requires: this thread has
     /// released its gate lock.
-    fn run_exclusively<R>(&self, f: impl FnOnce(&mut Exclusive<'_>, &mut Batch) -> R) -> Option<R> {
+    fn run_exclusively<R>(
+        &self,
+        f: impl FnOnce(&mut ExclusiveGuard<'_>, &mut BatchContext) -> R,
+    ) -> Option<R> {
         let exclusive = self.server.gate.enter_exclusive_unless(|| self.server.data.busy().is_any());
-        exclusive.map(|mut exclusive| f(&mut exclusive, &mut Batch::begin(self.server)))
+        exclusive.map(|mut exclusive| f(&mut exclusive, &mut BatchContext::begin(self.server)))
     }
 
     /// Tries to run `f` with exclusive access, then begins a new batch. Skips `f` if another thread is running a slow
     /// command, because waiting for that command would block all clients. Returns whether `f` ran.
-    pub(super) fn try_with_exclusive(&mut self, f: impl FnOnce(&mut Exclusive<'s>)) -> bool {
+    pub(super) fn try_with_exclusive(&mut self, f: impl FnOnce(&mut ExclusiveGuard<'s>)) -> bool {
         let server = self.server;
         self.cell = None;
         let is_any_slow = server.stalls.has_long_batch(SLOW_BATCH_MS, Some(self.index));

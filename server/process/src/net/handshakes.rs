@@ -38,7 +38,7 @@ pub(super) struct HandshakePermit {
     _among_handshakes: AddressPermit,
 }
 
-struct Handshake {
+struct TlsHandshake {
     token: Token,
     stream: TcpStream,
     session: TlsSession,
@@ -48,14 +48,14 @@ struct Handshake {
 }
 
 /// The result of `step`: the handshake, and whether it is complete.
-type HandshakeStepResult = (Box<Handshake>, io::Result<bool>);
+type HandshakeStepResult = (Box<TlsHandshake>, io::Result<bool>);
 
 /// The clients that have not finished their handshake.
 #[derive(Default)]
 pub(super) struct PendingHandshakes {
     /// The handshakes that are waiting for their sockets, oldest first.
-    waiting: BTreeMap<Token, Box<Handshake>>,
-    pool: Option<HandshakePool<Box<Handshake>, HandshakeStepResult>>,
+    waiting: BTreeMap<Token, Box<TlsHandshake>>,
+    pool: Option<HandshakePool<Box<TlsHandshake>, HandshakeStepResult>>,
     in_pool: usize,
     begun: usize,
     addresses: ConnectionsByAddress,
@@ -105,11 +105,14 @@ impl PendingHandshakes {
         let token = Token(STEP_DONE.0 + self.begun);
         let session = TlsSession::server(config)?;
         let deadline = clock::monotonic() + TIME_LIMIT;
-        self.wait(registry, Box::new(Handshake { token, stream, session, ends, deadline, _counts: counts }))
+        self.wait(
+            registry,
+            Box::new(TlsHandshake { token, stream, session, ends, deadline, _counts: counts }),
+        )
     }
 
     /// Registers a handshake's socket for the next event that it needs.
-    fn wait(&mut self, registry: &Registry, mut handshake: Box<Handshake>) -> io::Result<()> {
+    fn wait(&mut self, registry: &Registry, mut handshake: Box<TlsHandshake>) -> io::Result<()> {
         let interest = if handshake.session.has_unsent() { Interest::WRITABLE } else { Interest::READABLE };
         registry.register(&mut handshake.stream, handshake.token, interest)?;
         self.waiting.insert(handshake.token, handshake);
@@ -153,7 +156,7 @@ impl PendingHandshakes {
 }
 
 /// Continues a handshake until it must wait for its socket. Runs in the pool.
-fn step(mut handshake: Box<Handshake>) -> HandshakeStepResult {
+fn step(mut handshake: Box<TlsHandshake>) -> HandshakeStepResult {
     let result = match clock::monotonic() < handshake.deadline {
         true => handshake.session.handshake(&mut handshake.stream),
         false => Err(io::ErrorKind::TimedOut.into()),

@@ -2,7 +2,7 @@
 
 use super::ConnectionClosed;
 use super::guard::BatchGuard;
-use super::lookahead::Lookahead;
+use super::lookahead::LookaheadQueue;
 use protocol::link::CloseKind;
 use protocol::request::RequestParser;
 use session::{Conn, SessionFlags};
@@ -21,7 +21,7 @@ const MOST_WAITING_BYTES: usize = 1 << 20;
 pub(super) struct InputReader {
     pub buffer: Box<[u8]>,
     /// The thread's reusable parser, or `None` while it is in use.
-    parser: Option<Box<Parser>>,
+    parser: Option<Box<InputParser>>,
     /// Tokens of connections with an interrupted pipeline, or whose sockets may have more data. The next batch serves
     /// these connections anyway, so readable events for them are ignored.
     pub unread: BTreeSet<usize>,
@@ -29,9 +29,9 @@ pub(super) struct InputReader {
 
 /// The parser state for one connection's input.
 #[derive(Default)]
-pub(super) struct Parser {
+pub(super) struct InputParser {
     pub progress: RequestParser,
-    pub ahead: Lookahead,
+    pub ahead: LookaheadQueue,
 }
 
 impl InputReader {
@@ -91,7 +91,7 @@ impl InputReader {
 
     /// Takes the thread's parser, and restores its state if the connection has a partially parsed command.
     #[inline]
-    pub(super) fn begin_parsing(&mut self, conn: &mut Conn) -> Box<Parser> {
+    pub(super) fn begin_parsing(&mut self, conn: &mut Conn) -> Box<InputParser> {
         let mut parser = self.parser.take().unwrap_or_default();
         parser.ahead.clear();
         if let Some(progress) = conn.resume_parsing() {
@@ -102,7 +102,7 @@ impl InputReader {
 
     /// Puts the parser back for reuse. The state of a partially parsed command is saved in the connection.
     #[inline]
-    pub(super) fn end_parsing(&mut self, conn: &mut Conn, mut parser: Box<Parser>) {
+    pub(super) fn end_parsing(&mut self, conn: &mut Conn, mut parser: Box<InputParser>) {
         if parser.progress.is_fresh() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) {
             parser.progress.reset();
             parser.progress.give_back_room();

@@ -2,17 +2,17 @@
 //! a *batch* of commands, and sends the replies.
 
 use super::guard::BatchGuard;
-use super::outbox::Phase;
+use super::outbox::OutboxPhase;
 use super::reassign::ReassignmentPlan;
-use super::waits::{self, WaitCheck, WaitingClients};
-use super::worker::Worker;
+use super::waits::{self, WaitConditionChecker, WaitingClients};
+use super::worker::RequestProcessor;
 use super::{ConnectionClosed, busy_server, input, limits};
 use mio::event::Event;
 use mio::{Events, Interest, Poll, Token, Waker};
 use node::Server;
 use os::clock;
 use protocol::link::CloseKind;
-use session::{CommitTicket, Conn, Mail, Mailbox, SessionFlags, WaitCondition};
+use session::{CommitTicket, Conn, IoThreadMessage, Mailbox, SessionFlags, WaitCondition};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ pub(super) struct IoThread {
     pub(super) index: usize,
     pub(super) poll: Poll,
     pub(super) mailbox: Arc<Mailbox>,
-    pub(super) worker: Worker,
+    pub(super) worker: RequestProcessor,
     pub(super) waits: WaitingClients,
     /// A pending plan to move connections to other threads, carried out between batches.
     pub(super) plan: Option<ReassignmentPlan>,
@@ -45,7 +45,7 @@ impl IoThread {
     pub(super) fn new(server: Arc<Server>, index: usize) -> io::Result<IoThread> {
         let poll = Poll::new()?;
         let mailbox = Arc::new(Mailbox::new(Waker::new(poll.registry(), WAKER)?));
-        let worker = Worker::new(server);
+        let worker = RequestProcessor::new(server);
         let waits = WaitingClients::default();
         Ok(IoThread { index, poll, mailbox, worker, waits, plan: None })
     }
@@ -73,7 +73,7 @@ impl IoThread {
             let log_end = server.data.log().end();
             let began = self.worker.executor.start_batch();
             self.worker.meter.start_batch(began, server.gate.threads());
-            self.worker.outbox.phase = Phase::Serving;
+            self.worker.outbox.phase = OutboxPhase::Serving;
             // Handle mail before new commands: a client may already know of an event reported in the mail, and expect
             // its next command to see the effect.
             if has_mail {
@@ -110,13 +110,19 @@ impl IoThread {
     }
 
     /// Runs a batch of commands, then sends the deferred output. `log_end` is the write log offset before the batch.
-    fn run_batch(&mut self, guard: &mut BatchGuard<'_>, events: &Events, mail: &mut Vec<Mail>, log_end: u64) {
+    fn run_batch(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        events: &Events,
+        mail: &mut Vec<IoThreadMessage>,
+        log_end: u64,
+    ) {
         // If several sockets are ready, collect their replies and send them at the end of the batch. Do not do this
         // under `maxmemory-clients`: a buffered reply could get its client evicted.
         if guard.batch.settings.client_memory_limit_bytes == 0
             && events.iter().filter(|event| event.token() != WAKER).nth(1).is_some()
         {
-            self.worker.outbox.phase = Phase::Collecting;
+            self.worker.outbox.phase = OutboxPhase::Collecting;
         }
         // Long replies are written one part per batch. Record the unfinished ones now, so that a reply that starts in
         // this batch does not also get its second part.
@@ -253,7 +259,7 @@ impl IoThread {
     fn resume_due(&mut self, guard: &mut BatchGuard<'_>) {
         let server = guard.server;
         let now_ms = clock::steady_ms();
-        let mut check = WaitCheck::new(server, now_ms);
+        let mut check = WaitConditionChecker::new(server, now_ms);
         for token in self.waits.to_poll(&server.data) {
             let waiting = guard.state().get(token).and_then(|conn| conn.waiting());
             if waiting.is_some_and(|waiting| check.is_over(&waiting.wait)) {
@@ -349,7 +355,7 @@ impl IoThread {
         &mut self,
         guard: &mut BatchGuard<'_>,
         token: usize,
-        work: impl FnOnce(&mut Worker, &mut BatchGuard<'_>, &mut Conn) -> Result<(), ConnectionClosed>,
+        work: impl FnOnce(&mut RequestProcessor, &mut BatchGuard<'_>, &mut Conn) -> Result<(), ConnectionClosed>,
     ) {
         let Some(mut conn) = guard.state().take(token) else { return };
         self.worker.meter.work_for(conn.session());

@@ -1,7 +1,7 @@
 //! Per-connection limits on buffer sizes and idle time.
 
 use super::ConnectionClosed;
-use commands::{Batch, note_disconnection};
+use commands::{BatchContext, note_disconnection};
 use config::{BufferLimit, Settings};
 use os::{clock, log};
 use session::{ClientType, ClientView, Conn, SMALL_REPLIES_BYTES, SessionFlags, WaitCondition};
@@ -21,7 +21,7 @@ const SEARCH_LINGER_MS: i64 = 1_000;
 const UNAUTHENTICATED_INPUT_BYTES: usize = 33 * 1024;
 
 /// Whether the output buffer of a client exceeds its limits.
-pub(super) fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
+pub(super) fn is_over_limit(batch: &BatchContext, conn: &mut Conn) -> bool {
     if !conn.session().is(SessionFlags::AUTHENTICATED) && conn.output().len() > UNAUTHENTICATED_OUTPUT_BYTES {
         return true;
     }
@@ -29,21 +29,21 @@ pub(super) fn is_over_limit(batch: &Batch, conn: &mut Conn) -> bool {
 }
 
 /// Whether `bytes` of output exceed the hard limit, in which case none of it is sent.
-pub(super) fn is_over_hard_limit(batch: &Batch, conn: &Conn, bytes: usize) -> bool {
+pub(super) fn is_over_hard_limit(batch: &BatchContext, conn: &Conn, bytes: usize) -> bool {
     let limit_bytes = limit_of(&batch.settings, conn).hard_bytes;
     limit_bytes > 0 && bytes as u64 > limit_bytes
 }
 
 /// Logs and counts the disconnection of a client that exceeded its output buffer limit.
 #[cold]
-pub(super) fn close_for_output(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> ConnectionClosed {
+pub(super) fn close_for_output(batch: &BatchContext, stats: &ThreadStats, conn: &Conn) -> ConnectionClosed {
     note_disconnection(stats, &ClientView::of(conn), batch.real_ms);
     ConnectionClosed
 }
 
 /// Logs and counts the disconnection of a client that exceeded the query buffer limit.
 #[cold]
-pub(super) fn close_for_query(batch: &Batch, stats: &ThreadStats, conn: &Conn) -> ConnectionClosed {
+pub(super) fn close_for_query(batch: &BatchContext, stats: &ThreadStats, conn: &Conn) -> ConnectionClosed {
     const SHOWN_BYTES: usize = 64;
     stats.query_limit_disconnections.add(1);
     let first = &conn.input()[..conn.input().len().min(SHOWN_BYTES)];
@@ -68,7 +68,7 @@ fn limit_of<'s>(settings: &'s Settings, conn: &Conn) -> &'s BufferLimit {
 
 /// Whether a client must be disconnected for staying idle, unauthenticated or half-closed for too long. `is_full` means
 /// that `maxclients` has been reached.
-pub(super) fn has_timed_out(batch: &Batch, conn: &Conn, is_full: bool) -> bool {
+pub(super) fn has_timed_out(batch: &BatchContext, conn: &Conn, is_full: bool) -> bool {
     let idle_ms = batch.settings.timeout_seconds as i64 * 1000;
     is_idle(conn, batch.real_ms, idle_ms)
         || has_login_timed_out(conn, batch.real_ms, is_full)

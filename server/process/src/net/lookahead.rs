@@ -2,7 +2,7 @@
 
 use keyspace::Db;
 use keyspace::hash::hash;
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{Argv, Slot};
 
 /// The maximum number of commands parsed ahead. A core can handle about this many cache misses in parallel.
@@ -15,7 +15,7 @@ const KEPT_RANGES: usize = 64;
 
 /// Complete commands at the beginning of the input that have not run yet.
 #[derive(Default)]
-pub(super) struct Lookahead {
+pub(super) struct LookaheadQueue {
     commands: Vec<ParsedCommand>,
     /// The slots and hashes of the keys to prefetch.
     keys: Vec<(Slot, u64)>,
@@ -27,7 +27,7 @@ pub(super) struct Lookahead {
 #[derive(Default)]
 pub(super) struct ParsedCommand {
     pub consumed: usize,
-    /// The command's offset in the buffer passed to [`Lookahead::fill`].
+    /// The command's offset in the buffer passed to [`LookaheadQueue::fill`].
     start: usize,
     progress: RequestParser,
     /// The slot of the first argument, if it is known.
@@ -41,7 +41,7 @@ impl ParsedCommand {
         Argv::new(data, &self.progress.ranges)
     }
 
-    /// Returns an argument. `input` must be the buffer passed to [`Lookahead::fill`].
+    /// Returns an argument. `input` must be the buffer passed to [`LookaheadQueue::fill`].
     #[inline]
     fn argument<'a>(&self, input: &'a [u8], index: usize) -> Option<&'a [u8]> {
         let &(start, end) = self.progress.ranges.get(index)?;
@@ -49,8 +49,8 @@ impl ParsedCommand {
     }
 }
 
-impl Lookahead {
-    /// Returns the next command. A caller that cannot run the command must call [`Lookahead::clear`].
+impl LookaheadQueue {
+    /// Returns the next command. A caller that cannot run the command must call [`LookaheadQueue::clear`].
     #[inline]
     pub(super) fn pop(&mut self) -> Option<&ParsedCommand> {
         let command = self.commands[..self.len].get(self.next)?;
@@ -67,7 +67,7 @@ impl Lookahead {
 
     /// Parses up to `DEPTH` commands from the start of `data`, and prefetches their keys. Stops at anything that is not
     /// a complete RESP command. `key_index` is the index of the argument most likely to be a key.
-    pub(super) fn fill(&mut self, data: &[u8], limits: &Limits, db: Option<&Db>, key_index: usize) {
+    pub(super) fn fill(&mut self, data: &[u8], limits: &RequestLimits, db: Option<&Db>, key_index: usize) {
         self.clear();
         let mut at = 0;
         while self.len < DEPTH && at < data.len() {
@@ -79,7 +79,7 @@ impl Lookahead {
             if command.progress.ranges.capacity() > KEPT_RANGES {
                 command.progress.ranges = Vec::new();
             }
-            let Ok(ParseStep::Command { consumed }) = command.progress.advance(&data[at..], limits) else {
+            let Ok(ParseOutcome::Command { consumed }) = command.progress.advance(&data[at..], limits) else {
                 break;
             };
             command.start = at;
@@ -126,12 +126,12 @@ impl Lookahead {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { bulk_max: 1000, unauthenticated: false };
+    const LIMITS: RequestLimits = RequestLimits { bulk_max: 1000, unauthenticated: false };
 
     /// Returns the arguments of the commands that were parsed ahead, and their total length.
     fn read_ahead(data: &[u8]) -> (Vec<Vec<Vec<u8>>>, usize) {
         let keyspace = keyspace::Keyspace::new(1);
-        let mut ahead = Lookahead::default();
+        let mut ahead = LookaheadQueue::default();
         ahead.fill(data, &LIMITS, keyspace.db(0), 1);
         let (mut commands, mut at) = (Vec::new(), 0);
         while let Some(command) = ahead.pop() {

@@ -8,14 +8,16 @@ use super::io_thread::PostedReply;
 use super::reassign::ReassignmentPlan;
 use super::{ConnectionClosed, IoThread, limits, uncommitted};
 use node::ServiceLevel;
-use os::Shrink;
-use session::{CommitTicket, Conn, Mail, OutputBuffer, Receipts, Session, SessionFlags};
+use os::ShrinkIfSparse;
+use session::{
+    CommitTicket, Conn, InvalidationReceipts, IoThreadMessage, OutputBuffer, Session, SessionFlags,
+};
 use std::sync::atomic::Ordering::Relaxed;
 use store::shard_channel_gone;
 
 impl IoThread {
     /// Drains the mailbox and handles its messages, using `mail` as a scratch buffer.
-    pub(super) fn read_mail(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<Mail>) {
+    pub(super) fn read_mail(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<IoThreadMessage>) {
         self.mailbox.take(mail);
         let settings = &guard.batch.settings;
         let mut plain_left = settings.max_new_connections_per_cycle;
@@ -24,7 +26,7 @@ impl IoThread {
         // Dropping a receipt confirms delivery, so keep the receipts until their messages have been flushed.
         let mut receipts = Vec::new();
         for message in mail.drain(..) {
-            if let Mail::Connection(conn) = &message {
+            if let IoThreadMessage::Connection(conn) = &message {
                 let left = if conn.session().is(SessionFlags::TLS) { &mut tls_left } else { &mut plain_left };
                 if *left == 0 {
                     later.push(message);
@@ -46,7 +48,11 @@ impl IoThread {
     /// Reads the mailbox before the batch ends if replies are waiting for invalidation messages. This lets
     /// invalidations for this thread's own clients go out in the same batch.
     #[inline]
-    pub(super) fn send_own_invalidations(&mut self, guard: &mut BatchGuard<'_>, mail: &mut Vec<Mail>) {
+    pub(super) fn send_own_invalidations(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        mail: &mut Vec<IoThreadMessage>,
+    ) {
         /// The length of the longest chain of messages that trigger one another: `Broadcast`, `Invalidate`,
         /// `Redirected`, `Confirmed`.
         const STEPS: usize = 4;
@@ -57,25 +63,30 @@ impl IoThread {
         }
     }
 
-    fn handle(&mut self, guard: &mut BatchGuard<'_>, message: Mail, receipts: &mut Vec<Receipts>) {
+    fn handle(
+        &mut self,
+        guard: &mut BatchGuard<'_>,
+        message: IoThreadMessage,
+        receipts: &mut Vec<InvalidationReceipts>,
+    ) {
         match message {
-            Mail::Connection(conn) => self.open(guard, conn),
-            Mail::Reassign(order) => self.plan = ReassignmentPlan::new(guard, order),
-            Mail::Wake | Mail::Barrier(_) => {}
-            Mail::Arrived { client } => self.adopt(guard, client),
-            Mail::Deliver { delivery, served } => {
+            IoThreadMessage::Connection(conn) => self.open(guard, conn),
+            IoThreadMessage::Reassign(order) => self.plan = ReassignmentPlan::new(guard, order),
+            IoThreadMessage::Wake | IoThreadMessage::Barrier(_) => {}
+            IoThreadMessage::Arrived { client } => self.adopt(guard, client),
+            IoThreadMessage::Deliver { delivery, served } => {
                 for &client in delivery.clients.iter().filter(|client| !served.contains(client)) {
                     self.push_to_output(guard, client, delivery.ticket, |session, output| {
                         delivery.share(session, output)
                     });
                 }
             }
-            Mail::ShardChannelGone { name, clients } => {
+            IoThreadMessage::ShardChannelGone { name, clients } => {
                 for &client in clients.iter() {
                     self.push(guard, client, |session, out| shard_channel_gone(session, &name, out));
                 }
             }
-            Mail::Invalidate { client, invalidation } => {
+            IoThreadMessage::Invalidate { client, invalidation } => {
                 let server = guard.server;
                 let ticket = server.data.commits().ticket_for_all(server.data.log());
                 self.push_to_output(guard, client, ticket, |session, output| {
@@ -84,51 +95,55 @@ impl IoThread {
                 });
                 self.keep_receipts(ticket, invalidation.receipts, receipts);
             }
-            Mail::Redirected { client, origin: (origin, thread), keys, receipts: of_message } => {
+            IoThreadMessage::Redirected { client, origin: (origin, thread), keys, receipts: of_message } => {
                 let ticket = guard.server.data.commits().ticket_for_all(guard.server.data.log());
                 self.keep_receipts(ticket, of_message, receipts);
                 if guard.state().token_of(client).is_none() {
                     guard
                         .server
                         .mailboxes
-                        .post(thread, Mail::RedirectBroke { client: origin, target: client });
+                        .post(thread, IoThreadMessage::RedirectBroke { client: origin, target: client });
                 }
                 self.push_to_output(guard, client, ticket, |session, output| {
                     store::give_redirected(session, &keys, output.for_appending())
                 });
             }
-            Mail::Broadcast => guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index),
-            Mail::AwaitReceipt { client, receipt } => {
+            IoThreadMessage::Broadcast => {
+                guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index)
+            }
+            IoThreadMessage::AwaitReceipt { client, receipt } => {
                 if let Some(conn) = guard.state().get_mut(client) {
                     conn.session_mut().await_receipt(receipt);
                 }
             }
-            Mail::Confirmed { client } => {
+            IoThreadMessage::Confirmed { client } => {
                 if let Some(token) = guard.state().token_of(client) {
                     self.release(guard, token);
                 }
             }
-            Mail::RedirectBroke { client, target } => {
+            IoThreadMessage::RedirectBroke { client, target } => {
                 self.push(guard, client, |session, out| store::redirect_broke(session, target, out));
             }
-            Mail::Monitored { client, bytes } => self.push(guard, client, |session, out| {
+            IoThreadMessage::Monitored { client, bytes } => self.push(guard, client, |session, out| {
                 if session.is(SessionFlags::MONITOR) {
                     out.extend_from_slice(&bytes);
                 }
             }),
-            Mail::Push { client, bytes } => self.push(guard, client, |_, out| out.extend_from_slice(&bytes)),
-            Mail::Unblock { client, reply, write_offset, ticket } => {
+            IoThreadMessage::Push { client, bytes } => {
+                self.push(guard, client, |_, out| out.extend_from_slice(&bytes))
+            }
+            IoThreadMessage::Unblock { client, reply, write_offset, ticket } => {
                 if let Some(token) = guard.state().token_of(client) {
                     self.resume(guard, token, Some(PostedReply { bytes: &reply, write_offset, ticket }));
                 }
             }
-            Mail::KeyReady { db, key } => self.worker.executor.serve_key(&guard.batch, db, key),
-            Mail::Kill { client } => {
+            IoThreadMessage::KeyReady { db, key } => self.worker.executor.serve_key(&guard.batch, db, key),
+            IoThreadMessage::Kill { client } => {
                 if let Some(token) = guard.state().token_of(client) {
                     self.work_on(guard, token, |_, _, _| Err(ConnectionClosed));
                 }
             }
-            Mail::LogMoved => {
+            IoThreadMessage::LogMoved => {
                 guard.feed_replicas(&self.worker.executor.stats);
                 self.flush_held(guard);
                 let server = guard.server;
@@ -141,16 +156,21 @@ impl IoThread {
                     self.push(guard, server.replication.link(), |_, out| out.extend_from_slice(&bytes));
                 }
             }
-            Mail::ServedBesideScript => self.revisit_all(guard),
-            Mail::Sweep => self.sweep(guard),
-            Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
+            IoThreadMessage::ServedBesideScript => self.revisit_all(guard),
+            IoThreadMessage::Sweep => self.sweep(guard),
+            IoThreadMessage::ReleaseMemory(_purge) => os::memory::release_free_pages(),
         }
     }
 
     /// Keeps an invalidation's receipts until the message is flushed. If the message must wait for replicas to
     /// acknowledge a write (`ticket`), the outbox keeps them. Otherwise they go into `now`, which the caller drops
     /// after draining the mailbox.
-    fn keep_receipts(&mut self, ticket: CommitTicket, receipts: Receipts, now: &mut Vec<Receipts>) {
+    fn keep_receipts(
+        &mut self,
+        ticket: CommitTicket,
+        receipts: InvalidationReceipts,
+        now: &mut Vec<InvalidationReceipts>,
+    ) {
         if ticket.is_none() {
             now.push(receipts)
         } else {

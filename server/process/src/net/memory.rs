@@ -1,7 +1,7 @@
 //! Client eviction: enforces `maxmemory-clients` and per-user memory limits.
 
 use super::guard::BatchGuard;
-use acl::{Resource, Usage};
+use acl::{LimitedResource, UserUsage};
 use node::Server;
 use os::log;
 use session::{ClientView, Conn, ExclusiveAccess, Session, SessionFlags};
@@ -17,7 +17,7 @@ const RETRY_MS: i64 = 100;
 
 /// An IO thread's state for enforcing `maxmemory-clients` and per-user memory limits.
 #[derive(Default)]
-pub(super) struct ClientEviction {
+pub(super) struct ClientEvictor {
     /// The last seen value of `maxmemory-clients`. A changed limit is enforced immediately.
     bytes: u64,
     /// The earliest time to retry enforcing `maxmemory-clients`.
@@ -25,15 +25,15 @@ pub(super) struct ClientEviction {
     /// The earliest time to retry enforcing per-user limits.
     retry_users_ms: i64,
     /// Users that exceed their limit.
-    over_memory: Vec<Arc<Usage>>,
+    over_memory: Vec<Arc<UserUsage>>,
 }
 
-impl ClientEviction {
+impl ClientEvictor {
     /// Updates the memory accounting for a connection, if a memory limit applies to it.
     #[inline]
     pub(super) fn count(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) {
         let is_user_limited = guard.limits_user_of(conn)
-            && conn.session().membership().is_some_and(|own| own.usage.limit(Resource::Memory) > 0);
+            && conn.session().membership().is_some_and(|own| own.usage.limit(LimitedResource::Memory) > 0);
         if is_user_limited || guard.batch.settings.client_memory_limit_bytes > 0 {
             guard.server.client_memory.count(conn.session().thread(), conn);
         }
@@ -45,7 +45,7 @@ impl ClientEviction {
     /// Records the client's user if that user is over its memory limit.
     pub(super) fn note_user(&mut self, session: &Session) {
         let Some(membership) = session.membership() else { return };
-        let is_known = |usage: &Arc<Usage>| Arc::ptr_eq(usage, &membership.usage);
+        let is_known = |usage: &Arc<UserUsage>| Arc::ptr_eq(usage, &membership.usage);
         if membership.usage.is_over_memory() && !self.over_memory.iter().any(is_known) {
             self.over_memory.push(membership.usage.clone());
         }

@@ -11,11 +11,11 @@
 //! For users without limits, metering costs one pointer comparison per client served. The thread's counters are read
 //! only when it switches to another user, and once a second.
 
-use acl::{DelayGuard, Usage, UsageDelta};
-use command_table::{Command, Flags, Group, table};
+use acl::{DelayedConnectionGuard, UsageDelta, UserUsage};
+use command_table::{Command, CommandGroup, Flags, table};
 use os::clock;
 use protocol::Argv;
-use protocol::request::{Limits, ParseStep, RequestParser};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use session::{ClientMode, Conn, Session, SessionFlags, WaitCondition};
 use stats::ThreadStats;
 use std::collections::HashMap;
@@ -39,7 +39,7 @@ pub(super) struct UsageMeter {
     counted_until: Instant,
     /// The usage record of the user being served. `None` for the master link, commands between nodes and
     /// unauthenticated clients.
-    usage: Option<Arc<Usage>>,
+    usage: Option<Arc<UserUsage>>,
     /// The thread's counters when it began to work for this user, or at its last report.
     before: UsageDelta,
     /// The result of [`UsageMeter::cpu_nanos`] when `before` was sampled.
@@ -151,7 +151,7 @@ impl UsageMeter {
         conn.session_mut().switch(ClientMode::BetweenNodes, is_exempt);
         self.work_for(conn.session());
         let is_probe = next.is_some_and(|(command, is_short)| {
-            is_short && command.spec.group == Group::Connection && !command.has(Flags::ADMIN)
+            is_short && command.spec.group == CommandGroup::Connection && !command.has(Flags::ADMIN)
         });
         is_probe && self.admit_probe(conn) || !self.delay_if_over_rate(conn)
     }
@@ -191,7 +191,7 @@ impl UsageMeter {
             self.check_time = usage.limits_cpu().then(|| clock::monotonic() + TIME_PER_CHECK);
             return false;
         }
-        conn.delay(DelayGuard::begin(usage));
+        conn.delay(DelayedConnectionGuard::begin(usage));
         true
     }
 }
@@ -213,11 +213,12 @@ fn is_between_nodes(session: &Session, command: &Command) -> bool {
 fn peek(input: &[u8]) -> Option<(&'static Command, bool)> {
     let input = &input[..input.len().min(PROBE_BYTES_MAX)];
     let mut progress = RequestParser::default();
-    match progress.resume(input, &Limits { bulk_max: PROBE_BYTES_MAX as i64, unauthenticated: false }) {
-        Ok(ParseStep::Inline { args, .. }) => Some((table().resolve(args.as_argv())?, true)),
+    match progress.resume(input, &RequestLimits { bulk_max: PROBE_BYTES_MAX as i64, unauthenticated: false })
+    {
+        Ok(ParseOutcome::Inline { args, .. }) => Some((table().resolve(args.as_argv())?, true)),
         _ if progress.ranges.is_empty() => None,
         step => {
-            let is_short = matches!(step, Ok(ParseStep::Command { .. }));
+            let is_short = matches!(step, Ok(ParseOutcome::Command { .. }));
             Some((table().resolve(Argv::new(input, &progress.ranges))?, is_short))
         }
     }

@@ -19,7 +19,7 @@ use super::guard::BatchGuard;
 use super::limits::{close_for_output, is_over_hard_limit, is_over_limit};
 use super::meter::UsageMeter;
 use super::uncommitted::CommitWaiters;
-use commands::{Replies, ServerConditions};
+use commands::{ClientReplyBuffer, ServerConditions};
 use config::AppendFsync;
 use keyspace::types::counted;
 use os::clock;
@@ -34,19 +34,19 @@ use std::io;
 use std::mem;
 use std::sync::Arc;
 use store::CommitTracker;
-use write_log::ReplyGate;
+use write_log::AofReplyGate;
 
 /// Replies are sent in the middle of a pipeline if they exceed this size.
 const FLUSH_BYTES: usize = 256 * 1024;
 /// The maximum number of bytes of a long reply to send before yielding to other clients. Without this limit, a fast
 /// reader would occupy the thread until its whole reply was sent.
 const WRITE_BYTES: usize = 2 << 20;
-/// The largest reply that is deferred in `Phase::Collecting`. Copying more would cost more than batching saves.
+/// The largest reply that is deferred in `OutboxPhase::Collecting`. Copying more would cost more than batching saves.
 const COLLECTED_BYTES: usize = 1024;
 
 /// The thread's current activity, which determines whether output can be deferred.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum OutboxPhase {
     /// The thread is running commands, and will send deferred output at the end of the batch.
     Serving,
     /// Like `Serving`, but several connections have sent commands, so small replies are deferred and sent together. A
@@ -88,14 +88,14 @@ enum SendCondition {
 /// An IO thread's reply buffer, and its connections whose output is waiting to be sent.
 pub(super) struct Outbox {
     /// New replies for the client being served. Empty between clients.
-    pub replies: Replies,
+    pub replies: ClientReplyBuffer,
     /// Counts the extra capacity that a long reply left in `replies` as temporary memory, so that it does not trigger
     /// key eviction.
     pub spare: MemoryCharge,
     /// The number of new reply bytes that `insert_strings` has already moved to the connection's output buffer:
     /// everything up to the end of the last large string.
     string_bytes: usize,
-    pub phase: Phase,
+    pub phase: OutboxPhase,
     /// Tokens of connections that wait for [`SendCondition::EndOfBatch`].
     deferred: Vec<usize>,
     /// Tokens of connections waiting for [`SendCondition::NextBatch`]. Their sockets are still writable, so no event will
@@ -120,10 +120,10 @@ pub(super) struct Outbox {
 impl Outbox {
     pub(super) fn new(stats: Arc<ThreadStats>) -> Outbox {
         Outbox {
-            replies: Replies { bytes: Vec::new(), show_keys: false },
+            replies: ClientReplyBuffer { bytes: Vec::new(), show_keys: false },
             spare: QUEUED.charge(0),
             string_bytes: 0,
-            phase: Phase::Serving,
+            phase: OutboxPhase::Serving,
             deferred: Vec::new(),
             unwritten: BTreeSet::new(),
             held: Vec::new(),
@@ -284,26 +284,28 @@ impl Outbox {
         // Send a write to the replicas before replying to the client that made it.
         if guard.server.replication.holds_replies(conn.session().last_write_offset()) {
             match self.phase {
-                Phase::Serving | Phase::Collecting if !is_closing && new_bytes <= SMALL_REPLIES_BYTES => {
+                OutboxPhase::Serving | OutboxPhase::Collecting
+                    if !is_closing && new_bytes <= SMALL_REPLIES_BYTES =>
+                {
                     return SendAllowance::Nothing(SendCondition::EndOfBatch);
                 }
-                Phase::BesideScript if new_bytes == 0 => {
+                OutboxPhase::BesideScript if new_bytes == 0 => {
                     return SendAllowance::Nothing(SendCondition::EndOfBatch);
                 }
                 // Reply without feeding the replicas first: SCRIPT KILL replies and BUSY errors cannot wait for the
                 // script to end.
-                Phase::BesideScript => {}
+                OutboxPhase::BesideScript => {}
                 _ => guard.feed_replicas(&self.stats),
             }
         }
-        if self.phase != Phase::Closing && guard.holds_for_receipt(conn) {
+        if self.phase != OutboxPhase::Closing && guard.holds_for_receipt(conn) {
             return SendAllowance::Nothing(SendCondition::Confirmed);
         }
         match self.phase {
-            Phase::Collecting if !is_closing && (1..=COLLECTED_BYTES).contains(&new_bytes) => {
+            OutboxPhase::Collecting if !is_closing && (1..=COLLECTED_BYTES).contains(&new_bytes) => {
                 SendAllowance::Nothing(SendCondition::EndOfBatch)
             }
-            Phase::Closing | Phase::BesideScript => SendAllowance::UpTo(usize::MAX),
+            OutboxPhase::Closing | OutboxPhase::BesideScript => SendAllowance::UpTo(usize::MAX),
             _ if conn.session().is(SessionFlags::LIMITED) => limited_allowance(meter, conn, new_bytes),
             _ if !self.unwritten.is_empty() && self.unwritten.contains(&conn.token()) => {
                 SendAllowance::Nothing(SendCondition::NextBatch)
@@ -415,7 +417,7 @@ impl Outbox {
         if conn.held_until() > 0 && awaits_disk(guard, conn) {
             disk.aof().write_batch(&guard.batch.settings, &self.stats);
         }
-        let phase = mem::replace(&mut self.phase, Phase::Closing);
+        let phase = mem::replace(&mut self.phase, OutboxPhase::Closing);
         let allowance = self.allowance(guard, meter, conn);
         self.phase = phase;
         // Ignore errors: the write fails if the peer has closed the connection completely.
@@ -424,7 +426,7 @@ impl Outbox {
 
     /// Passes the batch's log entries to the AOF and the replicas, so that its replies can be sent.
     pub(super) fn end_batch(&mut self, guard: &BatchGuard<'_>, has_log_grown: bool) {
-        self.phase = Phase::Flushing;
+        self.phase = OutboxPhase::Flushing;
         let disk = &guard.server.disk;
         let settings = &guard.batch.settings;
         let has_log_grown =
@@ -468,7 +470,7 @@ impl Outbox {
     }
 
     /// Requests a wakeup for when more held output can be sent. Returns false if it can be sent already.
-    pub(super) fn await_disk(&self, gate: &ReplyGate) -> bool {
+    pub(super) fn await_disk(&self, gate: &AofReplyGate) -> bool {
         gate.wait_for(self.held_until)
     }
 

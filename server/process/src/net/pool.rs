@@ -4,11 +4,11 @@
 //! connections.
 
 use super::IoThread;
-use super::balance::{Balancer, LoadWindow, ThreadReassignment, WINDOW};
+use super::balance::{IoThreadBalancer, LoadWindow, ThreadReassignment, WINDOW};
 use config::{IoThreadsSetting, strerror};
 use node::Server;
 use os::{clock, log};
-use session::{Mail, Reassignment};
+use session::{IoThreadMessage, ReassignmentRequest};
 use stats::ThreadStats;
 use std::io;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct IoPool {
     /// All started threads, both active and parked.
     threads: Vec<IoThreadHandle>,
     window_began: Instant,
-    balancer: Balancer,
+    balancer: IoThreadBalancer,
     /// After a thread has failed to start, the earliest time to try again.
     retry_at: Option<Instant>,
 }
@@ -54,7 +54,7 @@ impl IoPool {
             server: server.clone(),
             threads: Vec::new(),
             window_began: clock::monotonic(),
-            balancer: Balancer::default(),
+            balancer: IoThreadBalancer::default(),
             retry_at: None,
         };
         let count = server.settings().io_threads.min();
@@ -95,8 +95,8 @@ impl IoPool {
             return;
         };
         for (thread, order) in orders {
-            if !matches!(order, Reassignment::Share { to, .. } if self.try_to_start(to + 1) <= to) {
-                self.server.mailboxes.post(thread, Mail::Reassign(order));
+            if !matches!(order, ReassignmentRequest::Share { to, .. } if self.try_to_start(to + 1) <= to) {
+                self.server.mailboxes.post(thread, IoThreadMessage::Reassign(order));
             }
         }
     }
@@ -117,7 +117,7 @@ impl IoPool {
             std::cmp::Ordering::Less => in_use - 1..in_use,
             std::cmp::Ordering::Equal => 0..0,
         };
-        senders.map(|thread| (thread, Reassignment::Distribute { threads })).collect()
+        senders.map(|thread| (thread, ReassignmentRequest::Distribute { threads })).collect()
     }
 
     /// Tries to grow the pool to `wanted` threads. Returns the number available, at most `wanted`.

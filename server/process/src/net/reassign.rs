@@ -7,13 +7,13 @@
 //! ```
 //!
 //! A connection can move in any state: in a transaction, blocked, subscribed, or with a partially read command. It
-//! always belongs to exactly one thread's [`IoState`], so commands such as CLIENT KILL never miss it.
+//! always belongs to exactly one thread's [`ConnectionTable`], so commands such as CLIENT KILL never miss it.
 
 use super::IoThread;
 use super::guard::BatchGuard;
 use super::waits::WaitingClients;
 use node::Server;
-use session::{Exclusive, IoState, Mail, Reassignment};
+use session::{ConnectionTable, ExclusiveGuard, IoThreadMessage, ReassignmentRequest};
 use std::cmp::Reverse;
 
 /// The smallest share of a thread's work that is worth moving, unless it reaches `ENOUGH_WORK`.
@@ -25,21 +25,21 @@ const MAX_MOVES: usize = 256;
 
 /// A reassignment in progress.
 pub(super) struct ReassignmentPlan {
-    order: Reassignment,
+    order: ReassignmentRequest,
     /// The clients that have not moved yet, with their new threads.
     moves: Vec<(u64, usize)>,
 }
 
 impl ReassignmentPlan {
     /// Chooses the connections to move for `order`. Returns `None` if a `Share` order finds nothing worth moving.
-    pub(super) fn new(guard: &mut BatchGuard<'_>, order: Reassignment) -> Option<ReassignmentPlan> {
+    pub(super) fn new(guard: &mut BatchGuard<'_>, order: ReassignmentRequest) -> Option<ReassignmentPlan> {
         let index = guard.index;
         let moves = match order {
-            Reassignment::Share { to, percent } => match share(guard.state(), percent) {
+            ReassignmentRequest::Share { to, percent } => match share(guard.state(), percent) {
                 clients if clients.is_empty() => return None,
                 clients => clients.into_iter().map(|client| (client, to)).collect(),
             },
-            Reassignment::Distribute { threads } => distribute(guard.state(), index, threads),
+            ReassignmentRequest::Distribute { threads } => distribute(guard.state(), index, threads),
         };
         Some(ReassignmentPlan { order, moves })
     }
@@ -47,8 +47,8 @@ impl ReassignmentPlan {
     /// Returns the number of active threads that the plan requires.
     fn threads(&self) -> usize {
         match self.order {
-            Reassignment::Share { to, .. } => to + 1,
-            Reassignment::Distribute { threads } => threads,
+            ReassignmentRequest::Share { to, .. } => to + 1,
+            ReassignmentRequest::Distribute { threads } => threads,
         }
     }
 }
@@ -72,14 +72,14 @@ impl IoThread {
             }
             let next = plan.moves.split_off(plan.moves.len().saturating_sub(MAX_MOVES));
             self.move_connections(server, exclusive, &next);
-            if plan.moves.is_empty() && matches!(plan.order, Reassignment::Distribute { .. }) {
+            if plan.moves.is_empty() && matches!(plan.order, ReassignmentRequest::Distribute { .. }) {
                 self.park_if_surplus(server, exclusive, threads);
             }
         });
         if has_run && !plan.moves.is_empty() {
-            self.mailbox.post(Mail::Wake);
+            self.mailbox.post(IoThreadMessage::Wake);
             self.plan = Some(plan);
-        } else if !has_run && matches!(plan.order, Reassignment::Distribute { .. }) {
+        } else if !has_run && matches!(plan.order, ReassignmentRequest::Distribute { .. }) {
             self.plan = Some(plan);
         }
     }
@@ -100,7 +100,12 @@ impl IoThread {
     }
 
     /// Performs the moves, given as `(client ID, destination thread)` pairs. Skips clients that cannot be moved now.
-    fn move_connections(&mut self, server: &Server, exclusive: &mut Exclusive<'_>, moves: &[(u64, usize)]) {
+    fn move_connections(
+        &mut self,
+        server: &Server,
+        exclusive: &mut ExclusiveGuard<'_>,
+        moves: &[(u64, usize)],
+    ) {
         let from = self.index;
         let mut mail = server.mailboxes.begin_moves(exclusive.proof(), from);
         for &(client, to) in moves {
@@ -132,14 +137,21 @@ impl IoThread {
     }
 
     /// Parks this thread if it is the last active one, has no connections, and is not among the first `threads`.
-    fn park_if_surplus<'s>(&mut self, server: &'s Server, exclusive: &mut Exclusive<'s>, threads: usize) {
+    fn park_if_surplus<'s>(
+        &mut self,
+        server: &'s Server,
+        exclusive: &mut ExclusiveGuard<'s>,
+        threads: usize,
+    ) {
         let index = self.index;
         if index < threads || index + 1 != server.gate.threads() || !exclusive.threads[index].is_empty() {
             return;
         }
         server.use_threads(exclusive, index);
         if index > threads {
-            server.mailboxes.post(index - 1, Mail::Reassign(Reassignment::Distribute { threads }));
+            server
+                .mailboxes
+                .post(index - 1, IoThreadMessage::Reassign(ReassignmentRequest::Distribute { threads }));
         }
         self.worker.meter.report_usage();
         // Clear the pending work lists: stale entries for closed connections would keep the thread awake.
@@ -151,17 +163,17 @@ impl IoThread {
 
     /// Handles mail that reaches a parked thread, which happens if the sender did not know that the thread had parked.
     #[cold]
-    pub(super) fn read_mail_while_parked(&mut self, guard: &BatchGuard<'_>, mail: &mut Vec<Mail>) {
+    pub(super) fn read_mail_while_parked(&mut self, guard: &BatchGuard<'_>, mail: &mut Vec<IoThreadMessage>) {
         self.mailbox.take(mail);
         for message in mail.drain(..) {
             match message {
-                Mail::Connection(_) | Mail::KeyReady { .. } | Mail::Redirected { .. } => {
-                    guard.server.mailboxes.post(0, message)
-                }
-                Mail::Broadcast => {
+                IoThreadMessage::Connection(_)
+                | IoThreadMessage::KeyReady { .. }
+                | IoThreadMessage::Redirected { .. } => guard.server.mailboxes.post(0, message),
+                IoThreadMessage::Broadcast => {
                     guard.server.data.tracking().broadcast(&guard.server.mailboxes, self.index)
                 }
-                Mail::ReleaseMemory(_purge) => os::memory::release_free_pages(),
+                IoThreadMessage::ReleaseMemory(_purge) => os::memory::release_free_pages(),
                 // All other messages concern connections, and a parked thread has none.
                 _ => {}
             }
@@ -171,14 +183,14 @@ impl IoThread {
 
 /// Spreads clients over `threads` threads by ID. Returns the clients that must leave thread `index`, with their
 /// destinations.
-fn distribute(state: &IoState, index: usize, threads: usize) -> Vec<(u64, usize)> {
+fn distribute(state: &ConnectionTable, index: usize, threads: usize) -> Vec<(u64, usize)> {
     let with_thread =
         state.iter().map(|conn| (conn.session().id(), (conn.session().id() % threads as u64) as usize));
     with_thread.filter(|&(_, to)| to != index).collect()
 }
 
 /// Selects clients that together account for about `percent` percent of the thread's recent work.
-fn share(state: &IoState, percent: u64) -> Vec<u64> {
+fn share(state: &ConnectionTable, percent: u64) -> Vec<u64> {
     let total = state.iter().map(|conn| conn.recent_work()).sum();
     let movable = state.iter().filter(|conn| conn.is_movable());
     choose(movable.map(|conn| (conn.session().id(), conn.recent_work())).collect(), total, percent)

@@ -4,7 +4,7 @@
 //! be committed before some output may be sent. An invalidation message's *receipts* are dropped to confirm that the
 //! message was sent.
 
-use session::{CommitTicket, Conn, Receipts};
+use session::{CommitTicket, Conn, InvalidationReceipts};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 use store::{CommitStatus, CommitTracker};
@@ -16,7 +16,7 @@ pub(super) struct CommitWaiters {
     /// rechecked.
     version: u64,
     /// The receipts of invalidation messages that are waiting for a commit.
-    receipts: VecDeque<(CommitTicket, Receipts)>,
+    receipts: VecDeque<(CommitTicket, InvalidationReceipts)>,
     /// Output was held in this batch, so the replicas must be asked for acknowledgments.
     needs_acks: bool,
     /// Whether any output or receipt is held, or has been held since the last call to `count`.
@@ -43,7 +43,7 @@ impl CommitWaiters {
     }
 
     /// Keeps a message's receipts until `ticket` is no longer pending.
-    pub(super) fn keep_receipts(&mut self, ticket: CommitTicket, receipts: Receipts) {
+    pub(super) fn keep_receipts(&mut self, ticket: CommitTicket, receipts: InvalidationReceipts) {
         self.receipts.push_back((ticket, receipts));
         self.needs_acks = true;
         self.is_in_use = true;
@@ -80,7 +80,10 @@ impl CommitWaiters {
 
     /// Returns the connections whose wait may be over, and the receipts of their messages. The caller must flush the
     /// connections, drop the receipts afterwards, and call [`CommitWaiters::count`].
-    pub(super) fn take_due(&mut self, commits: &CommitTracker) -> (BTreeSet<usize>, Vec<Receipts>) {
+    pub(super) fn take_due(
+        &mut self,
+        commits: &CommitTracker,
+    ) -> (BTreeSet<usize>, Vec<InvalidationReceipts>) {
         let version = commits.version();
         if mem::replace(&mut self.version, version) == version {
             return Default::default();

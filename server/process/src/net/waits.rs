@@ -8,10 +8,10 @@
 //! ```
 
 use super::delayed::DelayedClients;
-use commands::Batch;
+use commands::BatchContext;
 use node::{Server, ServiceLevel};
-use os::{Shrink, clock};
-use protocol::{Reply, Resp};
+use os::{ShrinkIfSparse, clock};
+use protocol::{ReplyWriter, RespVersion};
 use replication::{Replication, no_aof, reply_on_disks};
 use session::{Conn, PauseScope, WaitCondition, WaitState};
 use stats::{Stats, ThreadStats};
@@ -147,12 +147,12 @@ pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) ->
 /// Appends the reply for a wait that the client's own thread has ended.
 pub(super) fn write_reply(
     replication: &Replication,
-    batch: &Batch,
+    batch: &BatchContext,
     waiting: &WaitState,
-    resp: Resp,
+    resp: RespVersion,
     out: &mut Vec<u8>,
 ) {
-    let mut reply = Reply::new(out, resp);
+    let mut reply = ReplyWriter::new(out, resp);
     match waiting.wait {
         WaitCondition::Replicas { replicas, offset, is_required: true, .. } => {
             if replication.acked_by(offset) >= replicas {
@@ -189,16 +189,16 @@ pub(super) fn write_reply(
 }
 
 /// Checks whether polled waits are over, sharing results between clients.
-pub(super) struct WaitCheck<'s> {
+pub(super) struct WaitConditionChecker<'s> {
     server: &'s Server,
     now_ms: i64,
     /// The last WAIT condition (replica count, offset) that was not met. Conditions at least as strict need no check.
     unmet: Option<(usize, u64)>,
 }
 
-impl<'s> WaitCheck<'s> {
-    pub(super) fn new(server: &'s Server, now_ms: i64) -> WaitCheck<'s> {
-        WaitCheck { server, now_ms, unmet: None }
+impl<'s> WaitConditionChecker<'s> {
+    pub(super) fn new(server: &'s Server, now_ms: i64) -> WaitConditionChecker<'s> {
+        WaitConditionChecker { server, now_ms, unmet: None }
     }
 
     /// Whether a polled wait is over.

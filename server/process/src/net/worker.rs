@@ -3,20 +3,22 @@
 use super::admission::TOO_MANY_CLIENTS;
 use super::busy_server::BusyResponder;
 use super::guard::BatchGuard;
-use super::input::{self, InputReader, Parser};
+use super::input::{self, InputParser, InputReader};
 use super::limits::{close_for_query, is_abandoned, is_query_too_large};
-use super::memory::ClientEviction;
+use super::memory::ClientEvictor;
 use super::meter::UsageMeter;
-use super::outbox::{Outbox, Phase};
+use super::outbox::{Outbox, OutboxPhase};
 use super::pipeline::PipelineLimit;
 use super::{ConnectionClosed, replication};
 use command_table::Flags;
-use commands::{Batch, CommandSizes, Executor, Invocation, Outcome, ServerConditions, SpecialAccess};
+use commands::{
+    BatchContext, CommandSizes, ExecutionOutcome, Executor, Invocation, ServerConditions, ThreadCapabilities,
+};
 use node::Server;
 use os::clock;
-use protocol::request::{Limits, ParseStep, RequestParser};
-use protocol::{Argv, Reply};
-use session::{Conn, ConnRequest, Debugger, REPLIES_BYTES, Session, SessionFlags, WaitCondition};
+use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
+use protocol::{Argv, ReplyWriter};
+use session::{Conn, Debugger, DeferredConnAction, REPLIES_BYTES, Session, SessionFlags, WaitCondition};
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,12 +27,12 @@ use std::sync::atomic::Ordering::Relaxed;
 const MASTER_BULK_MAX: i64 = u32::MAX as i64;
 
 /// The per-thread state for reading, executing and answering requests.
-pub(super) struct Worker {
+pub(super) struct RequestProcessor {
     pub executor: Executor,
     pub input: InputReader,
     pub outbox: Outbox,
     pub meter: UsageMeter,
-    pub memory: ClientEviction,
+    pub memory: ClientEvictor,
     /// The IDs of the clients that must move to the first I/O thread, because their next command can only run there.
     pub leaving: Vec<u64>,
 }
@@ -51,14 +53,14 @@ impl<'a> IncomingCommand<'a> {
     }
 }
 
-impl Worker {
-    pub(super) fn new(server: Arc<Server>) -> Worker {
+impl RequestProcessor {
+    pub(super) fn new(server: Arc<Server>) -> RequestProcessor {
         let executor = Executor::new(server, os::random::seed());
-        Worker {
+        RequestProcessor {
             input: InputReader::default(),
             outbox: Outbox::new(executor.stats.clone()),
             meter: UsageMeter::new(executor.stats.clone()),
-            memory: ClientEviction::default(),
+            memory: ClientEvictor::default(),
             leaving: Vec::new(),
             executor,
         }
@@ -188,7 +190,7 @@ impl Worker {
         &mut self,
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
-        Parser { progress, ahead }: &mut Parser,
+        InputParser { progress, ahead }: &mut InputParser,
         data: &[u8],
     ) -> Result<usize, ConnectionClosed> {
         let mut at = 0;
@@ -212,7 +214,8 @@ impl Worker {
                 self.interrupt(conn);
                 break;
             }
-            let limits = |session: &Session| Limits { bulk_max, unauthenticated: session.is_anonymous() };
+            let limits =
+                |session: &Session| RequestLimits { bulk_max, unauthenticated: session.is_anonymous() };
             let parsed = match ahead.pop() {
                 None if buf[0] == b'*' && progress.is_fresh() && !limits(conn.session()).unauthenticated => {
                     // In EVAL and FCALL, the first key follows the script and `numkeys`.
@@ -283,27 +286,27 @@ impl Worker {
         conn: &mut Conn,
         progress: &mut RequestParser,
         buf: &[u8],
-        limits: &Limits,
+        limits: &RequestLimits,
     ) -> Option<usize> {
         let out = &mut self.outbox.replies.bytes;
         let consumed = match progress.resume(buf, limits) {
-            Ok(ParseStep::NeedMore) => return None,
-            Ok(ParseStep::Command { consumed }) if conn.has_large_arguments() => {
+            Ok(ParseOutcome::NeedMore) => return None,
+            Ok(ParseOutcome::Command { consumed }) if conn.has_large_arguments() => {
                 // Keep the parser state for a retry, because large arguments cannot be parsed twice.
                 if !self.run_large_command(guard, conn, progress, &buf[..consumed]) {
                     return None;
                 }
                 Some(consumed)
             }
-            Ok(ParseStep::Command { consumed }) => {
+            Ok(ParseOutcome::Command { consumed }) => {
                 let command = IncomingCommand::new(Argv::new(buf, &progress.ranges), &buf[..consumed]);
                 self.run_command(guard, conn, &command).then_some(consumed)
             }
-            Ok(ParseStep::Inline { consumed, args }) => {
+            Ok(ParseOutcome::Inline { consumed, args }) => {
                 let command = IncomingCommand::new(args.as_argv(), &buf[..consumed]);
                 self.run_command(guard, conn, &command).then_some(consumed)
             }
-            Ok(ParseStep::Nothing { consumed }) => {
+            Ok(ParseOutcome::Nothing { consumed }) => {
                 guard.server.replication.handle_empty_line(conn, &buf[..consumed], out);
                 Some(consumed)
             }
@@ -317,7 +320,7 @@ impl Worker {
         consumed
     }
 
-    /// Like [`Worker::run_command`], for a command with large arguments, which are not in `raw`.
+    /// Like [`RequestProcessor::run_command`], for a command with large arguments, which are not in `raw`.
     #[cold]
     fn run_large_command(
         &mut self,
@@ -347,11 +350,11 @@ impl Worker {
         command: &IncomingCommand<'_>,
     ) -> bool {
         let outcome = match runs_scripts(conn.session()) {
-            true => Outcome::NeedsBusyServer,
-            false => self.execute(&mut guard.batch, conn, command, SpecialAccess::default()),
+            true => ExecutionOutcome::NeedsBusyServer,
+            false => self.execute(&mut guard.batch, conn, command, ThreadCapabilities::default()),
         };
         // Fast path: most commands complete on the first attempt.
-        matches!(outcome, Outcome::Done) || self.continue_command(guard, conn, command, outcome)
+        matches!(outcome, ExecutionOutcome::Done) || self.continue_command(guard, conn, command, outcome)
     }
 
     /// Retries a command with the access that it needs, or makes its client wait. Returns false if the command must be
@@ -362,41 +365,41 @@ impl Worker {
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
         command: &IncomingCommand<'_>,
-        mut outcome: Outcome,
+        mut outcome: ExecutionOutcome,
     ) -> bool {
-        if matches!(outcome, Outcome::NeedsBusyServer) {
+        if matches!(outcome, ExecutionOutcome::NeedsBusyServer) {
             let mut busy_server = BusyResponder::new(guard.server, guard.index, guard.cell.as_deref_mut());
-            let access = SpecialAccess { exclusive: None, busy_server: Some(&mut busy_server) };
+            let access = ThreadCapabilities { exclusive: None, busy_server: Some(&mut busy_server) };
             outcome = self.execute(&mut guard.batch, conn, command, access);
         }
-        if matches!(outcome, Outcome::NeedsExclusive) {
+        if matches!(outcome, ExecutionOutcome::NeedsExclusive) {
             outcome = self.execute_exclusively(guard, conn, command);
         }
         match outcome {
-            Outcome::Postponed => conn.start_waiting(WaitCondition::Unpaused),
-            Outcome::Stalled => conn.start_waiting(WaitCondition::Stalled),
-            Outcome::SlotHeld => conn
+            ExecutionOutcome::Postponed => conn.start_waiting(WaitCondition::Unpaused),
+            ExecutionOutcome::Stalled => conn.start_waiting(WaitCondition::Stalled),
+            ExecutionOutcome::SlotHeld => conn
                 .start_waiting(WaitCondition::SlotHeld { changes: guard.server.data.holds().slot_changes() }),
-            Outcome::Compression => conn.start_waiting(WaitCondition::Compression),
-            Outcome::Backlog => conn.start_waiting(WaitCondition::Backlog),
-            Outcome::Wait(wait) => conn.start_waiting(wait),
-            Outcome::NeedsFirstThread => {
+            ExecutionOutcome::Compression => conn.start_waiting(WaitCondition::Compression),
+            ExecutionOutcome::Backlog => conn.start_waiting(WaitCondition::Backlog),
+            ExecutionOutcome::Wait(wait) => conn.start_waiting(wait),
+            ExecutionOutcome::NeedsFirstThread => {
                 self.leaving.push(conn.session().id());
                 conn.interrupt();
             }
-            Outcome::Done => {}
-            Outcome::NeedsExclusive | Outcome::NeedsBusyServer => {
+            ExecutionOutcome::Done => {}
+            ExecutionOutcome::NeedsExclusive | ExecutionOutcome::NeedsBusyServer => {
                 debug_assert!(false, "a command gets no reply")
             }
         }
         !matches!(
             outcome,
-            Outcome::Postponed
-                | Outcome::Stalled
-                | Outcome::SlotHeld
-                | Outcome::Backlog
-                | Outcome::Compression
-                | Outcome::NeedsFirstThread
+            ExecutionOutcome::Postponed
+                | ExecutionOutcome::Stalled
+                | ExecutionOutcome::SlotHeld
+                | ExecutionOutcome::Backlog
+                | ExecutionOutcome::Compression
+                | ExecutionOutcome::NeedsFirstThread
         )
     }
 
@@ -410,7 +413,7 @@ impl Worker {
         guard: &mut BatchGuard<'_>,
         conn: &mut Conn,
         command: &IncomingCommand<'_>,
-    ) -> Outcome {
+    ) -> ExecutionOutcome {
         let (server, index) = (guard.server, guard.index);
         let began = clock::monotonic();
         let outcome = guard.with_exclusive_for_client(|exclusive, batch| {
@@ -418,14 +421,15 @@ impl Worker {
             // access.
             server.replication.check_link(conn);
             if conn.is_closing() {
-                return Outcome::Done;
+                return ExecutionOutcome::Done;
             }
             let mut busy_server = BusyResponder::new(server, index, None);
-            let access = SpecialAccess { exclusive: Some(exclusive), busy_server: Some(&mut busy_server) };
+            let access =
+                ThreadCapabilities { exclusive: Some(exclusive), busy_server: Some(&mut busy_server) };
             self.execute(batch, conn, command, access)
         });
         if guard.cell.is_none() {
-            self.outbox.phase = Phase::BesideScript;
+            self.outbox.phase = OutboxPhase::BesideScript;
         }
         self.executor.stats.exclusive_needs.add(1);
         self.executor.stats.exclusive_nanos.add(began.elapsed().as_nanos() as u64);
@@ -433,8 +437,13 @@ impl Worker {
         // `outcome` is `None` if a slow script prevented exclusive access. Postpone the master's commands until the
         // script ends. Run other clients' commands in busy mode, where most fail with BUSY.
         outcome.unwrap_or_else(|| match conn.session().is(SessionFlags::MASTER) {
-            true => Outcome::Postponed,
-            false => self.execute(&mut Batch::begin_busy(server), conn, command, SpecialAccess::default()),
+            true => ExecutionOutcome::Postponed,
+            false => self.execute(
+                &mut BatchContext::begin_busy(server),
+                conn,
+                command,
+                ThreadCapabilities::default(),
+            ),
         })
     }
 
@@ -443,11 +452,11 @@ impl Worker {
     #[inline(always)]
     fn execute(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut BatchContext,
         conn: &mut Conn,
         command: &IncomingCommand<'_>,
-        access: SpecialAccess<'_, '_>,
-    ) -> Outcome {
+        access: ThreadCapabilities<'_, '_>,
+    ) -> ExecutionOutcome {
         const SPECIAL: SessionFlags =
             SessionFlags::MASTER.union(SessionFlags::REPLICA).union(SessionFlags::RESERVED);
         let replies = &mut self.outbox.replies;
@@ -458,7 +467,7 @@ impl Worker {
             if batch.settings.counts_slots() || !conn.session().is(SessionFlags::MASTER) {
                 self.executor.record_any(batch, conn.session(), command.invocation.argv, sizes, &outcome);
             }
-            if matches!(outcome, Outcome::Done | Outcome::Wait(_)) {
+            if matches!(outcome, ExecutionOutcome::Done | ExecutionOutcome::Wait(_)) {
                 self.finish(batch, conn, command, start);
             }
         } else if sizes.total() >= batch.settings.recorded_from_bytes {
@@ -470,13 +479,13 @@ impl Worker {
     /// Performs the part of a command that needs the connection. `start` is the offset of the command's reply in the
     /// reply buffer.
     #[cold]
-    fn finish(&mut self, batch: &Batch, conn: &mut Conn, command: &IncomingCommand<'_>, start: usize) {
+    fn finish(&mut self, batch: &BatchContext, conn: &mut Conn, command: &IncomingCommand<'_>, start: usize) {
         let server = &self.executor.server;
         let out = &mut self.outbox.replies.bytes;
         if conn.session().is(SessionFlags::RESERVED) && !conn.session_mut().claim_reserved() {
             server.stats.rejected_connections.fetch_add(1, Relaxed);
             out.truncate(start);
-            Reply::new(out, conn.session().resp()).error(&TOO_MANY_CLIENTS);
+            ReplyWriter::new(out, conn.session().resp()).error(&TOO_MANY_CLIENTS);
         }
         if !conn.session().failures().is_empty() || out.len() > start && conn.feed().is_some() {
             replication::check_unwanted_reply(server, conn, command.invocation.argv, out, start);
@@ -484,23 +493,24 @@ impl Worker {
         match conn.session_mut().take_request() {
             None => {}
             // Login delays and per-user accounting are suspended during a slow script.
-            Some(ConnRequest::LoginFailed { .. } | ConnRequest::UserChanged)
+            Some(DeferredConnAction::LoginFailed { .. } | DeferredConnAction::UserChanged)
                 if batch.is(ServerConditions::BUSY) => {}
-            Some(ConnRequest::AwaitIndexes(_)) if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
-            Some(ConnRequest::LoginFailed { delay_ms }) => {
+            Some(DeferredConnAction::AwaitIndexes(_))
+                if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) => {}
+            Some(DeferredConnAction::LoginFailed { delay_ms }) => {
                 conn.delay_reply(out.split_off(start), clock::steady_ms() + delay_ms as i64)
             }
-            Some(ConnRequest::AwaitIndexes(resume)) => {
+            Some(DeferredConnAction::AwaitIndexes(resume)) => {
                 // Do not delay the reply if the client receives push messages, which could overtake it.
                 let is_held = !conn.session().is_any(SessionFlags::TRACKING | SessionFlags::SUBSCRIBED);
                 resume(out.split_off(if is_held { start } else { out.len() }));
                 conn.start_waiting(WaitCondition::Indexing);
                 conn.interrupt();
             }
-            Some(ConnRequest::UserChanged) => self.meter.work_for(conn.session()),
-            Some(ConnRequest::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),
-            Some(ConnRequest::Debug) => debug_scripts(conn),
-            Some(ConnRequest::ShareSocket(take)) => match conn.socket().duplicate() {
+            Some(DeferredConnAction::UserChanged) => self.meter.work_for(conn.session()),
+            Some(DeferredConnAction::SendStrings(strings)) => self.outbox.insert_strings(conn, strings),
+            Some(DeferredConnAction::Debug) => debug_scripts(conn),
+            Some(DeferredConnAction::ShareSocket(take)) => match conn.socket().duplicate() {
                 Ok(socket) => take(socket),
                 Err(_) => conn.close_asap(),
             },

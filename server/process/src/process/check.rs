@@ -185,7 +185,7 @@ fn load_data(
     server: &Arc<Server>,
     view: OverlayStorage,
     is_marked: bool,
-    give_up: fn(headroom::Headroom) -> !,
+    give_up: fn(headroom::MemoryHeadroom) -> !,
 ) -> Result<LoadSummary, CheckFailure> {
     let settings = server.settings();
     let aof = settings.appendonly.then(|| (view.clone(), aof_names(&settings)));
@@ -204,7 +204,7 @@ fn load_data(
     Ok(LoadSummary { files, freed_keys, freed_bytes })
 }
 
-fn give_up(shortage: headroom::Headroom) -> ! {
+fn give_up(shortage: headroom::MemoryHeadroom) -> ! {
     complain!(
         "The check is incomplete. It has stopped after using {}, because {shortage}. No file was changed.\n\
              After a BGREWRITEAOF, it needs less. Or run it on a copy of the files, on another machine.",

@@ -25,7 +25,7 @@ pub struct StartupOptions {
     pub purpose: ConfigPurpose,
     pub loaded: ParsedConfig,
     /// The `sentinel` lines. `None` unless the process runs as a Sentinel.
-    pub sentinel: Option<sentinel::Conf>,
+    pub sentinel: Option<sentinel::SentinelConf>,
     pub file: Option<PathBuf>,
     /// Whether any command-line arguments were passed.
     pub configured: bool,

@@ -2,7 +2,7 @@
 
 use super::redact;
 use command_table::ProcessMode;
-use config::reader::{DirectiveError, DirectiveVisitor, Location, Origin};
+use config::reader::{DirectiveError, DirectiveOrigin, DirectiveVisitor, ErrorLocation};
 use config::text_file::{SyntaxMistake, begins_comment};
 use config::{PARAMS, ParamValues, Settings, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
@@ -35,31 +35,31 @@ pub struct ParsedConfig {
     /// The words of the `user` and `role` lines.
     pub users: Vec<Vec<String>>,
     /// The source location of each entry in `users`.
-    user_places: Vec<(Location, Origin)>,
+    user_places: Vec<(ErrorLocation, DirectiveOrigin)>,
     /// Warnings to log later, because the log is not open yet while the configuration is being read.
     pub warnings: Vec<String>,
     /// The directives that have no effect, whatever their value.
     ignored: BTreeSet<String>,
     /// The `sentinel` lines, and the position of each.
-    sentinel_lines: Vec<(String, Location)>,
+    sentinel_lines: Vec<(String, ErrorLocation)>,
     /// The parameters that have been set, as indices into the parameter table. This matters for `save`: the first line
     /// replaces the default save points, and later ones add to them.
     seen: HashSet<usize>,
     /// The location of the first module directive, which is an error unless there is a `loadmodule` line.
-    module_directive: Option<Location>,
+    module_directive: Option<ErrorLocation>,
     loads_module: bool,
 }
 
 /// An invalid configuration, and where the error is.
 pub struct ConfigError {
-    place: Location,
+    place: ErrorLocation,
     reason: String,
 }
 
 impl ConfigError {
     /// If the error is an unknown directive, returns its name and whether it came from the command line.
     pub fn unknown_directive(&self) -> Option<(String, bool)> {
-        let Location::Line { source, line, .. } = &self.place else { return None };
+        let ErrorLocation::Line { source, line, .. } = &self.place else { return None };
         let word = text_of(line).split_ascii_whitespace().next()?.to_owned();
         (self.reason == BAD && row_of(&word).is_none()).then(|| (word, source == COMMAND_LINE))
     }
@@ -67,7 +67,7 @@ impl ConfigError {
     /// If the error is about a command-line option that has no value, returns the option's name. Such an option is
     /// either the last argument or directly followed by another option.
     fn option_without_value(&self) -> Option<String> {
-        let Location::Line { source, line, .. } = &self.place else { return None };
+        let ErrorLocation::Line { source, line, .. } = &self.place else { return None };
         let line = text_of(line);
         let name = line.split(" \"--").next()?;
         (source == COMMAND_LINE && row_of(name).is_some()).then(|| name.to_owned())
@@ -82,12 +82,12 @@ impl From<DirectiveError> for ConfigError {
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Location::Source(source) = &self.place {
+        if let ErrorLocation::Source(source) = &self.place {
             return write!(f, "Fatal error, can't open config file '{source}': {}", self.reason);
         }
         let name = identity::choose("Redis", "Version");
         writeln!(f, "\n*** FATAL CONFIG FILE ERROR ({name} {}) ***", identity::version_of(identity::own()))?;
-        if let Location::Line { source, number, line } = &self.place {
+        if let ErrorLocation::Line { source, number, line } = &self.place {
             writeln!(f, "Reading the configuration file {source}, at line {number}")?;
             // Redact when displaying the error, not while parsing. Redaction builds the command table, which must not
             // happen before all `rename-command` lines are read.
@@ -101,7 +101,7 @@ impl fmt::Display for ConfigError {
             )?;
         }
         match &self.place {
-            Location::Line { line, .. } => {
+            ErrorLocation::Line { line, .. } => {
                 SyntaxMistake::of(line).map_or(Ok(()), |pitfall| write!(f, "\n{pitfall}"))
             }
             _ => Ok(()),
@@ -146,13 +146,13 @@ impl ParsedConfig {
     }
 
     /// Parses the `sentinel` lines. Returns `None` if the process is not a Sentinel.
-    pub fn sentinel_conf(&self) -> Result<Option<sentinel::Conf>, ConfigError> {
+    pub fn sentinel_conf(&self) -> Result<Option<sentinel::SentinelConf>, ConfigError> {
         if self.mode != ProcessMode::Sentinel {
             return Ok(None);
         }
         let lines: Vec<&str> = self.sentinel_lines.iter().map(|(line, _)| line.as_str()).collect();
         let is_executable = |path: &str| is_executable(&self.in_dir(path));
-        sentinel::Conf::parse(&lines.join("\n"), is_executable).map(Some).map_err(|error| {
+        sentinel::SentinelConf::parse(&lines.join("\n"), is_executable).map(Some).map_err(|error| {
             let place = self.sentinel_lines[error.line - 1].1.clone();
             ConfigError { place, reason: error.problem.to_string() }
         })
@@ -160,15 +160,20 @@ impl ParsedConfig {
 
     /// Reads a configuration file, expanding each `include` directive in place.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
-        Ok(self.read_path(path, Origin::File)?)
+        Ok(self.read_path(path, DirectiveOrigin::File)?)
     }
 
     /// Parses configuration text. `source` identifies it in error messages.
     pub fn read_text(&mut self, text: &str, source: &str) -> Result<(), ConfigError> {
-        Ok(self.read_lines(&bytes_of(text), source, Origin::Arguments)?)
+        Ok(self.read_lines(&bytes_of(text), source, DirectiveOrigin::Arguments)?)
     }
 
-    fn apply_at(&mut self, words: &[String], place: Location, origin: Origin) -> Result<(), String> {
+    fn apply_at(
+        &mut self,
+        words: &[String],
+        place: ErrorLocation,
+        origin: DirectiveOrigin,
+    ) -> Result<(), String> {
         match (words[0].to_ascii_lowercase().as_str(), &words[1..]) {
             (keyword @ ("user" | "role"), rest @ [_, ..]) => {
                 self.add_acl_line(&[&[keyword.to_owned()], rest].concat(), &place, origin)?
@@ -180,14 +185,17 @@ impl ParsedConfig {
             (name, _) => {
                 self.apply(words)?;
                 self.loads_module |= name == "loadmodule";
-                if (name, origin) == ("server-identity", Origin::Arguments) {
+                if (name, origin) == ("server-identity", DirectiveOrigin::Arguments) {
                     self.values.start_as(self.values.identity());
                 }
-                if let (Location::Line { line, .. }, "sentinel") = (&place, name) {
+                if let (ErrorLocation::Line { line, .. }, "sentinel") = (&place, name) {
                     self.sentinel_lines.push((text_of(line), place.clone()));
                 }
-                self.values.arguments.rows.extend(row_of(name).filter(|_| origin == Origin::Arguments));
-                if let (Some(row), Origin::Included(_)) = (row_of(name), origin) {
+                self.values
+                    .arguments
+                    .rows
+                    .extend(row_of(name).filter(|_| origin == DirectiveOrigin::Arguments));
+                if let (Some(row), DirectiveOrigin::Included(_)) = (row_of(name), origin) {
                     let value = self.values.get(row).clone();
                     self.values.included.rows.insert(row, value);
                 }
@@ -198,8 +206,13 @@ impl ParsedConfig {
 
     /// Adds a `user` or `role` line. Duplicates are errors, except that a line written by CONFIG REWRITE overrides one
     /// from an included file, and is itself overridden by a command-line argument.
-    fn add_acl_line(&mut self, line: &[String], place: &Location, origin: Origin) -> Result<(), String> {
-        if origin == Origin::Arguments {
+    fn add_acl_line(
+        &mut self,
+        line: &[String],
+        place: &ErrorLocation,
+        origin: DirectiveOrigin,
+    ) -> Result<(), String> {
+        if origin == DirectiveOrigin::Arguments {
             self.values.arguments.acl_names.push(line[1].clone());
         }
         let (keyword, name) = (&line[0], &line[1]);
@@ -210,7 +223,7 @@ impl ParsedConfig {
                  defined once in config files"
             )
         };
-        if let Origin::Included(_) = origin {
+        if let DirectiveOrigin::Included(_) = origin {
             if included.iter().any(|known| known[..2] == line[..2]) {
                 return Err(duplicate());
             }
@@ -222,7 +235,9 @@ impl ParsedConfig {
             return Ok(());
         };
         let origins = (self.user_places[at].1, origin);
-        if let (Origin::Included(_), Origin::Generated) | (Origin::Generated, Origin::Included(_)) = origins {
+        if let (DirectiveOrigin::Included(_), DirectiveOrigin::Generated)
+        | (DirectiveOrigin::Generated, DirectiveOrigin::Included(_)) = origins
+        {
             self.warnings.push(format!(
                 "WARNING: The line that CONFIG REWRITE wrote for the {keyword} '{name}' replaces the one in an included file."
             ));
@@ -321,10 +336,14 @@ impl ParsedConfig {
 
     /// Reads `--name value… --name value…` from the command line.
     pub fn read_args(&mut self, args: &[String]) -> Result<(), ConfigError> {
-        for (i, Directive { words, .. }) in directives(args).into_iter().enumerate() {
+        for (i, CliDirective { words, .. }) in directives(args).into_iter().enumerate() {
             let source = COMMAND_LINE.into();
             let line = bytes_of(&quote_line(&words)).into_owned();
-            self.read_directive(&words, &Location::Line { source, number: i + 1, line }, Origin::Arguments)?;
+            self.read_directive(
+                &words,
+                &ErrorLocation::Line { source, number: i + 1, line },
+                DirectiveOrigin::Arguments,
+            )?;
         }
         Ok(())
     }
@@ -336,7 +355,7 @@ impl ParsedConfig {
 
     /// Applies `rename-command`, and validates constraints that span several directives. Must be called only once.
     pub fn settle(&self, purpose: ConfigPurpose) -> Result<(), ConfigError> {
-        let fault = |reason| Err(ConfigError { place: Location::Whole, reason });
+        let fault = |reason| Err(ConfigError { place: ErrorLocation::Whole, reason });
         if let Some(place) = self.module_directive.clone().filter(|_| !self.loads_module) {
             return Err(ConfigError { place, reason: BAD.into() });
         }
@@ -368,7 +387,12 @@ impl DirectiveVisitor for ParsedConfig {
         self.values.text("dir")
     }
 
-    fn accept(&mut self, words: &[String], place: &Location, origin: Origin) -> Result<(), String> {
+    fn accept(
+        &mut self,
+        words: &[String],
+        place: &ErrorLocation,
+        origin: DirectiveOrigin,
+    ) -> Result<(), String> {
         self.apply_at(words, place.clone(), origin)?;
         self.warnings.extend(place.warning().map(|text| format!("WARNING: {text}.")));
         Ok(())
@@ -413,7 +437,7 @@ fn open_audit_log(settings: &Settings, purpose: ConfigPurpose) -> std::io::Resul
 }
 
 /// A directive on the command line, and the range of arguments that it spans.
-struct Directive {
+struct CliDirective {
     words: Vec<String>,
     args: Range<usize>,
 }
@@ -424,7 +448,7 @@ pub fn secret_args(args: &[String]) -> Vec<String> {
     let first = args.iter().position(|arg| arg.starts_with("--")).unwrap_or(args.len());
     let args = &args[first..];
     let mut secrets = Vec::new();
-    for Directive { words, args: own } in directives(args) {
+    for CliDirective { words, args: own } in directives(args) {
         if redact::is_secret(&words[0]) || words[0].eq_ignore_ascii_case("user") {
             // The directive's name is not secret, unless it is in the same argument as the password.
             let first = &args[own.start];
@@ -437,8 +461,8 @@ pub fn secret_args(args: &[String]) -> Vec<String> {
 
 /// Splits the command line into directives. An argument that starts with `--` begins a new directive, and may also
 /// include its values, as in `"--port 6380"`.
-fn directives(args: &[String]) -> Vec<Directive> {
-    let mut out: Vec<Directive> = Vec::new();
+fn directives(args: &[String]) -> Vec<CliDirective> {
+    let mut out: Vec<CliDirective> = Vec::new();
     for (i, arg) in args.iter().enumerate() {
         let mut words: Vec<String> = match split_quoted(&bytes_of(arg)) {
             Some(words) if arg.starts_with("--") => words.as_argv().iter().map(text_of).collect(),
@@ -447,7 +471,7 @@ fn directives(args: &[String]) -> Vec<Directive> {
         // Every directive except `sentinel` needs a value, so treat the argument after a bare name as its value, even
         // if it starts with `--`.
         let expects_value =
-            out.last().is_some_and(|Directive { words, .. }| words.len() == 1 && words[0] != "sentinel");
+            out.last().is_some_and(|CliDirective { words, .. }| words.len() == 1 && words[0] != "sentinel");
         if arg.starts_with("--") && arg.len() > 2 && !expects_value {
             words[0] = words[0][2..].to_owned();
             // `--save` alone, or before another directive, removes all save points.
@@ -457,14 +481,14 @@ fn directives(args: &[String]) -> Vec<Directive> {
             {
                 words.push(String::new());
             }
-            out.push(Directive { words, args: i..i + 1 });
+            out.push(CliDirective { words, args: i..i + 1 });
         } else {
             match out.last_mut() {
                 Some(last) => {
                     last.words.append(&mut words);
                     last.args.end = i + 1;
                 }
-                None => out.push(Directive { words, args: i..i + 1 }),
+                None => out.push(CliDirective { words, args: i..i + 1 }),
             }
         }
     }

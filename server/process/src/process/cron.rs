@@ -5,12 +5,12 @@ use config::Config;
 use keyspace::expire::IdmpExpireCycle;
 use node::Server;
 use os::{clock, data_clock};
-use session::Mail;
+use session::IoThreadMessage;
 use stats::ThreadStats;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store::{Dataset, ExpireCycles};
+use store::{Dataset, ExpireCycleCursors};
 
 /// The time slice for each expire cycle while catching up between ticks. Replicas and tracking clients are notified
 /// after each slice.
@@ -18,7 +18,7 @@ const EXPIRE_SLICE: Duration = Duration::from_millis(5);
 
 /// Runs until the process ends.
 pub fn run(server: &Arc<Server>, mut pool: IoPool) {
-    let mut expiry = ExpireCycles::new(os::random::seed());
+    let mut expiry = ExpireCycleCursors::new(os::random::seed());
     let mut idmp_expiry = IdmpExpireCycle::default();
     let mut idmp_second = 0;
     let stats = server.stats.thread();
@@ -68,7 +68,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.searches.cron();
         if now_ms / 1000 != second {
             second = now_ms / 1000;
-            server.mailboxes.post_all(|| Mail::Sweep);
+            server.mailboxes.post_all(|| IoThreadMessage::Sweep);
             server.tls.cron(&server.config, second);
             server.replication.cron(second as u64);
             server.disk.cron(&settings, now_ms);
@@ -113,7 +113,7 @@ fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnM
 fn expire(
     config: &Config,
     data: &Dataset,
-    cycles: &mut ExpireCycles,
+    cycles: &mut ExpireCycleCursors,
     length: Duration,
     stats: &ThreadStats,
 ) -> bool {

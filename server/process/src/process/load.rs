@@ -1,17 +1,17 @@
 //! Loads the dataset before the server accepts commands.
 
-use commands::Loader;
+use commands::DataDirLoader;
 use config::Settings;
 use disk::{LoadError, RestoreMarker};
 use node::Server;
 use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
-use replication::Master;
+use replication::MasterEndpoint;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use store::StartupFiles;
-use threads::SoleAccess;
+use threads::SoleAccessProof;
 
 /// Loads the dataset. Meanwhile, clients receive LOADING errors.
 pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), LoadError> {
@@ -46,12 +46,12 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
 /// are never skipped as leftovers from an old full sync.
 pub(super) fn load_files(
     server: &Arc<Server>,
-    sole: &SoleAccess<'_>,
+    sole: &SoleAccessProof<'_>,
     storage: impl Storage,
     is_chosen: bool,
 ) -> Result<StartupFiles, LoadError> {
     let settings = server.settings();
-    let loader = Loader::new(server, sole, storage);
+    let loader = DataDirLoader::new(server, sole, storage);
     let files = if settings.appendonly {
         match loader.open_aof()? {
             StartupFiles::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
@@ -126,7 +126,7 @@ pub fn take_role(server: &Server, settings: &Settings) {
         // The cluster state machine supplies the master's address later.
         server.data.history().set_replica(exclusive.proof(), cluster.view(|machine| !machine.is_master()));
     } else if let Some((host, port)) = &settings.replicaof {
-        server.replication.follow(&mut exclusive, Master::at(host, *port), false);
+        server.replication.follow(&mut exclusive, MasterEndpoint::at(host, *port), false);
     }
     // Mark a replica's replication offset as unknown until it is read from the data files. If they contain no offset,
     // the replica needs a full sync.

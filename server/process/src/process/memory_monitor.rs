@@ -3,7 +3,7 @@
 
 use config::Settings;
 use config::container::{self, ProcessCgroups};
-use keyspace::defrag::PassStatus;
+use keyspace::defrag::DefragPassStatus;
 use node::Server;
 use os::clock::{self, MIN_REST};
 use os::work_memory::{BUS, LUA, QUEUED, SEARCHES, SNAPSHOT};
@@ -11,9 +11,11 @@ use os::{log, memory};
 use stats::ThreadStats;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use store::Invalidations;
-use store::memory_policy::{BUSY_INTERVAL, CgroupLimit, Decision, PassState, Plan, Policy, Sample};
-use store::{Throttle, lazyfree};
+use store::PendingInvalidations;
+use store::memory_policy::{
+    BUSY_INTERVAL, CgroupLimit, DefragPassState, MemoryDecision, MemoryPlan, MemoryPolicy, MemorySample,
+};
+use store::{BackgroundThrottle, lazyfree};
 use threads::LoadingMode;
 
 /// How long defragmentation waits before retrying a slot that another thread has locked.
@@ -29,7 +31,7 @@ const MEASURING_REST_FACTOR: u32 = 10;
 /// Runs until the process ends.
 pub(super) fn run(server: &Arc<Server>) {
     let mut monitor = MemoryMonitor::new(server);
-    let mut policy = Policy::new(&monitor.sample(&server.settings()));
+    let mut policy = MemoryPolicy::new(&monitor.sample(&server.settings()));
     let mut check_at = clock::monotonic();
     let mut work_at = clock::monotonic();
     let mut compresses = false;
@@ -40,18 +42,18 @@ pub(super) fn run(server: &Arc<Server>) {
             // If the thread cannot be spawned, the next iteration retries.
             compresses = super::spawn("compression", move || server.data.run_compression()).is_ok();
         }
-        if clock::monotonic() >= check_at || monitor.pass == PassState::Complete {
+        if clock::monotonic() >= check_at || monitor.pass == DefragPassState::Complete {
             let interval = monitor.check(&mut policy, &settings);
             check_at = clock::monotonic() + interval;
         }
-        if monitor.pass == PassState::Running && clock::monotonic() >= work_at {
+        if monitor.pass == DefragPassState::Running && clock::monotonic() >= work_at {
             let rest = monitor.defragment(&settings);
             work_at = clock::monotonic() + rest;
         }
         let wake_at = match monitor.pass {
-            PassState::None => check_at,
-            PassState::Running => check_at.min(work_at),
-            PassState::Complete => continue,
+            DefragPassState::None => check_at,
+            DefragPassState::Running => check_at.min(work_at),
+            DefragPassState::Complete => continue,
         };
         if server.data.limits().wait_until_outdated(wake_at.saturating_duration_since(clock::monotonic())) {
             check_at = clock::monotonic();
@@ -62,8 +64,8 @@ pub(super) fn run(server: &Arc<Server>) {
 struct MemoryMonitor<'a> {
     server: &'a Server,
     stats: Arc<ThreadStats>,
-    pass: PassState,
-    throttle: Throttle,
+    pass: DefragPassState,
+    throttle: BackgroundThrottle,
     limits: Vec<CgroupLimit>,
     limits_read_at: Option<Instant>,
     /// The effective container limit that the settings currently reflect.
@@ -82,8 +84,8 @@ impl MemoryMonitor<'_> {
         MemoryMonitor {
             server,
             stats: server.stats.thread(),
-            pass: PassState::None,
-            throttle: Throttle::new(server.gate.threads()),
+            pass: DefragPassState::None,
+            throttle: BackgroundThrottle::new(server.gate.threads()),
             limits: Vec::new(),
             limits_read_at: None,
             limit_bytes: ProcessCgroups::own().last_limit_bytes(),
@@ -95,28 +97,28 @@ impl MemoryMonitor<'_> {
     }
 
     /// Samples memory usage and applies the policy's decision. Returns the time until the next check.
-    fn check(&mut self, policy: &mut Policy, settings: &Settings) -> Duration {
+    fn check(&mut self, policy: &mut MemoryPolicy, settings: &Settings) -> Duration {
         let changes = self.server.data.changes();
         let is_loading = self.server.data.loading().get() != LoadingMode::No;
         self.is_written = std::mem::replace(&mut self.changes, changes) != changes || is_loading;
         self.read_limits_if_due();
         let measured_bytes = self.measure_snapshot_if_due();
-        let mut sample = Sample { measured_bytes, ..self.sample(settings) };
+        let mut sample = MemorySample { measured_bytes, ..self.sample(settings) };
         let plan = loop {
             match policy.decide(&sample, settings) {
-                Decision::Purge => memory::purge(),
-                Decision::Plan(plan) => break plan,
+                MemoryDecision::Purge => memory::purge(),
+                MemoryDecision::Plan(plan) => break plan,
             }
-            sample = Sample { is_purged: true, measured_bytes, ..self.sample(settings) };
+            sample = MemorySample { is_purged: true, measured_bytes, ..self.sample(settings) };
         };
         self.carry_out(&plan, settings)
     }
 
-    fn sample(&self, settings: &Settings) -> Sample {
+    fn sample(&self, settings: &Settings) -> MemorySample {
         let Server { data, scripts, client_memory, disk, .. } = self.server;
         let (log_bytes, lag_bytes) = data.log().memory_bytes();
         let offered_bytes = data.log().offered_bytes().min(log_bytes - lag_bytes);
-        Sample {
+        MemorySample {
             now_ms: clock::steady_ms(),
             resident_bytes: memory::resident().anonymous_bytes,
             used_bytes: memory::used_bytes(),
@@ -149,7 +151,7 @@ impl MemoryMonitor<'_> {
     }
 
     /// Applies a plan, and returns the time until the next check.
-    fn carry_out(&mut self, plan: &Plan, settings: &Settings) -> Duration {
+    fn carry_out(&mut self, plan: &MemoryPlan, settings: &Settings) -> Duration {
         let server = self.server;
         let has_held_writes = self.holds_writes || server.data.limits().holds_writes();
         server.data.limits().set(plan);
@@ -173,16 +175,16 @@ impl MemoryMonitor<'_> {
         if plan.purges_all_threads {
             lazyfree::purge(&server.mailboxes);
         }
-        if self.pass == PassState::None && plan.pass.is_some() {
+        if self.pass == DefragPassState::None && plan.pass.is_some() {
             // Recreate the throttle for each defragmentation pass, because the number of I/O threads may have changed.
-            self.throttle = Throttle::new(server.gate.threads());
+            self.throttle = BackgroundThrottle::new(server.gate.threads());
         }
         match plan.pass {
             Some(pace) => server.data.defrag().run(pace, server.data.eviction().evicted_keys()),
-            None if self.pass != PassState::None => server.data.defrag().end(),
+            None if self.pass != DefragPassState::None => server.data.defrag().end(),
             None => {}
         }
-        self.pass = if plan.pass.is_some() { PassState::Running } else { PassState::None };
+        self.pass = if plan.pass.is_some() { DefragPassState::Running } else { DefragPassState::None };
         if plan.evicts_while_idle && self.evict_while_idle(settings) { MIN_REST } else { plan.interval }
     }
 
@@ -199,7 +201,7 @@ impl MemoryMonitor<'_> {
             if !std::ptr::eq(&*self.server.settings(), settings) {
                 return true;
             }
-            let mut told = Invalidations::default();
+            let mut told = PendingInvalidations::default();
             let evicted = data.eviction().evicted_keys();
             store::make_room(data, settings, os::data_clock::now_ms(), &mut told);
             data.send_invalidations(&mut told);
@@ -223,25 +225,25 @@ impl MemoryMonitor<'_> {
         let cycle = Duration::from_micros(settings.defrag_cycle_micros).min(BUSY_INTERVAL);
         let mut progress = data.defrag().step(data.keyspace(), settings);
         let mut waited = Duration::ZERO;
-        while progress == PassStatus::Continues && began.elapsed() < BUSY_INTERVAL.min(cycle + waited) {
+        while progress == DefragPassStatus::Continues && began.elapsed() < BUSY_INTERVAL.min(cycle + waited) {
             waited += self.throttle.pause_if_due();
             progress = data.defrag().step(data.keyspace(), settings);
         }
-        if progress == PassStatus::Complete {
-            self.pass = PassState::Complete;
+        if progress == DefragPassStatus::Complete {
+            self.pass = DefragPassState::Complete;
         }
         // Cap the measured time at about one cycle: any excess was spent waiting for a CPU, and should not lengthen the
         // sleep.
         let took = began.elapsed().saturating_sub(waited).min(cycle + Duration::from_millis(1));
         let rest = took * (100 - data.defrag().cpu_percent()) / data.defrag().cpu_percent();
-        rest.saturating_sub(waited).max(if progress == PassStatus::Blocked {
+        rest.saturating_sub(waited).max(if progress == DefragPassStatus::Blocked {
             BLOCKED_DELAY
         } else {
             Duration::ZERO
         })
     }
 
-    /// Measures the large values that the running snapshot retains, for [`Sample::measured_bytes`]. Returns `None` if
+    /// Measures the large values that the running snapshot retains, for [`MemorySample::measured_bytes`]. Returns `None` if
     /// the last measurement is too recent.
     fn measure_snapshot_if_due(&mut self) -> Option<u64> {
         let began = Some(clock::monotonic()).filter(|&now| now >= self.measure_at)?;

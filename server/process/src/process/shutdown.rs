@@ -10,8 +10,8 @@ use cluster::{Cluster, HandoverProgress};
 use node::Server;
 use os::{SaveMode, ShutdownOptions, clock, log, supervised};
 use protocol::ReplyError;
-use replication::Replica;
-use session::{HoldOwner, Mail};
+use replication::ConnectedReplica;
+use session::{IoThreadMessage, PauseOwner};
 use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const FIRST_AOF_BASE_MS: i64 = 2000;
 const REDIRECT_TIME: Duration = Duration::from_millis(50);
 
 /// Handles shutdown requests until one succeeds. Returns an error if one is reported through
-/// [`Shutdown::fail`](os::Shutdown::fail).
+/// [`ShutdownCoordinator::fail`](os::ShutdownCoordinator::fail).
 pub fn run(server: &Server) -> io::Result<()> {
     loop {
         let Some(how) = server.shutdown.wait()? else {
@@ -45,7 +45,7 @@ pub fn run(server: &Server) -> io::Result<()> {
 fn reply_with_failure(server: &Server) {
     let error = ReplyError::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
     for client in server.shutdown.give_up() {
-        server.mailboxes.post_all(|| Mail::unblock(client, error_reply(&error)));
+        server.mailboxes.post_all(|| IoThreadMessage::unblock(client, error_reply(&error)));
     }
 }
 
@@ -179,7 +179,7 @@ impl ShutdownAttempt<'_> {
             self.server.shutdown.set_deadline(Some(deadline_ms));
             // Do not request ACKs during a failover, which waits for a replica to reach the end of the replication log.
             // The request (REPLCONF GETACK) is itself appended to that log, and would move its end.
-            self.server.replication.request_acks_if(|| !self.server.data.holds().has(HoldOwner::Failover));
+            self.server.replication.request_acks_if(|| !self.server.data.holds().has(PauseOwner::Failover));
         }
         wait_while(deadline_ms, || lagging() && !self.server.shutdown.is_aborted());
         self.server.shutdown.set_deadline(None);
@@ -189,7 +189,7 @@ impl ShutdownAttempt<'_> {
     /// If `is_leaving` is true, pauses writes so that replicas cannot miss any, and withdraws this node from elections.
     /// If it is false, undoes both.
     fn set_leaving(&self, is_leaving: bool) {
-        self.server.data.holds().set_writes_held(HoldOwner::Shutdown, is_leaving);
+        self.server.data.holds().set_writes_held(PauseOwner::Shutdown, is_leaving);
         if let Some(cluster) = &self.server.cluster {
             cluster.with(|machine, _| machine.set_leaving(is_leaving));
         }
@@ -221,13 +221,13 @@ impl ShutdownAttempt<'_> {
         wait_while(deadline_ms, || !cluster.is_settled());
         // Release the paused writes, so that their clients get a redirect and know that the writes were not executed.
         if self.server.replication.is_replica() {
-            self.server.data.holds().release(HoldOwner::Shutdown);
+            self.server.data.holds().release(PauseOwner::Shutdown);
             std::thread::sleep(REDIRECT_TIME);
         }
     }
 
     /// Returns how many bytes of the log a replica has not acknowledged.
-    fn lag(&self, replica: &Replica) -> u64 {
+    fn lag(&self, replica: &ConnectedReplica) -> u64 {
         self.server
             .data
             .log()

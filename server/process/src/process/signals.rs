@@ -3,7 +3,7 @@
 
 use config::Settings;
 use node::Server;
-use os::{Shutdown, ShutdownOptions, log};
+use os::{ShutdownCoordinator, ShutdownOptions, log};
 use signal_hook::consts::{SIGABRT, SIGALRM, SIGHUP, SIGINT, SIGPIPE, SIGTERM, SIGUSR1, SIGUSR2, SIGXFSZ};
 use signal_hook::iterator::Signals;
 use std::io;
@@ -33,7 +33,7 @@ pub(super) fn handle(mut signals: Signals, server: Arc<Server>) -> io::Result<()
     Ok(())
 }
 
-fn shut_down(shutdown: &Shutdown, settings: &Settings, signal: i32) {
+fn shut_down(shutdown: &ShutdownCoordinator, settings: &Settings, signal: i32) {
     let (name, words) = match signal {
         SIGINT => ("SIGINT", &settings.shutdown_on_sigint),
         _ => ("SIGTERM", &settings.shutdown_on_sigterm),

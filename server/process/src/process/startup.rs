@@ -13,9 +13,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The final configuration of a process.
-pub struct PreparedStartup {
+pub struct StartupConfig {
     pub(super) config: Config,
-    sentinel: Option<sentinel::Conf>,
+    sentinel: Option<sentinel::SentinelConf>,
     /// The words of the `user` and `role` lines.
     users: Vec<Vec<String>>,
 }
@@ -23,7 +23,7 @@ pub struct PreparedStartup {
 /// Sets up the process: its directory, log and limits. With `daemonize yes`, only the daemon returns.
 ///
 /// Requires: no other thread is running, because this may fork. A dry run never forks.
-pub fn prepare(start: StartupOptions) -> io::Result<PreparedStartup> {
+pub fn prepare(start: StartupOptions) -> io::Result<StartupConfig> {
     let settings = Settings::from_values(&start.loaded.values);
     let hidden = title::hide_args(&start.secret_args);
     let dir = enter_dir(start.loaded.values.text("dir"))?;
@@ -58,10 +58,10 @@ pub fn prepare(start: StartupOptions) -> io::Result<PreparedStartup> {
     let mut config = Config::new(values, file);
     config.is_sentinel = sentinel.is_some();
     config.is_check = purpose == ConfigPurpose::Check;
-    Ok(PreparedStartup { config, sentinel, users: loaded.users })
+    Ok(StartupConfig { config, sentinel, users: loaded.users })
 }
 
-impl PreparedStartup {
+impl StartupConfig {
     pub(super) fn into_server(self) -> io::Result<Arc<Server>> {
         let settings = self.config.settings_shared();
         seed_hash(&settings);
@@ -73,7 +73,7 @@ impl PreparedStartup {
 
 fn open_log(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
     if is_sentinel {
-        log::set_role(log::Role::Sentinel);
+        log::set_role(log::ProcessRole::Sentinel);
     }
     if settings.syslog_enabled {
         log::open_syslog(&settings.syslog_ident, &settings.syslog_facility);

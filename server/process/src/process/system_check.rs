@@ -11,16 +11,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// The result of a check.
-enum CheckResult {
+enum SystemCheckStatus {
     Fine,
     /// The check does not apply to this system.
     Skipped,
     Warning(String),
 }
 
-type CheckFn = fn() -> CheckResult;
+type SystemCheckFn = fn() -> SystemCheckStatus;
 
-const CHECKS: [(&str, CheckFn); 4] = [
+const CHECKS: [(&str, SystemCheckFn); 4] = [
     ("slow-clocksource", clock_is_fast),
     ("xen-clocksource", clock_is_not_xen),
     ("overcommit", overcommit_is_on),
@@ -32,9 +32,9 @@ pub fn run() -> ExitCode {
     let mut code = ExitCode::SUCCESS;
     for (name, check) in CHECKS {
         match check() {
-            CheckResult::Fine => say!("[{name}]...OK"),
-            CheckResult::Skipped => say!("[{name}]...skipped"),
-            CheckResult::Warning(text) => {
+            SystemCheckStatus::Fine => say!("[{name}]...OK"),
+            SystemCheckStatus::Skipped => say!("[{name}]...skipped"),
+            SystemCheckStatus::Warning(text) => {
                 say!("[{name}]...WARNING:\n{text}");
                 code = ExitCode::FAILURE;
             }
@@ -49,16 +49,16 @@ fn read_kernel_file(file: KernelFile) -> Option<String> {
 }
 
 /// Reads a kernel setting, and returns `warning` if `is_bad` is true for its value.
-fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> CheckResult {
+fn check_setting(file: KernelFile, is_bad: impl FnOnce(&str) -> bool, warning: &str) -> SystemCheckStatus {
     match read_kernel_file(file) {
-        None => CheckResult::Skipped,
-        Some(value) if is_bad(&value) => CheckResult::Warning(warning.to_owned()),
-        Some(_) => CheckResult::Fine,
+        None => SystemCheckStatus::Skipped,
+        Some(value) if is_bad(&value) => SystemCheckStatus::Warning(warning.to_owned()),
+        Some(_) => SystemCheckStatus::Fine,
     }
 }
 
 /// Checks that reading the clock needs no system call.
-fn clock_is_fast() -> CheckResult {
+fn clock_is_fast() -> SystemCheckStatus {
     /// How long to measure. This spans five kernel ticks, because the kernel accounts for CPU time in whole ticks.
     const MEASURED_TIME: Duration = Duration::from_millis(50);
     let before = cpu_of_process();
@@ -67,10 +67,10 @@ fn clock_is_fast() -> CheckResult {
     let after = cpu_of_process();
     let (system, user) = (after.system - before.system, after.user - before.user);
     if system * 10.0 <= system + user {
-        return CheckResult::Fine;
+        return SystemCheckStatus::Fine;
     }
     let named = |file| read_kernel_file(file).unwrap_or_default();
-    CheckResult::Warning(format!(
+    SystemCheckStatus::Warning(format!(
         "Slow system clocksource detected: with '{}', reading the time needs a system call, which slows down \
          every command. The kernel offers: {}. Write a faster one, usually tsc, to \
          {CLOCK}, and add it to the boot parameter 'clocksource=' to keep it.",
@@ -79,14 +79,14 @@ fn clock_is_fast() -> CheckResult {
     ))
 }
 
-fn clock_is_not_xen() -> CheckResult {
+fn clock_is_not_xen() -> SystemCheckStatus {
     let warning = "The clocksource is 'xen', which often needs a system call to read the time. 'balas \
         --check-system' measures whether it does here, under [slow-clocksource].";
     check_setting(CLOCK, |clock| clock == "xen", warning)
 }
 
 /// Checks that overcommit is not in mode 2, in which allocations can fail while memory is still free.
-fn overcommit_is_on() -> CheckResult {
+fn overcommit_is_on() -> SystemCheckStatus {
     let warning = "Memory overcommit is off (vm.overcommit_memory = 2): the server may be refused memory \
         that the machine has. Set the sysctl vm.overcommit_memory to 0 or 1, and keep the setting in \
         /etc/sysctl.d.";
@@ -95,7 +95,7 @@ fn overcommit_is_on() -> CheckResult {
 
 /// Checks that transparent huge pages are not forced on the process. The system setting `always` is acceptable if the
 /// process can opt out, which the server does unless `disable-thp` is off.
-fn huge_pages_are_off() -> CheckResult {
+fn huge_pages_are_off() -> SystemCheckStatus {
     let warning = "Transparent Huge Pages (THP) are set to 'always', and this process is not allowed to opt \
         out. It can therefore hold more memory than its data needs. Write 'madvise' to \
         /sys/kernel/mm/transparent_hugepage/enabled, or boot with transparent_hugepage=madvise, and restart \

@@ -3,7 +3,7 @@
 use config::test_clock::{ClockShiftReport, ClockShiftRequest, VARIABLE};
 use node::Server;
 use os::{clock, data_clock, log};
-use session::{HoldOwner, Mail};
+use session::{IoThreadMessage, PauseOwner};
 use signal_hook::consts::SIGUSR2;
 use signal_hook::iterator::Signals;
 use stats::ThreadStats;
@@ -59,7 +59,7 @@ fn apply(server: &Server, request: ClockShiftRequest, stats: &ThreadStats) -> Cl
         set_offset(request);
         data_clock::now_ms()
     });
-    let is_paused = data.holds().is_in_effect(HoldOwner::ClientPause);
+    let is_paused = data.holds().is_in_effect(PauseOwner::ClientPause);
     // Do not delete keys if the test has suspended expiry. Expired keys are then only hidden, as if real time had
     // passed.
     let is_suspended =
@@ -90,7 +90,7 @@ fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
 /// Waits until the IO threads have tried to write all earlier events to their subscribers' sockets.
 fn deliver_mail(server: &Server) {
     let (sender, all_dropped) = mpsc::channel();
-    server.mailboxes.post_all(move || Mail::Barrier(sender.clone()));
+    server.mailboxes.post_all(move || IoThreadMessage::Barrier(sender.clone()));
     let _ = all_dropped.recv();
     between_batches(server, || ());
 }

@@ -2,8 +2,8 @@
 
 use super::errors::{self, raise};
 use super::redis::run_command;
-use super::state::{NativeContext, tick, with_host};
-use crate::engine::{CallResult, Host};
+use super::state::{NativeFunctionContext, tick, with_host};
+use crate::engine::{RedisCallOutcome, ScriptHost};
 use lua::{Error, FrameInfo, Lua, MeteredVec, Result, Table, Value, ValueView, number};
 use protocol::{ArgVec, Argv};
 use session::{Debugger, DebuggerAction};
@@ -28,7 +28,7 @@ fn with_debugger<R>(f: impl FnOnce(&mut Debugger) -> R) -> Option<R> {
 }
 
 /// Makes the next run call the debugger before each line.
-pub(super) fn begin(lua: &mut Lua, shared: &Rc<NativeContext>, globals: Table) {
+pub(super) fn begin(lua: &mut Lua, shared: &Rc<NativeFunctionContext>, globals: Table) {
     let shared = shared.clone();
     lua.set_line_hook(Some(Rc::new(move |lua: &mut Lua, line| {
         at_line(lua, &shared, globals, line as usize)
@@ -39,7 +39,7 @@ fn is_script(frame: &FrameInfo) -> bool {
     memchr::memmem::find(&frame.short_source, b"user_script").is_some()
 }
 
-fn at_line(lua: &mut Lua, shared: &NativeContext, globals: Table, line: usize) -> Result<()> {
+fn at_line(lua: &mut Lua, shared: &NativeFunctionContext, globals: Table, line: usize) -> Result<()> {
     if !lua.frame(0).as_ref().is_some_and(is_script)
         || with_debugger(|debugger| debugger.arrive(line)) != Some(true)
     {
@@ -90,7 +90,7 @@ fn eval(lua: &mut Lua, code: &[u8]) -> Result<()> {
 }
 
 /// Runs a command as if the script had called it, and logs its reply.
-fn call(lua: &mut Lua, shared: &NativeContext, words: &[Vec<u8>]) -> Result<()> {
+fn call(lua: &mut Lua, shared: &NativeFunctionContext, words: &[Vec<u8>]) -> Result<()> {
     let argv: ArgVec = words.iter().map(Vec::as_slice).collect();
     with_debugger(|debugger| debugger.set_stepping(true));
     let result = run_command(lua, &shared.names, argv.as_argv());
@@ -166,7 +166,7 @@ fn log_value(lua: &Lua, prefix: &[u8], value: Value) -> Result<()> {
 
 /// Runs a command for a script. While the debugger steps, also logs the command and its reply.
 #[inline]
-pub(crate) fn call_and_log(host: &mut dyn Host, argv: Argv<'_>) -> CallResult {
+pub(crate) fn call_and_log(host: &mut dyn ScriptHost, argv: Argv<'_>) -> RedisCallOutcome {
     match host.debugger() {
         Some(debugger) if debugger.is_stepping() => log_command(debugger, argv),
         _ => return host.call(argv),
@@ -190,16 +190,16 @@ fn log_command(debugger: &mut Debugger, argv: Argv<'_>) {
 }
 
 #[cold]
-fn log_result(host: &mut dyn Host, called: &CallResult) {
+fn log_result(host: &mut dyn ScriptHost, called: &RedisCallOutcome) {
     let line = match called {
-        CallResult::Replied => {
+        RedisCallOutcome::Replied => {
             let mut line = b"<reply> ".to_vec();
             format_reply(host.reply(), &mut line);
             line
         }
-        CallResult::Refused(text) => format!("<error> {text}").into_bytes(),
-        CallResult::RefusedBy(text) => [b"<error> ", &text[..]].concat(),
-        CallResult::Abort => return,
+        RedisCallOutcome::Refused(text) => format!("<error> {text}").into_bytes(),
+        RedisCallOutcome::RefusedBy(text) => [b"<error> ", &text[..]].concat(),
+        RedisCallOutcome::Abort => return,
     };
     if let Some(debugger) = host.debugger() {
         debugger.log_value(&line);

@@ -1,6 +1,6 @@
 //! Sets up the globals for scripts and functions. The globals table and every table reachable from it are read-only.
 
-use super::state::NativeContext;
+use super::state::NativeFunctionContext;
 use super::{debug, errors, redis, register};
 use lua::extensions::CjsonSettings;
 use lua::{Lua, Result, Table, extensions};
@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 /// Whether a Lua state runs EVAL scripts or library functions.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum StateKind {
+pub(super) enum LuaStateKind {
     Scripts,
     Functions,
 }
@@ -16,8 +16,8 @@ pub(super) enum StateKind {
 /// Adds the Redis globals to a new state, and makes them read-only. Returns the state's cjson settings.
 pub(super) fn open(
     lua: &mut Lua,
-    shared: &Rc<NativeContext>,
-    purpose: StateKind,
+    shared: &Rc<NativeFunctionContext>,
+    purpose: LuaStateKind,
 ) -> Result<Rc<CjsonSettings>> {
     let cjson = extensions::open(lua)?;
     let globals = lua.globals();
@@ -28,7 +28,7 @@ pub(super) fn open(
         lua.return_value(cpu.user + cpu.system)
     })?;
     lua.set_field(globals, "os", os)?;
-    if purpose == StateKind::Scripts {
+    if purpose == LuaStateKind::Scripts {
         lua.register(api, "replicate_commands", |lua| lua.return_value(true))?;
         lua.register(api, "breakpoint", debug::breakpoint)?;
         lua.register(api, "debug", debug::log_values)?;
@@ -42,7 +42,7 @@ pub(super) fn open(
 }
 
 /// Creates the restricted globals used while loading a library, which provide no way to run commands.
-pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<NativeContext>) -> Result<Table> {
+pub(crate) fn for_loading(lua: &mut Lua, shared: &Rc<NativeFunctionContext>) -> Result<Table> {
     let globals = lua.table(0, 0)?;
     let api = redis::log_and_versions(lua)?;
     let shared = shared.clone();

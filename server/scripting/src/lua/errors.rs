@@ -76,25 +76,25 @@ fn text_of_plain(lua: &mut Lua, value: Value) -> Result<Vec<u8>> {
 }
 
 /// An error that a script has returned or raised.
-pub(super) struct ErrorTable {
+pub(super) struct ScriptErrorReply {
     /// The message, including the error code.
     pub text: Vec<u8>,
     /// Whether the error has already been counted in the error statistics.
     pub counted: bool,
 }
 
-impl ErrorTable {
+impl ScriptErrorReply {
     /// Converts a raised Lua error, which may run metamethods. Other errors, such as an interruption, are returned as
     /// `Err`.
-    pub(super) fn of(lua: &mut Lua, names: &InternedNames, error: Error) -> Result<ErrorTable> {
+    pub(super) fn of(lua: &mut Lua, names: &InternedNames, error: Error) -> Result<ScriptErrorReply> {
         let Error::Raised(value) = error else { return Err(error) };
         let Some(table) = value.as_table() else {
-            return Ok(ErrorTable { text: text_of_plain(lua, value)?, counted: false });
+            return Ok(ScriptErrorReply { text: text_of_plain(lua, value)?, counted: false });
         };
         let counted = lua.raw_get(table, names.counted) == Value::TRUE;
         let text = lua.index(value, names.err)?;
         let text = lua.to_str(text)?.map_or(&b"ERR unknown error"[..], |text| shown(lua.bytes(text)));
-        Ok(ErrorTable { text: text.to_vec(), counted })
+        Ok(ScriptErrorReply { text: text.to_vec(), counted })
     }
 }
 

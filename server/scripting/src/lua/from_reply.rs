@@ -10,10 +10,10 @@ use protocol::number::parse_i64;
 /// RESP3 null becomes `nil`, and a status becomes a table with an `ok` field.
 #[inline]
 pub(super) fn convert(lua: &mut Lua, names: &InternedNames, reply: &[u8]) -> Result<Value> {
-    Reader { lua, names, rest: reply }.value()
+    RespToLuaConverter { lua, names, rest: reply }.value()
 }
 
-struct Reader<'a> {
+struct RespToLuaConverter<'a> {
     lua: &'a mut Lua,
     names: &'a InternedNames,
     rest: &'a [u8],
@@ -27,7 +27,7 @@ fn length(digits: &[u8]) -> Option<usize> {
         .try_fold(0, |len, digit| digit.is_ascii_digit().then(|| len * 10 + usize::from(digit - b'0')))
 }
 
-impl<'a> Reader<'a> {
+impl<'a> RespToLuaConverter<'a> {
     /// Consumes and returns `len` bytes, then skips the trailing CRLF.
     #[inline]
     fn take(&mut self, len: usize) -> &'a [u8] {

@@ -1,7 +1,7 @@
 //! Determines statically which keys a script or function can access, for any arguments and data.
 
 use command_table::{BeginSearch, Command, FindKeys, Flags, KeyFlags, KeySpec, table};
-use lua::{Argument, CommandCall};
+use lua::{CommandCall, InferredArgument};
 use protocol::number::parse_u64;
 
 /// The flags that mark a command as unbounded, meaning that it can access more than the keys named in its arguments.
@@ -36,7 +36,7 @@ impl KeyAccessScope {
 
     pub(crate) fn of_call(call: &CommandCall<'_>) -> KeyAccessScope {
         let of_name = |name| match name {
-            Argument::Text(name) => {
+            InferredArgument::Text(name) => {
                 table().find(name).map(|command| KeyAccessScope::of_command(command, call))
             }
             _ => Some(KeyAccessScope::Everything),
@@ -65,9 +65,9 @@ pub fn names_search_command(text: &[u8]) -> bool {
 
 fn can_be(call: &CommandCall<'_>, position: usize, word: &str) -> bool {
     call.argument(position).any(|argument| match argument {
-        Argument::Text(text) => text.eq_ignore_ascii_case(word.as_bytes()),
-        Argument::Number(_) => false,
-        Argument::DeclaredKey | Argument::Unknown => true,
+        InferredArgument::Text(text) => text.eq_ignore_ascii_case(word.as_bytes()),
+        InferredArgument::Number(_) => false,
+        InferredArgument::DeclaredKey | InferredArgument::Unknown => true,
     })
 }
 
@@ -78,7 +78,8 @@ fn are_declared(keys: &KeySpec, call: &CommandCall<'_>) -> bool {
         BeginSearch::Index(begin) => are_declared_from(begin, keys.find, call),
         BeginSearch::Keyword(word, from @ 0..) => {
             let found = (from as usize..call.uniform_from()).find(|&at| can_be(call, at, word));
-            let is_certain = |at| matches!(Vec::from_iter(call.argument(at))[..], [Argument::Text(_)]);
+            let is_certain =
+                |at| matches!(Vec::from_iter(call.argument(at))[..], [InferredArgument::Text(_)]);
             found.is_some_and(|at| is_certain(at) && are_declared_from(at + 1, keys.find, call))
         }
         BeginSearch::Keyword(..) | BeginSearch::Unknown => false,
@@ -96,16 +97,16 @@ fn are_declared_from(begin: usize, find: FindKeys, call: &CommandCall<'_>) -> bo
         }
         FindKeys::KeyNum { index, first, step } => {
             let most = call.argument(begin + index).try_fold(0, |most: usize, count| match count {
-                Argument::Number(count) => Some(most.max(count as usize)),
-                Argument::Text(count) => Some(most.max(parse_u64(count)? as usize)),
-                Argument::DeclaredKey | Argument::Unknown => None,
+                InferredArgument::Number(count) => Some(most.max(count as usize)),
+                InferredArgument::Text(count) => Some(most.max(parse_u64(count)? as usize)),
+                InferredArgument::DeclaredKey | InferredArgument::Unknown => None,
             });
             (begin + first, most.and_then(|most| most.checked_mul(step)?.checked_add(begin + first)), step)
         }
         FindKeys::Unknown => return false,
     };
     let end = end.unwrap_or(usize::MAX).min(call.uniform_from().max(first) + step);
-    (first..end).step_by(step).all(|at| call.argument(at).all(|key| key == Argument::DeclaredKey))
+    (first..end).step_by(step).all(|at| call.argument(at).all(|key| key == InferredArgument::DeclaredKey))
 }
 
 #[cfg(test)]

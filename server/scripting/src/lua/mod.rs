@@ -19,14 +19,14 @@ mod state;
 mod to_reply;
 
 use crate::ScriptingState;
-use crate::cache::{Script, Sha};
-use crate::engine::{Callable, Host, LoadedLibrary, RunResult, ScriptInvocation};
+use crate::cache::{Script, ScriptSha};
+use crate::engine::{LoadedLibrary, ScriptHost, ScriptInvocation, ScriptOrFunction, ScriptOutcome};
 use crate::libraries::{FunctionSpec, Library};
-use environment::StateKind;
+use environment::LuaStateKind;
 use foldhash::HashMap;
 use key_access::KeyAccessScope;
 use lua::{Root, Value};
-use state::State;
+use state::LuaState;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -53,14 +53,14 @@ pub struct Interpreter {
 }
 
 struct ScriptRuntime {
-    state: State,
-    compiled: HashMap<Sha, (Root, Weak<Script>)>,
+    state: LuaState,
+    compiled: HashMap<ScriptSha, (Root, Weak<Script>)>,
     /// The size of `compiled` at which evicted scripts are next pruned.
     next_check: usize,
 }
 
 struct FunctionRuntime {
-    state: State,
+    state: LuaState,
     /// The compiled functions, keyed by library ID and then by function name.
     compiled: HashMap<u64, HashMap<Vec<u8>, Root>>,
 }
@@ -128,7 +128,7 @@ impl FunctionRuntime {
 impl Interpreter {
     fn for_scripts(&mut self) -> &mut ScriptRuntime {
         self.scripts.get_or_insert_with(|| ScriptRuntime {
-            state: State::new(StateKind::Scripts),
+            state: LuaState::new(LuaStateKind::Scripts),
             compiled: HashMap::default(),
             next_check: EVICTED_MIN,
         })
@@ -136,7 +136,7 @@ impl Interpreter {
 
     fn for_functions(&mut self) -> &mut FunctionRuntime {
         self.functions.get_or_insert_with(|| FunctionRuntime {
-            state: State::new(StateKind::Functions),
+            state: LuaState::new(LuaStateKind::Functions),
             compiled: HashMap::default(),
         })
     }
@@ -162,7 +162,7 @@ impl Interpreter {
         }
     }
 
-    fn states(&mut self) -> impl Iterator<Item = &mut State> {
+    fn states(&mut self) -> impl Iterator<Item = &mut LuaState> {
         let of_scripts = self.scripts.iter_mut().map(|scripts| &mut scripts.state);
         of_scripts.chain(self.functions.iter_mut().map(|functions| &mut functions.state))
     }
@@ -206,15 +206,15 @@ impl Interpreter {
     pub fn run(
         &mut self,
         common: &ScriptingState,
-        host: &mut dyn Host,
+        host: &mut dyn ScriptHost,
         job: &ScriptInvocation<'_>,
-    ) -> RunResult {
+    ) -> ScriptOutcome {
         let (function, state, cjson) = match job.code {
-            Callable::Script(script) => {
+            ScriptOrFunction::Script(script) => {
                 let scripts = self.for_scripts();
                 (scripts.function(script), &mut scripts.state, &common.cjson_of_scripts)
             }
-            Callable::Function(library, name) => {
+            ScriptOrFunction::Function(library, name) => {
                 let functions = self.for_functions();
                 (functions.function(library, name), &mut functions.state, &common.cjson_of_functions)
             }
@@ -227,7 +227,7 @@ impl Interpreter {
                 lua::extensions::share_random_seed();
                 ended
             }
-            Err(text) => RunResult::Failed { text: [b"ERR ", &*text].concat(), counted: false },
+            Err(text) => ScriptOutcome::Failed { text: [b"ERR ", &*text].concat(), counted: false },
         }
     }
 }

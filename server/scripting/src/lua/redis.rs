@@ -1,17 +1,17 @@
 //! The `redis` table that scripts use.
 
 use super::errors::{self, raise};
-use super::state::{InternedNames, NativeContext, check_size, with_host};
+use super::state::{InternedNames, NativeFunctionContext, check_size, with_host};
 use super::{debug, from_reply};
-use crate::cache::Sha;
-use crate::engine::{CallResult, Host};
+use crate::cache::ScriptSha;
+use crate::engine::{RedisCallOutcome, ScriptHost};
 use config::Identity;
 use keyspace::types::number::append_double;
 use lua::extensions::set_text;
 use lua::number::to_integer;
 use lua::{Error, Lua, Result, Table, Value, ValueView};
 use os::{identity, log};
-use protocol::{ArgVec, Argv, Resp};
+use protocol::{ArgVec, Argv, RespVersion};
 use sha1::{Digest, Sha1};
 use std::rc::Rc;
 
@@ -34,16 +34,16 @@ const LOG_LINE_BYTES: usize = 1 << 20;
 
 /// Whether a command's error is raised or returned.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OnError {
+pub(super) enum CallErrorMode {
     /// redis.call
     Raise,
     /// redis.pcall
     Return,
 }
 
-pub(super) fn library(lua: &mut Lua, shared: &Rc<NativeContext>) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua, shared: &Rc<NativeFunctionContext>) -> Result<Table> {
     let redis = log_and_versions(lua)?;
-    for (name, on_error) in [("call", OnError::Raise), ("pcall", OnError::Return)] {
+    for (name, on_error) in [("call", CallErrorMode::Raise), ("pcall", CallErrorMode::Return)] {
         let shared = shared.clone();
         lua.register(redis, name, move |lua| call(lua, &shared, on_error))?;
     }
@@ -83,7 +83,7 @@ pub(crate) fn log_and_versions(lua: &mut Lua) -> Result<Table> {
 }
 
 /// redis.call and redis.pcall.
-fn call(lua: &mut Lua, shared: &NativeContext, on_error: OnError) -> Result<usize> {
+fn call(lua: &mut Lua, shared: &NativeFunctionContext, on_error: CallErrorMode) -> Result<usize> {
     let mut argv = shared.argv.borrow_mut();
     let result = read_command(lua, &mut argv).and_then(|()| run_command(lua, &shared.names, argv.as_argv()));
     if argv.memory_bytes() > SPARE_BYTES {
@@ -91,7 +91,7 @@ fn call(lua: &mut Lua, shared: &NativeContext, on_error: OnError) -> Result<usiz
     }
     match result {
         Ok(value) => lua.return_value(value),
-        Err(Error::Raised(error)) if on_error == OnError::Return => lua.return_value(error),
+        Err(Error::Raised(error)) if on_error == CallErrorMode::Return => lua.return_value(error),
         Err(error) => Err(error),
     }
 }
@@ -142,10 +142,10 @@ enum CommandReply {
 pub(super) fn run_command(lua: &mut Lua, names: &InternedNames, argv: Argv<'_>) -> Result<Value> {
     let answer = with_host(|host| {
         let refusal = match debug::call_and_log(host, argv) {
-            CallResult::Replied => return take_reply(lua, names, host),
-            CallResult::Refused(text) => errors::counted_table(lua, names, text.as_bytes()),
-            CallResult::RefusedBy(text) => errors::counted_table(lua, names, &text),
-            CallResult::Abort => return Err(Error::Interrupted),
+            RedisCallOutcome::Replied => return take_reply(lua, names, host),
+            RedisCallOutcome::Refused(text) => errors::counted_table(lua, names, text.as_bytes()),
+            RedisCallOutcome::RefusedBy(text) => errors::counted_table(lua, names, &text),
+            RedisCallOutcome::Abort => return Err(Error::Interrupted),
         };
         Err(Error::Raised(refusal?.into()))
     });
@@ -157,7 +157,7 @@ pub(super) fn run_command(lua: &mut Lua, names: &InternedNames, argv: Argv<'_>) 
     }
 }
 
-fn take_reply(lua: &mut Lua, names: &InternedNames, host: &mut dyn Host) -> Result<CommandReply> {
+fn take_reply(lua: &mut Lua, names: &InternedNames, host: &mut dyn ScriptHost) -> Result<CommandReply> {
     let reply = host.reply();
     let answer = match reply.first() {
         Some(b'-') => from_reply::convert(lua, names, reply).and_then(|error| Err(Error::Raised(error))),
@@ -238,7 +238,7 @@ fn sha1hex(lua: &mut Lua) -> Result<usize> {
             hasher.update(piece);
         }
     }
-    lua.return_bytes(Sha::finish(hasher).as_bytes())
+    lua.return_bytes(ScriptSha::finish(hasher).as_bytes())
 }
 
 /// Returns the argument of a function that takes one integer. A non-numeric argument is treated as 0.
@@ -251,8 +251,8 @@ fn only_int(lua: &mut Lua, function: &str) -> Result<i32> {
 
 fn set_resp(lua: &mut Lua) -> Result<usize> {
     let resp = match only_int(lua, "setresp")? {
-        2 => Resp::V2,
-        3 => Resp::V3,
+        2 => RespVersion::V2,
+        3 => RespVersion::V3,
         _ => return Err(raise(lua, "RESP version must be 2 or 3.")),
     };
     with_host(|host| host.set_resp(resp));

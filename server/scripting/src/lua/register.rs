@@ -1,7 +1,7 @@
 //! `redis.register_function`, which a library calls while it is being loaded.
 
 use super::errors::raise;
-use super::state::{NativeContext, check_size};
+use super::state::{NativeFunctionContext, check_size};
 use crate::KeyAccessScope;
 use crate::flags::{ScriptFlags, check_name};
 use crate::libraries::FunctionSpec;
@@ -29,7 +29,7 @@ impl PendingLibrary {
     }
 }
 
-pub(crate) fn register_function(lua: &mut Lua, shared: &NativeContext) -> Result<usize> {
+pub(crate) fn register_function(lua: &mut Lua, shared: &NativeFunctionContext) -> Result<usize> {
     const NOT_LOADING: &str = "redis.register_function can only be called on FUNCTION LOAD command";
     if shared.loading.borrow().is_none() {
         return Err(raise(lua, NOT_LOADING));

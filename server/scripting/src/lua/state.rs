@@ -1,14 +1,14 @@
 //! Sets up a Lua state, and runs scripts in it.
 
-use super::environment::{self, StateKind};
-use super::errors::{self, ErrorTable, SourceLocation};
+use super::environment::{self, LuaStateKind};
+use super::errors::{self, ScriptErrorReply, SourceLocation};
 use super::register::PendingLibrary;
 use super::{ErrorText, debug, to_reply};
 use crate::KeyAccessScope;
-use crate::engine::{Callable, Host, RunResult, ScriptInvocation, TickResult};
+use crate::engine::{ScriptControlFlow, ScriptHost, ScriptInvocation, ScriptOrFunction, ScriptOutcome};
 use crate::libraries::FunctionSpec;
 use config::Identity;
-use lua::{Error, Lua, Result, Root, Str, StringHash, Table, Value, extensions};
+use lua::{Error, Lua, Result, Root, Str, StringHashAlgorithm, Table, Value, extensions};
 use os::work_memory::{LUA, MemoryCharge};
 use os::{clock, identity, random};
 use protocol::{ArgVec, Argv};
@@ -29,20 +29,20 @@ const CANNOT_FAIL: &str = "there is neither a memory limit nor a script to inter
 
 scoped_tls_hkt::scoped_thread_local!(
     /// The server interface for the script running on this thread.
-    static mut HOST: for<'a> &'a mut (dyn Host + 'a)
+    static mut HOST: for<'a> &'a mut (dyn ScriptHost + 'a)
 );
 
 /// Calls `f` with the host. Returns `None` if no script is running, or if called reentrantly.
 #[inline]
-pub(crate) fn with_host<R>(f: impl FnOnce(&mut dyn Host) -> R) -> Option<R> {
+pub(crate) fn with_host<R>(f: impl FnOnce(&mut dyn ScriptHost) -> R) -> Option<R> {
     HOST.is_set().then(|| HOST.with(|host| f(host)))
 }
 
 /// Gives the host a chance to serve other clients or abort the script.
-pub(super) fn tick(host: &mut dyn Host) -> Result<()> {
+pub(super) fn tick(host: &mut dyn ScriptHost) -> Result<()> {
     match host.tick() {
-        TickResult::Continue => Ok(()),
-        TickResult::Abort => Err(Error::Interrupted),
+        ScriptControlFlow::Continue => Ok(()),
+        ScriptControlFlow::Abort => Err(Error::Interrupted),
     }
 }
 
@@ -90,7 +90,7 @@ impl InternedNames {
 }
 
 /// Data shared between a Lua state and its native functions.
-pub(super) struct NativeContext {
+pub(super) struct NativeFunctionContext {
     pub names: InternedNames,
     /// The buffer for the arguments of commands.
     pub argv: RefCell<ArgVec>,
@@ -102,7 +102,7 @@ pub(super) struct NativeContext {
     memory: RefCell<MemoryCharge>,
 }
 
-impl NativeContext {
+impl NativeFunctionContext {
     fn count_memory(&self, used_bytes: usize) {
         let mut memory = self.memory.borrow_mut();
         if used_bytes.abs_diff(memory.bytes()) >= COUNT_STEP_BYTES {
@@ -111,9 +111,9 @@ impl NativeContext {
     }
 }
 
-pub(super) struct State {
+pub(super) struct LuaState {
     lua: Lua,
-    shared: Rc<NativeContext>,
+    shared: Rc<NativeFunctionContext>,
     pub cjson: super::cjson::LocalCjsonSettings,
     globals: Table,
     /// The globals to expose while a library is loading. `running_fields` is used at all other times.
@@ -125,18 +125,18 @@ pub(super) struct State {
     least_bytes: usize,
 }
 
-impl State {
-    pub(super) fn new(purpose: StateKind) -> State {
-        State::open(purpose).expect(CANNOT_FAIL)
+impl LuaState {
+    pub(super) fn new(purpose: LuaStateKind) -> LuaState {
+        LuaState::open(purpose).expect(CANNOT_FAIL)
     }
 
-    fn open(purpose: StateKind) -> Result<State> {
+    fn open(purpose: LuaStateKind) -> Result<LuaState> {
         let string_hash = match identity::own() {
-            Identity::Redis => StringHash::Redis,
-            Identity::Valkey => StringHash::Valkey,
+            Identity::Redis => StringHashAlgorithm::Redis,
+            Identity::Valkey => StringHashAlgorithm::Valkey,
         };
         let mut lua = Lua::with_string_hash(random::seed(), string_hash)?;
-        let shared = Rc::new(NativeContext {
+        let shared = Rc::new(NativeFunctionContext {
             names: InternedNames::new(&mut lua)?,
             argv: RefCell::default(),
             loading: RefCell::default(),
@@ -163,7 +163,7 @@ impl State {
         });
         let globals = lua.globals();
         let _roots = [globals, loading_fields, running_fields].map(|table| lua.root(table));
-        Ok(State { lua, shared, cjson, globals, loading_fields, running_fields, _roots, least_bytes: 0 })
+        Ok(LuaState { lua, shared, cjson, globals, loading_fields, running_fields, _roots, least_bytes: 0 })
     }
 
     pub(super) fn used_bytes(&self) -> usize {
@@ -233,7 +233,7 @@ impl State {
             .replace(Some(PendingLibrary::new(timeout.map(|timeout| clock::monotonic() + timeout))));
         let mark = self.lua.mark();
         let result = self.lua.call(code, &[]).map_err(|error| {
-            match ErrorTable::of(&mut self.lua, &self.shared.names, error) {
+            match ScriptErrorReply::of(&mut self.lua, &self.shared.names, error) {
                 Ok(error) => error.text,
                 Err(Error::Interrupted) => b"ERR FUNCTION LOAD timeout".to_vec(),
                 Err(error) => [b"ERR ", &*errors::plain_text(&mut self.lua, error)].concat(),
@@ -255,10 +255,10 @@ impl State {
     /// Runs a script or function, and writes its reply.
     pub(super) fn run(
         &mut self,
-        host: &mut dyn Host,
+        host: &mut dyn ScriptHost,
         function: Value,
         job: &ScriptInvocation<'_>,
-    ) -> RunResult {
+    ) -> ScriptOutcome {
         let is_debugged = host.debugger().is_some();
         if is_debugged {
             debug::begin(&mut self.lua, &self.shared, self.globals);
@@ -270,12 +270,12 @@ impl State {
         }
         let result = result.and_then(|value| to_reply::write(&mut self.lua, &self.shared.names, host, value));
         let ended = match result {
-            Ok(()) => RunResult::Replied,
+            Ok(()) => ScriptOutcome::Replied,
             Err(error) => HOST.set(host, || self.failure(error, job.code.name())),
         };
         self.lua.unwind(mark);
         self.lua.set_globals(self.globals);
-        if let Callable::Script(_) = job.code {
+        if let ScriptOrFunction::Script(_) = job.code {
             // Clear KEYS and ARGV. This can fail only if they were never set, in which case there is nothing to clear.
             let _ = self.set_arguments(Value::NIL, Value::NIL);
         }
@@ -288,7 +288,7 @@ impl State {
     fn call(&mut self, function: Value, job: &ScriptInvocation<'_>) -> Result<Value> {
         let keys = self.list(job.keys)?;
         let args = self.list(job.args)?;
-        let (Callable::Script(_), Some(script)) = (job.code, function.as_function()) else {
+        let (ScriptOrFunction::Script(_), Some(script)) = (job.code, function.as_function()) else {
             return self.lua.call(function, &[keys, args]);
         };
         self.set_arguments(keys, args)?;
@@ -319,9 +319,9 @@ impl State {
         result
     }
 
-    /// Converts the error that ended a run to a `RunResult`. Requires: the Lua call stack has not been unwound.
+    /// Converts the error that ended a run to a `ScriptOutcome`. Requires: the Lua call stack has not been unwound.
     #[cold]
-    fn failure(&mut self, error: Error, name: &[u8]) -> RunResult {
+    fn failure(&mut self, error: Error, name: &[u8]) -> ScriptOutcome {
         let lua = &mut self.lua;
         let names = &self.shared.names;
         let place = if error == Error::Interrupted {
@@ -329,20 +329,20 @@ impl State {
         } else {
             SourceLocation::of_error(lua, 0)
         };
-        match ErrorTable::of(lua, names, error) {
-            Ok(ErrorTable { mut text, counted }) => {
+        match ScriptErrorReply::of(lua, names, error) {
+            Ok(ScriptErrorReply { mut text, counted }) => {
                 if let Some(SourceLocation { source, line }) = place {
                     text.extend(
                         [b" script: ", name, b", on ", &source, format!(":{line}.").as_bytes()].concat(),
                     );
                 }
-                RunResult::Failed { text, counted }
+                ScriptOutcome::Failed { text, counted }
             }
-            Err(Error::Interrupted) => RunResult::Aborted { at: place.map(|place| place.to_string()) },
+            Err(Error::Interrupted) => ScriptOutcome::Aborted { at: place.map(|place| place.to_string()) },
             Err(error) => {
                 let text =
                     [b"ERR Error running script ", name, b", ", &errors::plain_text(lua, error)].concat();
-                RunResult::Failed { text, counted: false }
+                ScriptOutcome::Failed { text, counted: false }
             }
         }
     }

@@ -5,11 +5,11 @@
 
 use super::errors::{before_nul, shown};
 use super::state::{InternedNames, check_size, tick};
-use crate::engine::Host;
+use crate::engine::ScriptHost;
 use keyspace::types::number::append_double;
 use lua::number::to_integer;
 use lua::{Error, Lua, Result, Str, Table, Value, ValueView};
-use protocol::{ReplyError, Resp};
+use protocol::{ReplyError, RespVersion};
 
 /// The maximum nesting of tables.
 const DEPTH_MAX: usize = 1000;
@@ -21,12 +21,24 @@ const BYTES_PER_TICK: usize = 256 << 10;
 const BYTES_PER_VALUE: usize = 16;
 
 /// Writes `value` as the reply. On failure, discards any partial output.
-pub(super) fn write(lua: &mut Lua, names: &InternedNames, host: &mut dyn Host, value: Value) -> Result<()> {
+pub(super) fn write(
+    lua: &mut Lua,
+    names: &InternedNames,
+    host: &mut dyn ScriptHost,
+    value: Value,
+) -> Result<()> {
     let start = host.writer().out.len();
-    let mut writer =
-        Writer { lua, names, host, start, unticked_bytes: 0, uncounted: Vec::new(), has_error: false };
+    let mut writer = LuaToRespConverter {
+        lua,
+        names,
+        host,
+        start,
+        unticked_bytes: 0,
+        uncounted: Vec::new(),
+        has_error: false,
+    };
     let result = writer.value(value, 0);
-    let Writer { uncounted, has_error, .. } = writer;
+    let LuaToRespConverter { uncounted, has_error, .. } = writer;
     if result.is_err() {
         host.writer().out.truncate(start);
     } else if has_error {
@@ -35,10 +47,10 @@ pub(super) fn write(lua: &mut Lua, names: &InternedNames, host: &mut dyn Host, v
     result
 }
 
-struct Writer<'a> {
+struct LuaToRespConverter<'a> {
     lua: &'a Lua,
     names: &'a InternedNames,
-    host: &'a mut dyn Host,
+    host: &'a mut dyn ScriptHost,
     /// Where the reply begins in the host's buffer.
     start: usize,
     unticked_bytes: usize,
@@ -47,7 +59,7 @@ struct Writer<'a> {
     has_error: bool,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> LuaToRespConverter<'a> {
     /// Accounts for `bytes` about to be written. Periodically enforces the size limits and checks for interruption.
     #[inline]
     fn spend(&mut self, bytes: usize) -> Result<()> {
@@ -81,7 +93,9 @@ impl<'a> Writer<'a> {
             ValueView::Str(text) => return self.string(self.lua.bytes(text)),
             ValueView::Number(n) => self.host.writer().integer(to_integer(n)),
             // The protocol version that the script has set decides how booleans are written.
-            ValueView::Bool(is_true) if self.host.resp() == Resp::V3 => self.host.writer().boolean(is_true),
+            ValueView::Bool(is_true) if self.host.resp() == RespVersion::V3 => {
+                self.host.writer().boolean(is_true)
+            }
             ValueView::Bool(true) => self.host.writer().integer(1),
             ValueView::Table(table) => return self.table(table, depth + 1),
             _ => self.host.writer().null(),

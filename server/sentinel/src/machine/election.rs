@@ -4,12 +4,12 @@
 //! Sentinels. Each Sentinel has one vote per epoch and master, and persists that vote before sending it.
 
 use super::event::{Cx, LogLevel};
-use super::failover::{Failover, FailoverKind, Stage};
+use super::failover::{FailoverAttempt, FailoverKind, FailoverStage};
 use super::fast_failover::VOTE_BINDS_MS;
-use super::instance::{Master, PeerOpinion, Replica, Vote};
+use super::instance::{LeaderVote, MonitoredMaster, MonitoredReplica, PeerMasterView};
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};
-use super::{Peer, Shared};
+use super::{PeerSentinel, SentinelGlobals};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(super) const MAX_RETRY_DELAY_MS: i64 = 200;
 /// or has asked for a coordinated failover, so without it they would all become candidates and split the vote.
 const PRECEDENCE_MS: i64 = 300;
 
-impl Master {
+impl MonitoredMaster {
     /// Updates the master's objectively down (ODOWN) state.
     pub(super) fn check_objectively_down(&mut self, cx: &mut Cx<'_>) {
         // In a fast failover (before `down-after-milliseconds`), only votes from Sentinels that consider the master
@@ -41,8 +41,9 @@ impl Master {
 
     /// Asks the other Sentinels whether the master is down. A candidate also requests their votes. `now` bypasses the
     /// rate limit.
-    pub(super) fn ask_sentinels(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, now: bool) {
-        let is_candidate = self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::WaitStart);
+    pub(super) fn ask_sentinels(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals, now: bool) {
+        let is_candidate =
+            self.failover.as_ref().is_some_and(|failover| failover.stage == FailoverStage::WaitStart);
         let candidate = if is_candidate { shared.my_id.as_str() } else { "*" };
         let has_question = self.server.down.is_down || is_candidate && self.is_coordinated();
         // If the master has just exited, ask on every tick. The other Sentinels notice the exit at almost the same
@@ -57,7 +58,7 @@ impl Master {
                 watcher.vote.leader = None;
             }
             let is_due = now || watcher.asked_ms.is_none_or(|at_ms| cx.steady_ms - at_ms >= ask_ms);
-            let Some(Peer { link, .. }) = shared.peers.get_mut(id) else { continue };
+            let Some(PeerSentinel { link, .. }) = shared.peers.get_mut(id) else { continue };
             if !has_question || !is_due || !link.is_connected() {
                 continue;
             }
@@ -70,12 +71,18 @@ impl Master {
     }
 
     /// Votes for a candidate, unless this Sentinel has already voted in this epoch or has seen a later epoch.
-    pub(super) fn vote_for(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, epoch: Epoch, candidate: &str) {
+    pub(super) fn vote_for(
+        &mut self,
+        cx: &mut Cx<'_>,
+        shared: &mut SentinelGlobals,
+        epoch: Epoch,
+        candidate: &str,
+    ) {
         shared.adopt_epoch(cx, &self.profile, epoch);
         if self.vote.epoch >= epoch || shared.current_epoch > epoch {
             return;
         }
-        self.vote = Vote { epoch, leader: Some(candidate.to_owned()) };
+        self.vote = LeaderVote { epoch, leader: Some(candidate.to_owned()) };
         shared.save = true;
         let details = format!("{candidate} {epoch}");
         self.profile.emit(cx, LogLevel::Warning, "+vote-for-leader", EventSubject::Unnamed, &details);
@@ -99,7 +106,7 @@ impl Master {
     pub(super) fn find_leader(
         &mut self,
         cx: &mut Cx<'_>,
-        shared: &mut Shared,
+        shared: &mut SentinelGlobals,
         epoch: Epoch,
     ) -> Option<SentinelId> {
         let mut votes: BTreeMap<SentinelId, usize> = BTreeMap::new();
@@ -125,24 +132,24 @@ impl Master {
     }
 
     /// Returns whether this Sentinel is connected to enough other Sentinels to win an election.
-    pub(super) fn can_elect(&self, shared: &Shared) -> bool {
+    pub(super) fn can_elect(&self, shared: &SentinelGlobals) -> bool {
         1 + self.connected_sentinels(shared).count() >= self.votes_needed()
     }
 
-    fn connected_sentinels(&self, shared: &Shared) -> impl Iterator<Item = &SentinelId> {
+    fn connected_sentinels(&self, shared: &SentinelGlobals) -> impl Iterator<Item = &SentinelId> {
         self.sentinels.keys().filter(|id| shared.peers.get(*id).is_some_and(|peer| peer.link.is_connected()))
     }
 
     /// Returns whether enough of the Sentinels that voted for this one also consider the master down. A vote alone does
     /// not imply that: Redis Sentinels, for example, vote for any candidate.
-    pub(super) fn voters_agree(&self, shared: &Shared, epoch: Epoch) -> bool {
-        let vote = Vote { epoch, leader: Some(shared.my_id.clone()) };
+    pub(super) fn voters_agree(&self, shared: &SentinelGlobals, epoch: Epoch) -> bool {
+        let vote = LeaderVote { epoch, leader: Some(shared.my_id.clone()) };
         let others = self.sentinels.values().filter(|watcher| watcher.vote == vote && watcher.says_down);
         usize::from(self.vote == vote) + others.count() >= self.votes_needed()
     }
 
     /// Returns whether no candidate can still win this epoch, assuming that disconnected Sentinels will not vote.
-    pub(super) fn is_vote_split(&self, shared: &Shared, epoch: Epoch) -> bool {
+    pub(super) fn is_vote_split(&self, shared: &SentinelGlobals, epoch: Epoch) -> bool {
         let mut counts: BTreeMap<&SentinelId, usize> = BTreeMap::new();
         let mut missing = 0;
         let own = std::iter::once(&self.vote);
@@ -152,7 +159,7 @@ impl Master {
                 _ => missing += 1,
             }
         }
-        let cannot_vote = |(id, watcher): &(&SentinelId, &PeerOpinion)| {
+        let cannot_vote = |(id, watcher): &(&SentinelId, &PeerMasterView)| {
             let is_connected = shared.peers.get(*id).is_some_and(|peer| peer.link.is_connected());
             watcher.vote.epoch != epoch && !is_connected
         };
@@ -162,8 +169,8 @@ impl Master {
 
     /// Returns the delay before retrying an election that had no winner. The candidate with the smallest ID goes first,
     /// because purely random delays would split the vote again if persisting a vote is slow.
-    pub(super) fn retry_delay_ms(&self, cx: &mut Cx<'_>, shared: &Shared, epoch: Epoch) -> i64 {
-        let goes_first = |(id, watcher): (&SentinelId, &PeerOpinion)| {
+    pub(super) fn retry_delay_ms(&self, cx: &mut Cx<'_>, shared: &SentinelGlobals, epoch: Epoch) -> i64 {
+        let goes_first = |(id, watcher): (&SentinelId, &PeerMasterView)| {
             *id < shared.my_id && watcher.vote.epoch == epoch && watcher.vote.leader.as_ref() == Some(id)
         };
         let waits = self.sentinels.iter().any(goes_first) || !self.can_elect(shared);
@@ -171,7 +178,7 @@ impl Master {
     }
 
     /// Starts a failover if the master is objectively down, and enough time has passed since the last attempt.
-    pub(super) fn start_failover_if_needed(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) -> bool {
+    pub(super) fn start_failover_if_needed(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) -> bool {
         let awaits_start =
             self.objectively_down.is_down && self.is_overdue && self.awaits_start_of_master(cx);
         if !std::mem::replace(&mut self.awaits_start, awaits_start) && awaits_start {
@@ -180,7 +187,7 @@ impl Master {
                 "Start {address}, the master of {name}: it may have writes that no other server has. A replica \
                  replaces it after a minute, or immediately with SENTINEL FAILOVER {name}"
             );
-            cx.out.push(super::Action::Log { level: LogLevel::Warning, text });
+            cx.out.push(super::SentinelAction::Log { level: LogLevel::Warning, text });
         }
         if !self.objectively_down.is_down || self.failover.is_some() || awaits_start {
             return false;
@@ -203,7 +210,7 @@ impl Master {
                 let left_ms = pause_ms.saturating_sub(cx.steady_ms - started_ms);
                 let text =
                     format!("Next failover delay: I will not start a failover for {} s", left_ms / 1000);
-                cx.out.push(super::Action::Log { level: LogLevel::Notice, text });
+                cx.out.push(super::SentinelAction::Log { level: LogLevel::Notice, text });
             }
             return false;
         }
@@ -231,14 +238,14 @@ impl Master {
     }
 
     /// Starts a coordinated failover if the master is about to shut down, and has asked for one.
-    pub(super) fn start_handover_if_asked(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) -> bool {
+    pub(super) fn start_handover_if_asked(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) -> bool {
         let is_asked = self.server.is_leaving() && self.server.is_current() && self.failover.is_none();
         if is_asked && self.next_election_ms.is_none() {
             let earlier = self.connected_sentinels(shared).filter(|id| **id < shared.my_id).count();
             self.next_election_ms = Some(cx.steady_ms + earlier as i64 * PRECEDENCE_MS);
         }
         let is_due = self.next_election_ms.is_none_or(|at_ms| cx.steady_ms >= at_ms);
-        if !is_asked || !is_due || self.best_replica(cx, Replica::can_take_over).is_none() {
+        if !is_asked || !is_due || self.best_replica(cx, MonitoredReplica::can_take_over).is_none() {
             return false;
         }
         self.next_election_ms = Some(cx.steady_ms + VOTE_BINDS_MS);
@@ -246,10 +253,15 @@ impl Master {
         true
     }
 
-    pub(super) fn start_failover(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, kind: FailoverKind) {
+    pub(super) fn start_failover(
+        &mut self,
+        cx: &mut Cx<'_>,
+        shared: &mut SentinelGlobals,
+        kind: FailoverKind,
+    ) {
         let epoch = shared.current_epoch.saturating_add(1);
         shared.adopt_epoch(cx, &self.profile, epoch);
-        self.failover = Some(Failover::new(cx.steady_ms, epoch, kind));
+        self.failover = Some(FailoverAttempt::new(cx.steady_ms, epoch, kind));
         self.profile.warn(cx, "+try-failover", EventSubject::Master);
         self.lacks_replica = false;
         if kind == FailoverKind::Coordinated {

@@ -1,6 +1,6 @@
 //! Logs error replies from instances, so that a missing permission or a renamed command is not mistaken for a timeout.
 
-use super::event::{Action, Cx, LogLevel, Reply};
+use super::event::{Cx, InstanceReply, LogLevel, SentinelAction};
 use std::collections::BTreeMap;
 
 /// The minimum interval between log lines for the same error, because some commands are sent every second.
@@ -20,7 +20,13 @@ pub(super) struct ErrorReplyLog(BTreeMap<(&'static str, String), i64>);
 impl ErrorReplyLog {
     /// Logs a reply that is an error or, for EXEC, contains one. `command` is the command's original name, ignoring
     /// `rename-command`.
-    pub(super) fn note(&mut self, cx: &mut Cx<'_>, instance: &str, command: &'static str, reply: &Reply) {
+    pub(super) fn note(
+        &mut self,
+        cx: &mut Cx<'_>,
+        instance: &str,
+        command: &'static str,
+        reply: &InstanceReply,
+    ) {
         let Some(error) = first_error(reply) else { return };
         let is_periodic = ["PING", "INFO", "PUBLISH"].contains(&command);
         if is_periodic && STATE_CODES.iter().any(|code| error.starts_with(code)) {
@@ -35,15 +41,15 @@ impl ErrorReplyLog {
         let refusal = (command, error);
         if self.0.len() < REFUSALS_MAX && !self.0.contains_key(&refusal) {
             self.0.insert(refusal, cx.steady_ms);
-            cx.out.push(Action::Log { level: LogLevel::Warning, text });
+            cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
         }
     }
 }
 
-pub(super) fn first_error(reply: &Reply) -> Option<&str> {
+pub(super) fn first_error(reply: &InstanceReply) -> Option<&str> {
     match reply {
-        Reply::Error(text) => Some(text),
-        Reply::Array(replies) => replies.iter().find_map(first_error),
+        InstanceReply::Error(text) => Some(text),
+        InstanceReply::Array(replies) => replies.iter().find_map(first_error),
         _ => None,
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::address::Address;
 use crate::hosts::HostCache;
-use crate::timing::Timing;
+use crate::timing::TimingConfig;
 use protocol::link::{CloseKind, EndpointsDigest};
 
 /// The context for one call into the state machine: clocks, resolved host names, random number generator and output
@@ -12,11 +12,11 @@ pub struct Cx<'a> {
     pub steady_ms: i64,
     /// Unix time. Used to detect clock changes, and as the minimum epoch for SENTINEL FAILOVER … TO.
     pub unix_ms: i64,
-    pub timing: &'a Timing,
+    pub timing: &'a TimingConfig,
     pub hosts: &'a HostCache,
     pub rng: &'a mut fastrand::Rng,
     /// The actions are appended here. The caller must carry them out in this order.
-    pub out: &'a mut Vec<Action>,
+    pub out: &'a mut Vec<SentinelAction>,
 }
 
 /// Identifies an outgoing connection. The state machine assigns the IDs and never reuses them.
@@ -31,7 +31,7 @@ impl LinkId {
 
 /// An input to the state machine. Events for closed links are ignored.
 #[derive(Debug)]
-pub enum Event {
+pub enum SentinelInput {
     /// Runs periodic work, which Redis does every 50 to 100 ms.
     Tick,
     /// A connection is established. `local_ip` is the address of this Sentinel.
@@ -41,8 +41,8 @@ pub enum Event {
     /// A connection was refused. Like `LinkDown`, except that the next attempt comes sooner.
     ConnectRefused { link: LinkId },
     /// The reply to the oldest pending command on this link.
-    Reply { link: LinkId, reply: Reply },
-    /// A message on the channel [`Hello::CHANNEL`](crate::Hello::CHANNEL) has arrived on a subscribed link, or another
+    Reply { link: LinkId, reply: InstanceReply },
+    /// A message on the channel [`HelloMessage::CHANNEL`](crate::HelloMessage::CHANNEL) has arrived on a subscribed link, or another
     /// Sentinel has sent it with PUBLISH. In the second case, there is no link.
     Hello { link: Option<LinkId>, message: String },
     /// A previously unresolved host name now has an IP address in [`Cx::hosts`].
@@ -51,13 +51,13 @@ pub enum Event {
 
 /// The reply to a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Reply {
+pub enum InstanceReply {
     Status(String),
     /// An error message, without the leading `-`.
     Error(String),
     Integer(i64),
     Text(String),
-    Array(Vec<Reply>),
+    Array(Vec<InstanceReply>),
     Null,
 }
 
@@ -74,7 +74,7 @@ pub enum LogLevel {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkPurpose {
     Commands,
-    /// The Pub/Sub connection, whose messages are passed to the machine as [`Event::Hello`]. It must always close with
+    /// The Pub/Sub connection, whose messages are passed to the machine as [`SentinelInput::Hello`]. It must always close with
     /// a TCP reset, even if this process is killed. A Balas master that sees a graceful close assumes that a proxy
     /// closed both ends and that this Sentinel now believes the master has exited, so it may pause writes.
     Subscription,
@@ -82,11 +82,11 @@ pub enum LinkPurpose {
 
 /// A task for the caller, who must carry out the actions in the given order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Action {
-    /// Write [`Machine::conf`](super::Machine::conf) to sentinel.conf and fsync it before running later actions or
+pub enum SentinelAction {
+    /// Write [`SentinelMachine::conf`](super::SentinelMachine::conf) to sentinel.conf and fsync it before running later actions or
     /// replying to the current command. If present, this is always the first action of a call.
     SaveConfig,
-    /// Connect to an instance. Answer with [`Event::LinkUp`], [`Event::LinkDown`] or [`Event::ConnectRefused`].
+    /// Connect to an instance. Answer with [`SentinelInput::LinkUp`], [`SentinelInput::LinkDown`] or [`SentinelInput::ConnectRefused`].
     Connect {
         link: LinkId,
         address: Address,
@@ -100,7 +100,7 @@ pub enum Action {
     Close {
         link: LinkId,
     },
-    /// Resolve a host name, unless it was just looked up. See [`Event::NameResolved`].
+    /// Resolve a host name, unless it was just looked up. See [`SentinelInput::NameResolved`].
     Resolve {
         name: String,
     },

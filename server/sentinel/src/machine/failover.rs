@@ -13,15 +13,15 @@
 //!
 //! On entering `ReconfigureReplicas`, the new master is announced, and the failover can no longer be aborted.
 
-use super::Shared;
+use super::SentinelGlobals;
 use super::election::MAX_RETRY_DELAY_MS;
-use super::event::{Action, Cx, LogLevel};
+use super::event::{Cx, LogLevel, SentinelAction};
 use super::fast_failover;
-use super::instance::{Master, ReconfigState, Replica, Server};
+use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer, ReconfigState};
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};
 use crate::address::Address;
-use crate::info::Role;
+use crate::info::ReportedRole;
 use crate::settings::Epoch;
 
 /// How long replica selection waits for every replica's INFO, and for a suitable replica to appear.
@@ -32,14 +32,14 @@ const ANSWER_MS: i64 = 200;
 const HANDOVER_MS: i64 = 10_000;
 
 /// A command as `(name, arguments)`. The name includes any subcommand, and `rename-command` has not been applied to it.
-type Command<'a> = (&'static str, &'a [&'a str]);
+type OutgoingCommand<'a> = (&'static str, &'a [&'a str]);
 
-const REWRITE: Command<'_> = ("CONFIG REWRITE", &[]);
-const KILL_NORMAL: Command<'_> = ("CLIENT KILL", &["TYPE", "normal"]);
-const KILL_PUBSUB: Command<'_> = ("CLIENT KILL", &["TYPE", "pubsub"]);
+const REWRITE: OutgoingCommand<'_> = ("CONFIG REWRITE", &[]);
+const KILL_NORMAL: OutgoingCommand<'_> = ("CLIENT KILL", &["TYPE", "normal"]);
+const KILL_PUBSUB: OutgoingCommand<'_> = ("CLIENT KILL", &["TYPE", "pubsub"]);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Stage {
+pub(super) enum FailoverStage {
     WaitStart,
     SelectReplica,
     SendReplicaofNoOne(Address),
@@ -47,15 +47,15 @@ pub(super) enum Stage {
     ReconfigureReplicas(Address),
 }
 
-impl Stage {
+impl FailoverStage {
     /// Returns the stage's name as reported by SENTINEL MASTER.
     pub(super) fn name(&self) -> &'static str {
         match self {
-            Stage::WaitStart => "wait_start",
-            Stage::SelectReplica => "select_slave",
-            Stage::SendReplicaofNoOne(_) => "send_slaveof_noone",
-            Stage::WaitPromotion(_) => "wait_promotion",
-            Stage::ReconfigureReplicas(_) => "reconf_slaves",
+            FailoverStage::WaitStart => "wait_start",
+            FailoverStage::SelectReplica => "select_slave",
+            FailoverStage::SendReplicaofNoOne(_) => "send_slaveof_noone",
+            FailoverStage::WaitPromotion(_) => "wait_promotion",
+            FailoverStage::ReconfigureReplicas(_) => "reconf_slaves",
         }
     }
 }
@@ -74,8 +74,8 @@ pub(crate) enum FailoverKind {
 }
 
 #[derive(Debug)]
-pub(super) struct Failover {
-    pub stage: Stage,
+pub(super) struct FailoverAttempt {
+    pub stage: FailoverStage,
     pub stage_since_ms: i64,
     started_ms: i64,
     /// The election epoch, which becomes the config epoch after the promotion.
@@ -83,41 +83,49 @@ pub(super) struct Failover {
     pub kind: FailoverKind,
 }
 
-impl Failover {
-    pub(super) fn new(now_ms: i64, epoch: Epoch, kind: FailoverKind) -> Failover {
-        Failover { stage: Stage::WaitStart, stage_since_ms: now_ms, started_ms: now_ms, epoch, kind }
+impl FailoverAttempt {
+    pub(super) fn new(now_ms: i64, epoch: Epoch, kind: FailoverKind) -> FailoverAttempt {
+        FailoverAttempt {
+            stage: FailoverStage::WaitStart,
+            stage_since_ms: now_ms,
+            started_ms: now_ms,
+            epoch,
+            kind,
+        }
     }
 
     /// Returns the replica that was selected to become the master.
     pub(super) fn promoted(&self) -> Option<&Address> {
         match &self.stage {
-            Stage::WaitStart | Stage::SelectReplica => None,
-            Stage::SendReplicaofNoOne(address)
-            | Stage::WaitPromotion(address)
-            | Stage::ReconfigureReplicas(address) => Some(address),
+            FailoverStage::WaitStart | FailoverStage::SelectReplica => None,
+            FailoverStage::SendReplicaofNoOne(address)
+            | FailoverStage::WaitPromotion(address)
+            | FailoverStage::ReconfigureReplicas(address) => Some(address),
         }
     }
 
     /// Returns the new master if it has accepted its role.
     pub(super) fn new_master(&self) -> Option<&Address> {
         match &self.stage {
-            Stage::ReconfigureReplicas(address) => Some(address),
+            FailoverStage::ReconfigureReplicas(address) => Some(address),
             _ => None,
         }
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Advances the failover through as many stages as possible without waiting.
-    pub(super) fn advance_failover(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    pub(super) fn advance_failover(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         while let Some(failover) = &self.failover {
             let before = failover.stage.clone();
             match before.clone() {
-                Stage::WaitStart => self.wait_for_votes(cx, shared),
-                Stage::SelectReplica => self.select_replica(cx),
-                Stage::SendReplicaofNoOne(address) => self.promote(cx, address),
-                Stage::WaitPromotion(_) => self.abort_after_timeout(cx),
-                Stage::ReconfigureReplicas(address) => self.reconfigure_replicas(cx, shared, &address),
+                FailoverStage::WaitStart => self.wait_for_votes(cx, shared),
+                FailoverStage::SelectReplica => self.select_replica(cx),
+                FailoverStage::SendReplicaofNoOne(address) => self.promote(cx, address),
+                FailoverStage::WaitPromotion(_) => self.abort_after_timeout(cx),
+                FailoverStage::ReconfigureReplicas(address) => {
+                    self.reconfigure_replicas(cx, shared, &address)
+                }
             }
             if self.failover.as_ref().is_none_or(|failover| failover.stage == before) {
                 return;
@@ -125,7 +133,7 @@ impl Master {
         }
     }
 
-    fn enter(&mut self, cx: &mut Cx<'_>, stage: Stage) {
+    fn enter(&mut self, cx: &mut Cx<'_>, stage: FailoverStage) {
         if let Some(failover) = &mut self.failover {
             failover.stage = stage;
             failover.stage_since_ms = cx.steady_ms;
@@ -145,8 +153,8 @@ impl Master {
     /// Aborts this Sentinel's failover if the winner of a later election has announced a master. A failover that is
     /// still collecting votes can continue, because it always moves to the current epoch.
     pub(super) fn abort_outdated_failover(&mut self, cx: &mut Cx<'_>) {
-        let is_outdated = |failover: &Failover| {
-            let is_pending = failover.stage != Stage::WaitStart && failover.new_master().is_none();
+        let is_outdated = |failover: &FailoverAttempt| {
+            let is_pending = failover.stage != FailoverStage::WaitStart && failover.new_master().is_none();
             is_pending && failover.epoch <= self.config_epoch
         };
         if self.failover.as_ref().is_some_and(is_outdated) {
@@ -154,7 +162,7 @@ impl Master {
         }
     }
 
-    fn wait_for_votes(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    fn wait_for_votes(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         let Some(failover) = &mut self.failover else { return };
         let is_forced = failover.kind == FailoverKind::Forced;
         if !is_forced {
@@ -196,7 +204,7 @@ impl Master {
         }
         self.profile.warn(cx, "+elected-leader", EventSubject::Master);
         shared.crash_if(cx, |simulated| simulated.after_election);
-        self.enter(cx, Stage::SelectReplica);
+        self.enter(cx, FailoverStage::SelectReplica);
         self.profile.warn(cx, "+failover-state-select-slave", EventSubject::Master);
     }
 
@@ -209,7 +217,7 @@ impl Master {
         let is_silent = |address| !self.has_answered(&self.replicas[address]);
         if self.is_coordinated()
             && cx.steady_ms - failover.stage_since_ms < ANSWER_MS
-            && self.best_replica(cx, Replica::can_take_over).is_some_and(is_silent)
+            && self.best_replica(cx, MonitoredReplica::can_take_over).is_some_and(is_silent)
         {
             return;
         }
@@ -229,7 +237,7 @@ impl Master {
         }
         self.profile.warn(cx, "+selected-slave", EventSubject::Replica(&address));
         self.profile.notice(cx, "+failover-state-send-slaveof-noone", EventSubject::Replica(&address));
-        self.enter(cx, Stage::SendReplicaofNoOne(address));
+        self.enter(cx, FailoverStage::SendReplicaofNoOne(address));
     }
 
     /// Returns the server to promote. This is the configured master itself if it is running as a replica but has the
@@ -240,9 +248,9 @@ impl Master {
             return early();
         }
         if kind == FailoverKind::Coordinated {
-            let answers = |replica: &Replica| replica.can_take_over() && self.has_answered(replica);
+            let answers = |replica: &MonitoredReplica| replica.can_take_over() && self.has_answered(replica);
             return (self.handed_over_to(cx).or_else(|| self.best_replica(cx, answers)))
-                .or_else(|| self.best_replica(cx, Replica::can_take_over));
+                .or_else(|| self.best_replica(cx, MonitoredReplica::can_take_over));
         }
         let synchronized =
             early().or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
@@ -252,7 +260,7 @@ impl Master {
     }
 
     /// Returns whether a replica has sent INFO since the failover started.
-    fn has_answered(&self, replica: &Replica) -> bool {
+    fn has_answered(&self, replica: &MonitoredReplica) -> bool {
         replica.server.info_ms >= self.failover.as_ref().map(|failover| failover.started_ms)
     }
 
@@ -260,7 +268,7 @@ impl Master {
     /// never announced the result.
     fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, server) = self.followed_by(cx, &self.server)?;
-        (server.role == Some(Role::Master) && !server.down.is_down).then_some(address)
+        (server.role == Some(ReportedRole::Master) && !server.down.is_down).then_some(address)
     }
 
     fn explain_lack_of_replica(&self, cx: &mut Cx<'_>) {
@@ -270,7 +278,7 @@ impl Master {
                 "The replica {address} has not synchronized with {name}, so it is not promoted. If the master is \
                  permanently lost, SENTINEL FAILOVER {name} promotes a replica without the master's data"
             );
-            cx.out.push(Action::Log { level: LogLevel::Warning, text });
+            cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
         }
     }
 
@@ -279,10 +287,10 @@ impl Master {
         let link = &self.server.link;
         let answers =
             link.is_connected() && link.silence_ms(cx.steady_ms) <= self.profile.options.down_after_ms;
-        if self.server.role == Some(Role::Replica) && answers {
+        if self.server.role == Some(ReportedRole::Replica) && answers {
             let text =
                 format!("No replica has newer data than {}, so it becomes a master again", self.profile.name);
-            cx.out.push(Action::Log { level: LogLevel::Warning, text });
+            cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
             self.server.send_replicaof(cx, &self.profile, None);
             // A master that reports itself as a replica for too long is marked down. Restart that timer, so that it
             // cannot expire and trigger another failover before INFO shows the new role.
@@ -316,7 +324,7 @@ impl Master {
         }
         replica.server.request_info(cx, self.profile.options.command("INFO"));
         self.profile.notice(cx, "+failover-state-wait-promotion", EventSubject::Replica(&address));
-        self.enter(cx, Stage::WaitPromotion(address));
+        self.enter(cx, FailoverStage::WaitPromotion(address));
     }
 
     pub(super) fn is_coordinated(&self) -> bool {
@@ -328,7 +336,7 @@ impl Master {
         let unpause = [self.profile.options.command("CLIENT"), "UNPAUSE"];
         self.server.link.send(cx, ExpectedReply::Logged("CLIENT UNPAUSE"), &unpause);
         // Abort only if there is no new master: an earlier leader's command may already have promoted the replica.
-        if self.is_coordinated() && self.failover.as_ref().and_then(Failover::new_master).is_none() {
+        if self.is_coordinated() && self.failover.as_ref().and_then(FailoverAttempt::new_master).is_none() {
             self.abort_failover(cx, "-failover-abort-master-timeout");
             if self.server.is_leaving() {
                 self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
@@ -351,7 +359,7 @@ impl Master {
         if cx.steady_ms - failover.stage_since_ms <= timeout_ms {
             return;
         }
-        if self.is_coordinated() && matches!(failover.stage, Stage::WaitPromotion(_)) {
+        if self.is_coordinated() && matches!(failover.stage, FailoverStage::WaitPromotion(_)) {
             // A replica can stall after acknowledging all writes. Without ABORT, the master would hold writes until the
             // replica responds.
             self.server.link.send(cx, ExpectedReply::Abort, &[options.command("FAILOVER"), "ABORT"]);
@@ -361,11 +369,11 @@ impl Master {
     }
 
     /// Announces the new master, after the selected replica has reported its promotion.
-    pub(super) fn promoted(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, address: &Address) {
+    pub(super) fn promoted(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals, address: &Address) {
         let Some(failover) = &self.failover else { return };
         self.config_epoch = failover.epoch;
         shared.save = true;
-        self.enter(cx, Stage::ReconfigureReplicas(address.clone()));
+        self.enter(cx, FailoverStage::ReconfigureReplicas(address.clone()));
         self.profile.warn(cx, "+promoted-slave", EventSubject::Replica(address));
         shared.crash_if(cx, |simulated| simulated.after_promotion);
         self.profile.warn(cx, "+failover-state-reconf-slaves", EventSubject::Master);
@@ -387,9 +395,9 @@ impl Master {
     }
 
     /// Points the replicas to the new master, `parallel-syncs` at a time.
-    fn reconfigure_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: &Address) {
+    fn reconfigure_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals, new: &Address) {
         let now_ms = cx.steady_ms;
-        let is_busy = |replica: &Replica| {
+        let is_busy = |replica: &MonitoredReplica| {
             matches!(replica.reconfiguration, ReconfigState::Sent { .. } | ReconfigState::InProgress)
         };
         let mut busy = self.replicas.values().filter(|replica| is_busy(replica)).count() as i64;
@@ -416,10 +424,11 @@ impl Master {
         self.finish_failover_if_possible(cx, shared, new);
     }
 
-    fn finish_failover_if_possible(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: &Address) {
+    fn finish_failover_if_possible(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals, new: &Address) {
         let Some(failover) = &self.failover else { return };
-        let is_finished =
-            |replica: &Replica| replica.reconfiguration == ReconfigState::Done || replica.server.down.is_down;
+        let is_finished = |replica: &MonitoredReplica| {
+            replica.reconfiguration == ReconfigState::Done || replica.server.down.is_down
+        };
         let finished = self
             .replicas
             .iter()
@@ -454,7 +463,7 @@ impl Master {
     }
 }
 
-impl Server {
+impl MonitoredServer {
     /// Makes the server a replica of `master`, or promotes it if `master` is `None`. Also rewrites its configuration
     /// file, and disconnects its clients so that they ask a Sentinel for the current master. The next INFO shows the
     /// result.
@@ -490,7 +499,7 @@ impl Server {
         let host = announced.map_or(cx.hosts.shown(&to.host), |replica| &replica.host).to_owned();
         let port = to.port.to_string();
         let time = HANDOVER_MS.to_string();
-        let commands: [Command<'_>; 2] =
+        let commands: [OutgoingCommand<'_>; 2] =
             [("CLIENT PAUSE", &[&time, "WRITE"]), ("FAILOVER", &["TO", &host, &port, "TIMEOUT", &time])];
         self.send_transaction(cx, profile, &commands, ExpectedReply::Handover)
     }
@@ -512,10 +521,10 @@ impl Server {
         &mut self,
         cx: &mut Cx<'_>,
         profile: &MasterProfile,
-        commands: &[Command<'_>],
+        commands: &[OutgoingCommand<'_>],
         expected: ExpectedReply,
     ) -> bool {
-        let mut send = |(name, arguments): &Command<'_>, expected| {
+        let mut send = |(name, arguments): &OutgoingCommand<'_>, expected| {
             let mut words = Vec::from_iter(name.split(' ').chain(arguments.iter().copied()));
             words[0] = profile.options.command(words[0]);
             self.link.send(cx, expected, &words)

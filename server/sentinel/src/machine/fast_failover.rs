@@ -10,13 +10,13 @@
 //! * each Sentinel that votes for the leader has checked these conditions itself, and after voting does not confirm any
 //!   server's master role for [`VOTE_BINDS_MS`].
 
-use super::Shared;
-use super::event::{Action, Cx, LogLevel};
-use super::instance::{Master, Replica};
-use super::newest_data::WaitReason;
+use super::SentinelGlobals;
+use super::event::{Cx, LogLevel, SentinelAction};
+use super::instance::{MonitoredMaster, MonitoredReplica};
+use super::newest_data::NewerDataWaitReason;
 use crate::address::Address;
-use crate::info::Role;
-use crate::notice::RoleVerdict;
+use crate::info::ReportedRole;
+use crate::notice::AssignedRole;
 use crate::watch::FOLLOWS_MS;
 use protocol::link::{EndpointsDigest, grace_period_ms};
 
@@ -50,12 +50,12 @@ pub(super) struct MasterPosition {
     heard_ms: i64,
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Records the replication ID and offset that the master has reported, if it is accepting writes.
     pub(super) fn note_run(&mut self, cx: &mut Cx<'_>) {
         let info = &self.server.info;
         let is_holding = info.watch_state.is_some_and(|state| state.is_holding);
-        if info.role != Some(Role::Master) || info.is_loading || is_holding {
+        if info.role != Some(ReportedRole::Master) || info.is_loading || is_holding {
             return;
         }
         let Some(replid) = info.replid.clone() else { return };
@@ -75,7 +75,7 @@ impl Master {
         if std::mem::replace(&mut self.allows_fast_failover, endpoints.is_some()) != endpoints.is_some() {
             let can = if endpoints.is_some() { "can" } else { "cannot" };
             let text = format!("If the master {} crashes, it {can} be replaced early", self.profile.name);
-            cx.out.push(Action::Log { level: LogLevel::Notice, text });
+            cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text });
         }
     }
 
@@ -92,14 +92,14 @@ impl Master {
     }
 
     /// Decides whether the master must be replaced early.
-    pub(super) fn check_early_reason(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
+    pub(super) fn check_early_reason(&mut self, cx: &mut Cx<'_>, shared: &SentinelGlobals) {
         let reason = self.early_successor(cx).filter(|_| self.can_elect(shared)).map(|(reason, _)| reason);
         if reason == Some(FastFailoverReason::LostData) && self.early_reason != reason {
             let text = format!(
                 "The master {} has lost data, so a replica that has it takes over",
                 self.profile.name
             );
-            cx.out.push(Action::Log { level: LogLevel::Warning, text });
+            cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
         }
         self.early_reason = reason;
     }
@@ -126,7 +126,13 @@ impl Master {
     }
 
     /// Returns whether a replica appears to have every write that the master made before it exited at `lost_ms`.
-    fn was_in_sync(&self, cx: &Cx<'_>, run: &MasterPosition, lost_ms: i64, replica: &Replica) -> bool {
+    fn was_in_sync(
+        &self,
+        cx: &Cx<'_>,
+        run: &MasterPosition,
+        lost_ms: i64,
+        replica: &MonitoredReplica,
+    ) -> bool {
         let Some(info_ms) = replica.server.info_ms else { return false };
         let info = &replica.server.info;
         let ended_ms = info.watch_state.and_then(|state| state.stream_ended_ms).map(|ms| info_ms - ms);
@@ -140,10 +146,10 @@ impl Master {
     /// Returns whether the election in which this Sentinel voted may have produced a new master that this Sentinel has
     /// not learned of yet.
     fn may_have_successor(&self, now_ms: i64, voted_ms: i64) -> bool {
-        let may_be_promoted = |replica: &Replica| {
+        let may_be_promoted = |replica: &MonitoredReplica| {
             let server = &replica.server;
             let is_silent = server.info_ms.is_some_and(|at_ms| (at_ms - voted_ms).abs() < ELECTION_MS);
-            is_silent || server.role == Some(Role::Master) && server.role_since_ms >= voted_ms
+            is_silent || server.role == Some(ReportedRole::Master) && server.role_since_ms >= voted_ms
         };
         let passed_ms = now_ms - voted_ms;
         passed_ms < VOTE_BINDS_MS
@@ -153,19 +159,21 @@ impl Master {
 
     /// Returns the role to report to the master, or `None` while this Sentinel is waiting for another server's first
     /// INFO.
-    pub(super) fn verdict(&self, cx: &Cx<'_>) -> Option<RoleVerdict> {
+    pub(super) fn verdict(&self, cx: &Cx<'_>) -> Option<AssignedRole> {
         if self.current_address() != &self.profile.address {
-            return Some(RoleVerdict::Replica);
+            return Some(AssignedRole::Replica);
         }
         let is_bound = self.voted_ms.is_some_and(|at_ms| self.may_have_successor(cx.steady_ms, at_ms));
         let is_unfit = self.is_refused(cx) || self.early_reason.is_some();
         if is_bound || is_unfit || self.failover.is_some() {
-            return Some(RoleVerdict::Wait);
+            return Some(AssignedRole::Wait);
         }
         match self.awaited_copy(cx) {
-            None => Some(RoleVerdict::Master),
-            Some(WaitReason::FirstInfo) => None,
-            Some(WaitReason::Comparing | WaitReason::Absent | WaitReason::Loading) => Some(RoleVerdict::Wait),
+            None => Some(AssignedRole::Master),
+            Some(NewerDataWaitReason::FirstInfo) => None,
+            Some(
+                NewerDataWaitReason::Comparing | NewerDataWaitReason::Absent | NewerDataWaitReason::Loading,
+            ) => Some(AssignedRole::Wait),
         }
     }
 }

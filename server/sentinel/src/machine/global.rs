@@ -1,7 +1,7 @@
 //! Sentinel-wide settings: SENTINEL CONFIG and simulated failures.
 
-use super::event::{Action, Cx, LogLevel};
-use super::{Machine, Shared};
+use super::event::{Cx, LogLevel, SentinelAction};
+use super::{SentinelGlobals, SentinelMachine};
 use crate::settings::GlobalOptions;
 
 /// The points at which the process crashes, set by SENTINEL SIMULATE-FAILURE.
@@ -17,7 +17,7 @@ pub struct SimulatedFailures {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnresolvedMasterError;
 
-impl Machine {
+impl SentinelMachine {
     pub fn options(&self) -> &GlobalOptions {
         &self.shared.options
     }
@@ -46,7 +46,7 @@ impl Machine {
 
     /// SENTINEL FLUSHCONFIG.
     pub fn save(&mut self, cx: &mut Cx<'_>) {
-        cx.out.push(Action::SaveConfig);
+        cx.out.push(SentinelAction::SaveConfig);
     }
 
     /// SENTINEL SIMULATE-FAILURE.
@@ -55,12 +55,12 @@ impl Machine {
     }
 }
 
-impl Shared {
+impl SentinelGlobals {
     /// Requests a crash if the simulated failure that `is_moment` selects is enabled.
     pub(super) fn crash_if(&self, cx: &mut Cx<'_>, is_moment: impl Fn(&SimulatedFailures) -> bool) {
         if is_moment(&self.simulated) {
             let text = "Sentinel CRASH because of SENTINEL simulate-failure".to_owned();
-            cx.out.extend([Action::Log { level: LogLevel::Warning, text }, Action::Crash]);
+            cx.out.extend([SentinelAction::Log { level: LogLevel::Warning, text }, SentinelAction::Crash]);
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Processes hello messages, from which this Sentinel learns of other Sentinels, newer epochs and new masters.
 
-use super::event::{Action, Cx, LogLevel};
-use super::instance::{Master, PeerOpinion, Replica, Server};
-use super::link::Link;
+use super::event::{Cx, LogLevel, SentinelAction};
+use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer, PeerMasterView};
+use super::link::InstanceLink;
 use super::profile::EventSubject;
-use super::{Machine, Peer, Shared};
+use super::{PeerSentinel, SentinelGlobals, SentinelMachine};
 use crate::address::Address;
-use crate::hello::Hello;
-use crate::info::Role;
+use crate::hello::HelloMessage;
+use crate::info::ReportedRole;
 
 /// The maximum number of other Sentinels per master. A limit is needed because any client that can publish on the
 /// master could announce fake Sentinels.
@@ -15,8 +15,8 @@ const MAX_SENTINELS: usize = 100;
 /// A peer with the same address as this Sentinel is considered gone after missing this many hello messages.
 const SILENT_HELLOS: i64 = 3;
 
-impl Machine {
-    pub(super) fn process_hello(&mut self, cx: &mut Cx<'_>, hello: &Hello) {
+impl SentinelMachine {
+    pub(super) fn process_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage) {
         if !self.masters.contains_key(&hello.master_name) {
             return;
         }
@@ -64,7 +64,7 @@ impl Machine {
     }
 
     /// Queues a hello message until its host names are resolved.
-    fn postpone(&mut self, hello: &Hello) {
+    fn postpone(&mut self, hello: &HelloMessage) {
         let waiting = &mut self.shared.unresolved_hellos;
         waiting.retain(|other| other.id != hello.id || other.master_name != hello.master_name);
         if waiting.len() == MAX_SENTINELS {
@@ -74,7 +74,7 @@ impl Machine {
     }
 
     /// Adds the sender of a hello message, or updates its address. Returns false if there are too many Sentinels.
-    fn meet(&mut self, cx: &mut Cx<'_>, hello: &Hello) -> bool {
+    fn meet(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage) -> bool {
         let id = &hello.id;
         let address = &hello.sentinel;
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return false };
@@ -90,7 +90,7 @@ impl Machine {
                      exist, use SENTINEL RESET",
                     hello.master_name
                 );
-                cx.out.push(Action::Log { level: LogLevel::Warning, text });
+                cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
             }
             return false;
         }
@@ -108,7 +108,7 @@ impl Machine {
             self.remove_peers_at(cx, hello, i64::MAX);
         }
         let now_ms = cx.steady_ms;
-        let new_peer = || Peer { address: address.clone(), link: Link::new(now_ms, false) };
+        let new_peer = || PeerSentinel { address: address.clone(), link: InstanceLink::new(now_ms, false) };
         let peer = self.shared.peers.entry(id.clone()).or_insert_with(new_peer);
         if peer.address != *address {
             peer.link.close(cx);
@@ -118,7 +118,7 @@ impl Machine {
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return false };
         let subject = EventSubject::Sentinel(id, address);
         if !known {
-            master.sentinels.insert(id.clone(), PeerOpinion::new(now_ms));
+            master.sentinels.insert(id.clone(), PeerMasterView::new(now_ms));
             master.profile.notice(cx, "+sentinel", subject);
         } else if others > 1 {
             let details = format!("{} additional matching instances", others - 1);
@@ -129,7 +129,7 @@ impl Machine {
 
     /// Removes an obsolete Sentinel that has the sender's address but a different ID, unless it has sent a hello since
     /// `silent_since_ms`.
-    fn remove_peers_at(&mut self, cx: &mut Cx<'_>, hello: &Hello, silent_since_ms: i64) {
+    fn remove_peers_at(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage, silent_since_ms: i64) {
         let Some(master) = self.masters.get(&hello.master_name) else { return };
         let same_address = |id: &&String| {
             **id != hello.id
@@ -162,12 +162,17 @@ impl Machine {
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Switches to a new master address, and returns the address previously given to clients. The old master becomes a
     /// replica.
     ///
     /// `new` can be the old master's own address, if a later election has reversed a promotion by this Sentinel.
-    pub(super) fn switch_to(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, new: Address) -> Address {
+    pub(super) fn switch_to(
+        &mut self,
+        cx: &mut Cx<'_>,
+        shared: &mut SentinelGlobals,
+        new: Address,
+    ) -> Address {
         let monitored = self.profile.address.clone();
         let old = self.current_address().clone();
         // The addresses are equal if this Sentinel led the failover, in which case it announced the switch right after
@@ -179,14 +184,17 @@ impl Master {
         self.failovers.add(now_ms - self.server.link.available_ms, cx.unix_ms);
         let mut replicas = Vec::new();
         for (address, old) in self.replicas.iter().filter(|(address, _)| **address != new) {
-            let mut replica = Replica { synced_ms: old.synced_ms, ..Replica::new(now_ms) };
+            let mut replica = MonitoredReplica { synced_ms: old.synced_ms, ..MonitoredReplica::new(now_ms) };
             replica.served_ms = old.served_ms;
             replica.server.run_id.clone_from(&old.server.run_id);
             replicas.push((address.clone(), replica));
         }
         if monitored != new {
             let served_ms = self.run.as_ref().map(|_| self.server.link.available_ms);
-            replicas.push((monitored, Replica { served_ms, synced_ms: served_ms, ..Replica::new(now_ms) }));
+            replicas.push((
+                monitored,
+                MonitoredReplica { served_ms, synced_ms: served_ms, ..MonitoredReplica::new(now_ms) },
+            ));
         }
         self.reset(cx);
         self.profile.address = new;
@@ -206,7 +214,7 @@ impl Master {
             replica.server.link.close(cx);
         }
         self.replicas.clear();
-        self.server = Server::new(cx.steady_ms, Role::Master);
+        self.server = MonitoredServer::new(cx.steady_ms, ReportedRole::Master);
         self.objectively_down = Default::default();
         self.restarted_ms = None;
         self.run = None;
@@ -220,6 +228,6 @@ impl Master {
         self.appointed_ms = None;
         self.failover_started_ms = None;
         self.next_election_ms = None;
-        self.sentinels.values_mut().for_each(PeerOpinion::forget_opinion);
+        self.sentinels.values_mut().for_each(PeerMasterView::forget_opinion);
     }
 }

@@ -1,14 +1,14 @@
 //! The state that a Sentinel keeps for masters, replicas and other Sentinels.
 
 use super::event::{Cx, LogLevel};
-use super::failover::Failover;
+use super::failover::FailoverAttempt;
 use super::fast_failover::{FastFailoverReason, MasterPosition};
-use super::link::Link;
+use super::link::InstanceLink;
 use super::profile::{EventSubject, MasterProfile};
 use super::selection::RecentReplIds;
 use crate::address::Address;
-use crate::info::{Info, Role};
-use crate::notice::{Notice, RoleState};
+use crate::info::{InfoReply, ReportedRole};
+use crate::notice::{MasterConfirmation, SentinelNotice};
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
 
@@ -32,24 +32,24 @@ impl DownState {
 
 /// A master or a replica.
 #[derive(Debug)]
-pub(super) struct Server {
-    pub link: Link,
+pub(super) struct MonitoredServer {
+    pub link: InstanceLink,
     pub run_id: Option<String>,
     /// The role that the server last reported. Before the first INFO, this is the expected role.
-    pub role: Option<Role>,
+    pub role: Option<ReportedRole>,
     pub role_since_ms: i64,
     /// When the server's current process was first seen, or was last seen loading its data.
     pub new_run_ms: Option<i64>,
     pub info_ms: Option<i64>,
-    /// The last INFO reply. Its `watch_state` field is also updated when the server replies to a `Notice`.
-    pub info: Info,
+    /// The last INFO reply. Its `watch_state` field is also updated when the server replies to a `SentinelNotice`.
+    pub info: InfoReply,
     pub info_text: Option<String>,
     pub info_requested_ms: Option<i64>,
     /// When a hello was last published on this server. `None` makes the next one due immediately.
     pub published_ms: Option<i64>,
     /// The last notice (a message that tells a Balas server its role) sent on the current connection, and when it was
     /// sent.
-    pub notice: Option<(Notice, i64)>,
+    pub notice: Option<(SentinelNotice, i64)>,
     /// Whether an INFO reply has arrived on the current connection.
     pub has_info_of_link: bool,
     /// SDOWN: this Sentinel considers the server down.
@@ -58,16 +58,16 @@ pub(super) struct Server {
     pub script_killed: bool,
 }
 
-impl Server {
-    pub(super) fn new(now_ms: i64, role: Role) -> Server {
-        Server {
-            link: Link::new(now_ms, true),
+impl MonitoredServer {
+    pub(super) fn new(now_ms: i64, role: ReportedRole) -> MonitoredServer {
+        MonitoredServer {
+            link: InstanceLink::new(now_ms, true),
             run_id: None,
             role: Some(role),
             role_since_ms: now_ms,
             new_run_ms: None,
             info_ms: None,
-            info: Info::default(),
+            info: InfoReply::default(),
             info_text: None,
             info_requested_ms: None,
             published_ms: Some(now_ms),
@@ -86,16 +86,16 @@ impl Server {
     /// Returns whether the server runs as a master, but the Sentinels have not confirmed that role or have chosen
     /// another master.
     pub(super) fn is_unconfirmed(&self) -> bool {
-        self.info.watch_state.is_some_and(|state| state.role != RoleState::Settled)
+        self.info.watch_state.is_some_and(|state| state.role != MasterConfirmation::Settled)
     }
 
     /// Returns whether the server is a master that is requesting a handover before shutdown.
     pub(super) fn is_leaving(&self) -> bool {
-        self.role == Some(Role::Master) && self.info.watch_state.is_some_and(|state| state.is_leaving)
+        self.role == Some(ReportedRole::Master) && self.info.watch_state.is_some_and(|state| state.is_leaving)
     }
 
     /// Returns whether `self` and `other` are the same process, reached at different addresses.
-    pub(super) fn is_same_process(&self, other: &Server) -> bool {
+    pub(super) fn is_same_process(&self, other: &MonitoredServer) -> bool {
         self.run_id.is_some() && self.run_id == other.run_id
     }
 
@@ -105,8 +105,8 @@ impl Server {
         cx: &mut Cx<'_>,
         profile: &MasterProfile,
         subject: EventSubject<'_>,
-        expected: Role,
-        info: &Info,
+        expected: ReportedRole,
+        info: &InfoReply,
     ) -> bool {
         self.info_ms = Some(cx.steady_ms);
         self.has_info_of_link = true;
@@ -125,7 +125,8 @@ impl Server {
             self.role = info.role;
             self.role_since_ms = cx.steady_ms;
             let channel = if info.role == Some(expected) { "+role-change" } else { "-role-change" };
-            let details = format!("new reported role is {}", info.role.unwrap_or(Role::Replica).name());
+            let details =
+                format!("new reported role is {}", info.role.unwrap_or(ReportedRole::Replica).name());
             profile.emit(cx, LogLevel::Verbose, channel, subject, &details);
         }
         restarted
@@ -146,8 +147,8 @@ pub(super) enum ReconfigState {
 }
 
 #[derive(Debug)]
-pub(super) struct Replica {
-    pub server: Server,
+pub(super) struct MonitoredReplica {
+    pub server: MonitoredServer,
     pub priority: i64,
     pub offset: u64,
     /// Whether SENTINEL REPLICAS lists this replica.
@@ -164,10 +165,10 @@ pub(super) struct Replica {
     pub reconfiguration: ReconfigState,
 }
 
-impl Replica {
-    pub(super) fn new(now_ms: i64) -> Replica {
-        Replica {
-            server: Server::new(now_ms, Role::Replica),
+impl MonitoredReplica {
+    pub(super) fn new(now_ms: i64) -> MonitoredReplica {
+        MonitoredReplica {
+            server: MonitoredServer::new(now_ms, ReportedRole::Replica),
             priority: 100,
             offset: 0,
             announced: true,
@@ -190,13 +191,14 @@ impl Replica {
     /// Returns whether the server reports that it is a replica of this master.
     pub(super) fn follows(&self, cx: &Cx<'_>, master: &Address) -> bool {
         let is_master = |reported: &Address| cx.hosts.are_same(reported, master);
-        self.server.role == Some(Role::Replica) && self.reported_master.as_ref().is_some_and(is_master)
+        self.server.role == Some(ReportedRole::Replica)
+            && self.reported_master.as_ref().is_some_and(is_master)
     }
 }
 
 /// A vote for the Sentinel that performs the failover of a master.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(super) struct Vote {
+pub(super) struct LeaderVote {
     pub epoch: Epoch,
     /// `None` if only the epoch is known, because this Sentinel has restarted.
     pub leader: Option<SentinelId>,
@@ -204,7 +206,7 @@ pub(super) struct Vote {
 
 /// Another Sentinel's view of a master, including its latest vote.
 #[derive(Debug)]
-pub(super) struct PeerOpinion {
+pub(super) struct PeerMasterView {
     pub down: DownState,
     pub published_ms: Option<i64>,
     pub hello_ms: i64,
@@ -212,19 +214,19 @@ pub(super) struct PeerOpinion {
     pub answered_ms: i64,
     /// The other Sentinel considers the master down.
     pub says_down: bool,
-    pub vote: Vote,
+    pub vote: LeaderVote,
 }
 
-impl PeerOpinion {
-    pub(super) fn new(now_ms: i64) -> PeerOpinion {
-        PeerOpinion {
+impl PeerMasterView {
+    pub(super) fn new(now_ms: i64) -> PeerMasterView {
+        PeerMasterView {
             down: DownState::default(),
             published_ms: Some(now_ms),
             hello_ms: now_ms,
             asked_ms: None,
             answered_ms: now_ms,
             says_down: false,
-            vote: Vote::default(),
+            vote: LeaderVote::default(),
         }
     }
 
@@ -237,15 +239,15 @@ impl PeerOpinion {
 
 /// A monitored master with its replicas and the other Sentinels that monitor it.
 #[derive(Debug)]
-pub(super) struct Master {
+pub(super) struct MonitoredMaster {
     pub profile: MasterProfile,
     pub config_epoch: Epoch,
     /// Whether the state was loaded from a sentinel.conf that this Sentinel saved, and so reflects earlier failovers.
     pub has_saved_state: bool,
     /// The last vote of this Sentinel.
-    pub vote: Vote,
+    pub vote: LeaderVote,
     pub voted_ms: Option<i64>,
-    pub server: Server,
+    pub server: MonitoredServer,
     /// ODOWN: enough Sentinels agree that the master is down.
     pub objectively_down: DownState,
     /// When a restart of the master was detected. Cleared once it serves commands again.
@@ -258,7 +260,7 @@ pub(super) struct Master {
     /// Whether the master is down by the standard Redis rules, such as `down-after-milliseconds`. While this is false,
     /// a failed master can be replaced only by a fast failover.
     pub is_overdue: bool,
-    pub replicas: BTreeMap<Address, Replica>,
+    pub replicas: BTreeMap<Address, MonitoredReplica>,
     /// The peak number of responsive replicas, excluding those that went down while the master was serving.
     pub most_replicas: usize,
     /// When an operator chose this master with SENTINEL FAILOVER … TO. The other servers are then reconfigured without
@@ -267,10 +269,10 @@ pub(super) struct Master {
     /// Whether a failover is postponed because the whole group is restarting after a planned shutdown, and the master
     /// has yet to start. Used to log the wait only once.
     pub awaits_start: bool,
-    pub sentinels: BTreeMap<SentinelId, PeerOpinion>,
+    pub sentinels: BTreeMap<SentinelId, PeerMasterView>,
     /// The warning about too many Sentinels has been logged.
     pub is_full: bool,
-    pub failover: Option<Failover>,
+    pub failover: Option<FailoverAttempt>,
     pub failovers: super::FailoverStats,
     /// When the last failover was started, either by this Sentinel or by a candidate that it voted for.
     pub failover_started_ms: Option<i64>,
@@ -282,17 +284,17 @@ pub(super) struct Master {
     pub delay_logged_for_ms: Option<i64>,
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Returns the address that clients should use. During a failover, it changes as soon as the new master accepts its
     /// role.
     pub(super) fn current_address(&self) -> &Address {
-        let promoted = self.failover.as_ref().and_then(Failover::new_master);
+        let promoted = self.failover.as_ref().and_then(FailoverAttempt::new_master);
         promoted.unwrap_or(&self.profile.address)
     }
 
     /// Returns the server at [`current_address`](Self::current_address).
-    pub(super) fn current_server(&self) -> &Server {
-        let promoted = self.failover.as_ref().and_then(Failover::new_master);
+    pub(super) fn current_server(&self) -> &MonitoredServer {
+        let promoted = self.failover.as_ref().and_then(FailoverAttempt::new_master);
         promoted
             .and_then(|address| self.replicas.get(address))
             .map_or(&self.server, |replica| &replica.server)
@@ -301,7 +303,7 @@ impl Master {
     /// Returns whether the master is up and reports that it is a master. Only then does this Sentinel reconfigure
     /// replicas that have the wrong role or master.
     pub(super) fn looks_sane(&self, cx: &Cx<'_>) -> bool {
-        self.server.role == Some(Role::Master)
+        self.server.role == Some(ReportedRole::Master)
             && !self.server.down.is_down
             && !self.objectively_down.is_down
             && self.server.info_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < 2 * cx.timing.info_ms)

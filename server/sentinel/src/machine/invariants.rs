@@ -1,9 +1,9 @@
 //! Invariants for each master, checked after each call in debug builds.
 
-use super::failover::Stage;
-use super::instance::Master;
+use super::failover::FailoverStage;
+use super::instance::MonitoredMaster;
 
-impl Master {
+impl MonitoredMaster {
     pub(super) fn assert_invariants(&self) {
         debug_assert!(
             self.early_reason.is_none() || self.server.down.is_down,
@@ -16,14 +16,16 @@ impl Master {
             "an unknown server is promoted"
         );
         match failover.stage {
-            Stage::WaitStart => {}
-            Stage::ReconfigureReplicas(_) => {
+            FailoverStage::WaitStart => {}
+            FailoverStage::ReconfigureReplicas(_) => {
                 debug_assert!(
                     self.config_epoch >= failover.epoch,
                     "a new master is announced with an old epoch"
                 );
             }
-            Stage::SelectReplica | Stage::SendReplicaofNoOne(_) | Stage::WaitPromotion(_) => {
+            FailoverStage::SelectReplica
+            | FailoverStage::SendReplicaofNoOne(_)
+            | FailoverStage::WaitPromotion(_) => {
                 debug_assert!(self.vote.epoch >= failover.epoch, "a leader can still vote in its epoch");
             }
         }

@@ -1,7 +1,7 @@
 //! Manages the connections to one instance and tracks its responsiveness.
 
 use super::error_log::ErrorReplyLog;
-use super::event::{Action, Cx, LinkId, LinkPurpose};
+use super::event::{Cx, LinkId, LinkPurpose, SentinelAction};
 use crate::address::Address;
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
 use std::collections::VecDeque;
@@ -25,7 +25,7 @@ pub(super) enum ExpectedReply {
     Subscribed,
     Ping,
     Info,
-    /// The reply to a [`Notice`](crate::Notice).
+    /// The reply to a [`SentinelNotice`](crate::SentinelNotice).
     WatchState,
     /// The reply to the EXEC of the transaction that contains FAILOVER.
     Handover,
@@ -55,7 +55,7 @@ impl ExpectedReply {
 pub(super) const GREETING: ExpectedReply = ExpectedReply::Logged("AUTH or CLIENT SETNAME");
 
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct LinkConnection {
     pub id: LinkId,
     pub is_up: bool,
     opened_ms: i64,
@@ -67,10 +67,10 @@ pub(super) struct Connection {
 }
 
 #[derive(Debug)]
-pub(super) struct Link {
-    pub commands: Option<Connection>,
+pub(super) struct InstanceLink {
+    pub commands: Option<LinkConnection>,
     /// The Pub/Sub connection. Links to other Sentinels have none, because those send hellos directly with PUBLISH.
-    pub subscription: Option<Connection>,
+    pub subscription: Option<LinkConnection>,
     subscribes: bool,
     attempted_ms: Option<i64>,
     last_message_ms: i64,
@@ -95,9 +95,9 @@ pub(super) struct Link {
     pub refusals: ErrorReplyLog,
 }
 
-impl Link {
-    pub(super) fn new(now_ms: i64, subscribes: bool) -> Link {
-        Link {
+impl InstanceLink {
+    pub(super) fn new(now_ms: i64, subscribes: bool) -> InstanceLink {
+        InstanceLink {
             commands: None,
             subscription: None,
             subscribes,
@@ -116,7 +116,7 @@ impl Link {
 
     /// Returns whether all connections to this instance are established.
     pub(super) fn is_connected(&self) -> bool {
-        let is_up = |connection: &Option<Connection>| connection.as_ref().is_some_and(|c| c.is_up);
+        let is_up = |connection: &Option<LinkConnection>| connection.as_ref().is_some_and(|c| c.is_up);
         is_up(&self.commands) && (!self.subscribes || is_up(&self.subscription))
     }
 
@@ -151,8 +151,8 @@ impl Link {
         self.attempted_ms = Some(cx.steady_ms);
         let mut open = |purpose| {
             let link = new_id();
-            cx.out.push(Action::Connect { link, address: address.clone(), purpose });
-            Some(Connection {
+            cx.out.push(SentinelAction::Connect { link, address: address.clone(), purpose });
+            Some(LinkConnection {
                 id: link,
                 is_up: false,
                 opened_ms: cx.steady_ms,
@@ -175,7 +175,7 @@ impl Link {
     pub(super) fn close_silent(&mut self, cx: &mut Cx<'_>, down_after_ms: i64) {
         let now_ms = cx.steady_ms;
         let timing = cx.timing;
-        let is_old = |c: &Option<Connection>| {
+        let is_old = |c: &Option<LinkConnection>| {
             c.as_ref().is_some_and(|c| now_ms - c.opened_ms > timing.min_link_age_ms)
         };
         let no_pong = self.unanswered_since_ms.is_some_and(|since_ms| now_ms - since_ms > down_after_ms / 2)
@@ -195,8 +195,8 @@ impl Link {
     }
 
     /// Returns the connection with this ID, and its purpose.
-    pub(super) fn find(&mut self, id: LinkId) -> Option<(&mut Connection, LinkPurpose)> {
-        let is_it = |connection: &&mut Connection| connection.id == id;
+    pub(super) fn find(&mut self, id: LinkId) -> Option<(&mut LinkConnection, LinkPurpose)> {
+        let is_it = |connection: &&mut LinkConnection| connection.id == id;
         if let Some(connection) = self.commands.as_mut().filter(is_it) {
             return Some((connection, LinkPurpose::Commands));
         }
@@ -208,7 +208,7 @@ impl Link {
         if self.commands.take_if(|connection| connection.id == id).is_some_and(|lost| lost.is_up) {
             self.lost_ms = Some(now_ms);
         }
-        if let Some(Connection { endpoints: Some(own), peers_endpoints, .. }) =
+        if let Some(LinkConnection { endpoints: Some(own), peers_endpoints, .. }) =
             self.subscription.take_if(|connection| connection.id == id)
             && indicates_peer_exit(end, own, peers_endpoints)
         {
@@ -251,7 +251,7 @@ impl Link {
         };
         connection.expected.push_back(expected);
         let command = command.iter().map(|&word| word.to_owned()).collect();
-        cx.out.push(Action::Send { link: connection.id, command });
+        cx.out.push(SentinelAction::Send { link: connection.id, command });
         true
     }
 
@@ -260,7 +260,9 @@ impl Link {
         let Some(connection) = &mut self.subscription else { return };
         connection.expected.extend(vec![GREETING; commands.len() - 1]);
         connection.expected.push_back(ExpectedReply::Subscribed);
-        cx.out.extend(commands.into_iter().map(|command| Action::Send { link: connection.id, command }));
+        cx.out.extend(
+            commands.into_iter().map(|command| SentinelAction::Send { link: connection.id, command }),
+        );
     }
 
     pub(super) fn close_subscription(&mut self, cx: &mut Cx<'_>) {
@@ -327,8 +329,8 @@ impl Link {
     }
 }
 
-fn close(cx: &mut Cx<'_>, connection: &mut Option<Connection>) {
+fn close(cx: &mut Cx<'_>, connection: &mut Option<LinkConnection>) {
     if let Some(connection) = connection.take() {
-        cx.out.push(Action::Close { link: connection.id });
+        cx.out.push(SentinelAction::Close { link: connection.id });
     }
 }

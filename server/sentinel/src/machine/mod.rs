@@ -1,5 +1,5 @@
-//! The state machine of one Sentinel. It does no IO: the caller passes [`Event`]s and carries out the returned
-//! [`Action`]s.
+//! The state machine of one Sentinel. It does no IO: the caller passes [`SentinelInput`]s and carries out the returned
+//! [`SentinelAction`]s.
 //!
 //! ```text
 //!   sockets ──Reply, Hello, LinkUp…──▶ ┌─────────┐ ──Connect, Send, Close──▶ sockets
@@ -43,31 +43,31 @@ mod tests;
 mod summary;
 mod views;
 
-pub use event::{Action, Cx, Event, LinkId, LinkPurpose, LogLevel, Reply};
+pub use event::{Cx, InstanceReply, LinkId, LinkPurpose, LogLevel, SentinelAction, SentinelInput};
 pub use global::{SimulatedFailures, UnresolvedMasterError};
 pub use operator::{CommandError, MasterDownReply};
-pub use set::SetError;
-pub use summary::{FailoverStats, LastFailover, MasterSummary, Summary};
+pub use set::SentinelSetError;
+pub use summary::{FailoverStats, LastFailover, MasterSummary, SentinelSummary};
 pub use views::{CachedInfo, InstanceFields, QuorumCheck};
 
 use crate::address::Address;
-use crate::hello::Hello;
-use crate::notice::WatchState;
-use crate::settings::{Conf, Epoch, GlobalOptions, MasterConf, SentinelId};
-use instance::{Master, PeerOpinion, Replica, Server, Vote};
-use link::Link;
+use crate::hello::HelloMessage;
+use crate::notice::MonitoredServerStatus;
+use crate::settings::{Epoch, GlobalOptions, MasterConf, SentinelConf, SentinelId};
+use instance::{LeaderVote, MonitoredMaster, MonitoredReplica, MonitoredServer, PeerMasterView};
+use link::InstanceLink;
 use profile::{EventSubject, MasterProfile};
 use protocol::link::CloseKind;
 use std::collections::BTreeMap;
 
 /// The state machine of one Sentinel.
-pub struct Machine {
-    masters: BTreeMap<String, Master>,
-    shared: Shared,
+pub struct SentinelMachine {
+    masters: BTreeMap<String, MonitoredMaster>,
+    shared: SentinelGlobals,
 }
 
 /// Sentinel-wide state, shared by all monitored masters.
-struct Shared {
+struct SentinelGlobals {
     my_id: SentinelId,
     /// The port on which this Sentinel listens.
     port: u16,
@@ -76,25 +76,25 @@ struct Shared {
     current_epoch: Epoch,
     options: GlobalOptions,
     /// The other Sentinels. Each has one connection, shared by all masters that it monitors.
-    peers: BTreeMap<SentinelId, Peer>,
+    peers: BTreeMap<SentinelId, PeerSentinel>,
     links: LinkTable,
     /// Hello messages waiting for a host name to be resolved.
-    unresolved_hellos: Vec<Hello>,
-    tilt: Tilt,
+    unresolved_hellos: Vec<HelloMessage>,
+    tilt: TiltState,
     simulated: SimulatedFailures,
-    /// The current call must return [`Action::SaveConfig`].
+    /// The current call must return [`SentinelAction::SaveConfig`].
     save: bool,
 }
 
-struct Peer {
+struct PeerSentinel {
     address: Address,
-    link: Link,
+    link: InstanceLink,
 }
 
 /// TILT mode: the clock jumped or the process stalled, so timeouts are unreliable. The Sentinel collects information,
 /// but does not act.
 #[derive(Default)]
-struct Tilt {
+struct TiltState {
     /// Unix time of the last tick.
     ticked_ms: Option<i64>,
     since_ms: Option<i64>,
@@ -123,14 +123,14 @@ impl LinkTable {
     }
 }
 
-impl Machine {
+impl SentinelMachine {
     /// Starts a Sentinel that listens on `port`. `own_pass` is its `requirepass`.
-    pub fn new(cx: &mut Cx<'_>, conf: Conf, port: u16, own_pass: Option<String>) -> Machine {
+    pub fn new(cx: &mut Cx<'_>, conf: SentinelConf, port: u16, own_pass: Option<String>) -> SentinelMachine {
         let start = cx.out.len();
         let save = conf.my_id.is_none();
         let my_id = conf.my_id.unwrap_or_else(|| (0..40).map(|_| cx.rng.digit(16)).collect());
-        cx.out.push(Action::Log { level: LogLevel::Notice, text: format!("Sentinel ID is {my_id}") });
-        let shared = Shared {
+        cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text: format!("Sentinel ID is {my_id}") });
+        let shared = SentinelGlobals {
             my_id,
             port,
             own_pass,
@@ -139,11 +139,11 @@ impl Machine {
             peers: BTreeMap::new(),
             links: LinkTable::default(),
             unresolved_hellos: Vec::new(),
-            tilt: Tilt::default(),
+            tilt: TiltState::default(),
             simulated: SimulatedFailures::default(),
             save,
         };
-        let mut machine = Machine { masters: BTreeMap::new(), shared };
+        let mut machine = SentinelMachine { masters: BTreeMap::new(), shared };
         for master in conf.masters {
             machine.add_master(cx, master);
         }
@@ -154,15 +154,15 @@ impl Machine {
     fn add_master(&mut self, cx: &mut Cx<'_>, conf: MasterConf) {
         let now_ms = cx.steady_ms;
         for (id, address) in &conf.sentinels {
-            let new = || Peer { address: address.clone(), link: Link::new(now_ms, false) };
+            let new = || PeerSentinel { address: address.clone(), link: InstanceLink::new(now_ms, false) };
             self.shared.peers.entry(id.clone()).or_insert_with(new);
         }
-        let master = Master {
+        let master = MonitoredMaster {
             profile: MasterProfile { name: conf.name.clone(), address: conf.address, options: conf.options },
             config_epoch: conf.config_epoch,
             has_saved_state: conf.is_saved,
-            vote: Vote { epoch: conf.leader_epoch, leader: None },
-            server: Server::new(now_ms, crate::Role::Master),
+            vote: LeaderVote { epoch: conf.leader_epoch, leader: None },
+            server: MonitoredServer::new(now_ms, crate::ReportedRole::Master),
             objectively_down: Default::default(),
             restarted_ms: None,
             run: None,
@@ -173,8 +173,12 @@ impl Machine {
             // If the saved vote has no known outcome, its election may still be running, so treat the vote as just
             // cast.
             voted_ms: (conf.leader_epoch > conf.config_epoch).then_some(now_ms),
-            replicas: conf.replicas.into_iter().map(|address| (address, Replica::new(now_ms))).collect(),
-            sentinels: conf.sentinels.into_keys().map(|id| (id, PeerOpinion::new(now_ms))).collect(),
+            replicas: conf
+                .replicas
+                .into_iter()
+                .map(|address| (address, MonitoredReplica::new(now_ms)))
+                .collect(),
+            sentinels: conf.sentinels.into_keys().map(|id| (id, PeerMasterView::new(now_ms))).collect(),
             is_full: false,
             most_replicas: 0,
             appointed_ms: None,
@@ -192,30 +196,32 @@ impl Machine {
     }
 
     /// Processes one event, and appends the resulting actions to `cx.out`.
-    pub fn step(&mut self, cx: &mut Cx<'_>, event: Event) {
+    pub fn step(&mut self, cx: &mut Cx<'_>, event: SentinelInput) {
         let start = cx.out.len();
         match event {
-            Event::Tick => self.tick(cx),
-            Event::LinkUp { link, local_ip, endpoints } => self.link_up(cx, link, &local_ip, endpoints),
-            Event::LinkDown { link, end } => self.link_down(cx, link, end),
-            Event::ConnectRefused { link } => {
+            SentinelInput::Tick => self.tick(cx),
+            SentinelInput::LinkUp { link, local_ip, endpoints } => {
+                self.link_up(cx, link, &local_ip, endpoints)
+            }
+            SentinelInput::LinkDown { link, end } => self.link_down(cx, link, end),
+            SentinelInput::ConnectRefused { link } => {
                 if let Some(instance) = self.link_mut(link) {
                     instance.refused(cx.steady_ms);
                 }
                 self.link_down(cx, link, CloseKind::Broken);
             }
-            Event::Reply { link, reply } => self.reply(cx, link, reply),
-            Event::Hello { link, message } => {
+            SentinelInput::Reply { link, reply } => self.reply(cx, link, reply),
+            SentinelInput::Hello { link, message } => {
                 if let Some(instance) = link.and_then(|link| self.link_mut(link)) {
                     instance.message_arrived(cx.steady_ms);
                 }
-                if let Some(hello) = Hello::parse(&message) {
+                if let Some(hello) = HelloMessage::parse(&message) {
                     self.process_hello(cx, &hello);
-                } else if let (Some(link), Some(_)) = (link, WatchState::parse(&message)) {
+                } else if let (Some(link), Some(_)) = (link, MonitoredServerStatus::parse(&message)) {
                     self.refresh_master(cx, link);
                 }
             }
-            Event::NameResolved => self.name_resolved(cx),
+            SentinelInput::NameResolved => self.name_resolved(cx),
         }
         self.finish_call(cx, start);
     }
@@ -231,20 +237,20 @@ impl Machine {
     /// call's first action if the state must be saved.
     fn finish_call(&mut self, cx: &mut Cx<'_>, start: usize) {
         for action in &cx.out[start..] {
-            if let Action::Close { link } = action {
+            if let SentinelAction::Close { link } = action {
                 self.shared.links.owners.remove(link);
             }
         }
         if std::mem::take(&mut self.shared.save) {
-            cx.out.insert(start, Action::SaveConfig);
+            cx.out.insert(start, SentinelAction::SaveConfig);
         }
         if cfg!(debug_assertions) {
-            self.masters.values().for_each(Master::assert_invariants);
+            self.masters.values().for_each(MonitoredMaster::assert_invariants);
         }
     }
 
     /// Returns the link state of the instance that owns this connection.
-    fn link_mut(&mut self, link: LinkId) -> Option<&mut Link> {
+    fn link_mut(&mut self, link: LinkId) -> Option<&mut InstanceLink> {
         match self.shared.links.owners.get(&link)? {
             LinkOwner::Master(name) => Some(&mut self.masters.get_mut(name)?.server.link),
             LinkOwner::Replica(name, address) => {
@@ -255,8 +261,8 @@ impl Machine {
     }
 
     /// Returns the state to write to sentinel.conf.
-    pub fn conf(&self) -> Conf {
-        Conf {
+    pub fn conf(&self) -> SentinelConf {
+        SentinelConf {
             my_id: Some(self.shared.my_id.clone()),
             current_epoch: self.shared.current_epoch,
             options: self.shared.options.clone(),
@@ -264,7 +270,7 @@ impl Machine {
         }
     }
 
-    fn master_conf(&self, master: &Master) -> MasterConf {
+    fn master_conf(&self, master: &MonitoredMaster) -> MasterConf {
         let current = master.current_address();
         // During a failover, list the old master as a replica instead of the promoted server.
         let replica = |address: &Address| {
@@ -284,7 +290,7 @@ impl Machine {
     }
 }
 
-impl Shared {
+impl SentinelGlobals {
     fn is_tilted(&self) -> bool {
         self.tilt.since_ms.is_some()
     }

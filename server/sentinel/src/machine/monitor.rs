@@ -1,17 +1,17 @@
 //! Periodic work: reconnecting, sending PING, INFO and hello messages, and detecting instances that are down.
 
-use super::event::{Action, Cx, LinkId, LinkPurpose, LogLevel};
-use super::failover::{Failover, Stage};
+use super::event::{Cx, LinkId, LinkPurpose, LogLevel, SentinelAction};
+use super::failover::{FailoverAttempt, FailoverStage};
 use super::fast_failover::VOTE_BINDS_MS;
-use super::instance::{Master, Server};
-use super::link::{ExpectedReply, GREETING, Link};
-use super::newest_data::WaitReason;
+use super::instance::{MonitoredMaster, MonitoredServer};
+use super::link::{ExpectedReply, GREETING, InstanceLink};
+use super::newest_data::NewerDataWaitReason;
 use super::profile::{EventSubject, MasterProfile};
-use super::{LinkOwner, Machine, Peer, Shared};
+use super::{LinkOwner, PeerSentinel, SentinelGlobals, SentinelMachine};
 use crate::address::Address;
-use crate::hello::Hello;
-use crate::info::Role;
-use crate::notice::{Notice, RoleVerdict};
+use crate::hello::HelloMessage;
+use crate::info::ReportedRole;
+use crate::notice::{AssignedRole, SentinelNotice};
 use crate::settings::{Epoch, GlobalOptions, MasterOptions};
 use protocol::link::EndpointsDigest;
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ const URGENT_INFO_MS: i64 = 1000;
 /// * the replicas of a master that has just exited, has just started, or may be about to be replaced.
 const QUICK_INFO_MS: i64 = 50;
 
-impl Machine {
+impl SentinelMachine {
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.shared.check_clock(cx);
         for master in self.masters.values_mut() {
@@ -81,7 +81,7 @@ impl Machine {
                 }
             }
             LinkPurpose::Subscription => {
-                first.push(vec![subscribe, Hello::CHANNEL.to_owned()]);
+                first.push(vec![subscribe, HelloMessage::CHANNEL.to_owned()]);
                 link.subscribe(cx, first);
             }
         }
@@ -91,7 +91,8 @@ impl Machine {
     /// change is published on the hello channel. The message itself is not trusted, because any client can publish.
     pub(super) fn refresh_master(&mut self, cx: &mut Cx<'_>, link: LinkId) {
         let Some(LinkOwner::Master(name)) = self.shared.links.owners.get(&link) else { return };
-        let Some(Master { server, replicas, failover, profile, .. }) = self.masters.get_mut(name) else {
+        let Some(MonitoredMaster { server, replicas, failover, profile, .. }) = self.masters.get_mut(name)
+        else {
             return;
         };
         let successor = failover.as_ref().and_then(|failover| replicas.get_mut(failover.promoted()?));
@@ -101,7 +102,7 @@ impl Machine {
         }
     }
 
-    pub(super) fn server_mut(&mut self, owner: &LinkOwner) -> Option<&mut Server> {
+    pub(super) fn server_mut(&mut self, owner: &LinkOwner) -> Option<&mut MonitoredServer> {
         match owner {
             LinkOwner::Master(name) => Some(&mut self.masters.get_mut(name)?.server),
             LinkOwner::Replica(name, address) => {
@@ -129,13 +130,13 @@ impl Machine {
     }
 }
 
-impl Shared {
+impl SentinelGlobals {
     /// Enters or leaves TILT mode.
     fn check_clock(&mut self, cx: &mut Cx<'_>) {
         let passed_ms = self.tilt.ticked_ms.map_or(0, |at_ms| cx.unix_ms - at_ms);
         self.tilt.ticked_ms = Some(cx.unix_ms);
         let mut emit = |channel, text: &str| {
-            cx.out.push(Action::Emit { level: LogLevel::Warning, channel, text: text.to_owned() });
+            cx.out.push(SentinelAction::Emit { level: LogLevel::Warning, channel, text: text.to_owned() });
         };
         if !(0..=cx.timing.tilt_trigger_ms).contains(&passed_ms) {
             self.tilt.since_ms = Some(cx.steady_ms);
@@ -147,17 +148,17 @@ impl Shared {
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Connects to the master, its replicas and the other Sentinels, and sends any periodic commands that are due.
-    pub(super) fn contact_instances(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    pub(super) fn contact_instances(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         let is_selecting =
-            self.failover.as_ref().is_some_and(|failover| failover.stage == Stage::SelectReplica);
+            self.failover.as_ref().is_some_and(|failover| failover.stage == FailoverStage::SelectReplica);
         let has_voted = self.voted_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < VOTE_BINDS_MS);
         let is_alert = is_selecting || has_voted || self.server.is_leaving() || self.is_alert(cx.steady_ms);
-        let Master { profile, server, replicas, sentinels, failover, config_epoch, .. } = self;
-        let Shared { links, peers, options, port, my_id, current_epoch, .. } = shared;
-        let promoted = failover.as_ref().and_then(Failover::new_master);
-        let selected = failover.as_ref().and_then(Failover::promoted).filter(|_| promoted.is_none());
+        let MonitoredMaster { profile, server, replicas, sentinels, failover, config_epoch, .. } = self;
+        let SentinelGlobals { links, peers, options, port, my_id, current_epoch, .. } = shared;
+        let promoted = failover.as_ref().and_then(FailoverAttempt::new_master);
+        let selected = failover.as_ref().and_then(FailoverAttempt::promoted).filter(|_| promoted.is_none());
         let hello = HelloTemplate {
             ip: options.announce_ip.as_deref(),
             port: options.announce_port.unwrap_or(*port),
@@ -171,7 +172,7 @@ impl Master {
         let owner = || LinkOwner::Master(profile.name.clone());
         server.link.reconnect(cx, &profile.address, || links.open(owner()));
         let info_ms = cx.timing.info_ms;
-        let has_wrong_role = server.role == Some(Role::Replica);
+        let has_wrong_role = server.role == Some(ReportedRole::Replica);
         let is_open = server.is_unconfirmed() || has_wrong_role;
         server.send_periodic(
             cx,
@@ -194,7 +195,7 @@ impl Master {
             replica.server.send_periodic(cx, profile, &hello, info_ms);
         }
         for (id, watcher) in sentinels {
-            let Some(Peer { address, link }) = peers.get_mut(id) else { continue };
+            let Some(PeerSentinel { address, link }) = peers.get_mut(id) else { continue };
             link.reconnect(cx, address, || links.open(LinkOwner::Sentinel(id.clone())));
             if link.is_connected() && !link.is_congested() {
                 let is_published = hello.publish_if_due(cx, link, None, &mut watcher.published_ms);
@@ -204,7 +205,7 @@ impl Master {
     }
 
     /// Sends each Balas server a notice, which tells the server its role according to this Sentinel.
-    fn send_notices(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
+    fn send_notices(&mut self, cx: &mut Cx<'_>, shared: &SentinelGlobals) {
         if self.server.is_current() {
             self.server.link.evidence_ms = None;
         }
@@ -217,16 +218,16 @@ impl Master {
             self.server.is_current() && !self.server.is_unconfirmed() && !self.server.info.is_loading;
         let counted = self.replicas.values().filter(|replica| !is_serving || !replica.server.down.is_down);
         self.most_replicas = self.most_replicas.min(counted.count()).max(processes.len());
-        let notice = Notice {
+        let notice = SentinelNotice {
             sentinel: shared.my_id.clone(),
-            verdict: RoleVerdict::Replica,
+            verdict: AssignedRole::Replica,
             sentinels: self.sentinels.len() + 1,
             votes_needed: self.votes_needed(),
             wants_hold: self.profile.options.crash_detection,
             wants_data_kept: can_promote,
             replicas: if can_promote { self.most_replicas } else { 0 },
             down_after_ms: self.profile.options.down_after_ms,
-            awaits_loading: self.awaited_copy(cx) == Some(WaitReason::Loading),
+            awaits_loading: self.awaited_copy(cx) == Some(NewerDataWaitReason::Loading),
             link: None,
         };
         let publish = self.profile.options.command("PUBLISH");
@@ -238,10 +239,10 @@ impl Master {
             // starts, poll quickly to learn when it has done so.
             let is_saving = self.is_alert(cx.steady_ms) && !self.allows_fast_failover;
             let period_ms = if is_saving { QUICK_INFO_MS } else { timing.ping_ms };
-            let notice = Notice { verdict, link, ..notice.clone() };
+            let notice = SentinelNotice { verdict, link, ..notice.clone() };
             self.server.send_notice(cx, publish, &notice, period_ms);
         }
-        let promoted = self.failover.as_ref().and_then(Failover::promoted);
+        let promoted = self.failover.as_ref().and_then(FailoverAttempt::promoted);
         for (address, replica) in &mut self.replicas {
             if promoted != Some(address) && !replica.server.is_same_process(&self.server) {
                 replica.server.send_notice(cx, publish, &notice, timing.hello_ms);
@@ -250,11 +251,11 @@ impl Master {
     }
 
     /// Decides for each instance whether it is down.
-    fn check_instances(&mut self, cx: &mut Cx<'_>, shared: &Shared) {
+    fn check_instances(&mut self, cx: &mut Cx<'_>, shared: &SentinelGlobals) {
         let now_ms = cx.steady_ms;
         self.check_early_reason(cx, shared);
         let wrong_role_since_ms = self.wrong_role_since_ms();
-        let Master { profile, server, replicas, sentinels, .. } = self;
+        let MonitoredMaster { profile, server, replicas, sentinels, .. } = self;
         let down_after_ms = profile.options.down_after_ms;
 
         // A master that keeps reporting itself as a replica counts as down.
@@ -283,14 +284,14 @@ impl Master {
     }
 
     /// Closes unresponsive connections, starts or advances this master's failover, and polls the other Sentinels.
-    fn act(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    fn act(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         self.close_silent_links(cx, shared);
         self.decide(cx, shared);
         self.ask_sentinels(cx, shared, false);
     }
 
     /// Updates ODOWN, and starts or advances a failover, based on the other Sentinels' latest replies.
-    pub(super) fn decide(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    pub(super) fn decide(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         self.check_objectively_down(cx);
         let started = self.start_failover_if_needed(cx, shared) || self.start_handover_if_asked(cx, shared);
         if started {
@@ -299,7 +300,7 @@ impl Master {
         self.advance_failover(cx, shared);
     }
 
-    fn close_silent_links(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
+    fn close_silent_links(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         let down_after_ms = self.profile.options.down_after_ms;
         self.server.link.close_silent(cx, down_after_ms);
         self.replicas.values_mut().for_each(|replica| replica.server.link.close_silent(cx, down_after_ms));
@@ -311,7 +312,7 @@ impl Master {
     }
 }
 
-impl Server {
+impl MonitoredServer {
     fn send_periodic(
         &mut self,
         cx: &mut Cx<'_>,
@@ -323,7 +324,7 @@ impl Server {
             return;
         }
         let options = &profile.options;
-        let is_waiting = self.is_unconfirmed() && self.info.role == Some(Role::Master);
+        let is_waiting = self.is_unconfirmed() && self.info.role == Some(ReportedRole::Master);
         // Poll an unconfirmed master less often over time, because it may be waiting for a server that stays offline.
         let waited_ms = self.new_run_ms.map_or(0, |at_ms| cx.steady_ms - at_ms);
         let info_ms =
@@ -345,12 +346,17 @@ impl Server {
     }
 
     /// Sends a notice to a Balas server, unless the same notice was last sent less than `period_ms` ago.
-    fn send_notice(&mut self, cx: &mut Cx<'_>, publish: &str, notice: &Notice, period_ms: i64) {
+    fn send_notice(&mut self, cx: &mut Cx<'_>, publish: &str, notice: &SentinelNotice, period_ms: i64) {
         let is_ready = self.is_current() && self.info.watch_state.is_some() && !self.info.is_loading;
         let period_ms = if self.is_unconfirmed() { period_ms.min(URGENT_INFO_MS) } else { period_ms };
-        let is_known = |(last, at_ms): &(Notice, i64)| last == notice && cx.steady_ms - at_ms < period_ms;
+        let is_known =
+            |(last, at_ms): &(SentinelNotice, i64)| last == notice && cx.steady_ms - at_ms < period_ms;
         if is_ready && !self.link.is_congested() && !self.notice.as_ref().is_some_and(is_known) {
-            self.link.send(cx, ExpectedReply::WatchState, &[publish, Hello::CHANNEL, &notice.to_string()]);
+            self.link.send(
+                cx,
+                ExpectedReply::WatchState,
+                &[publish, HelloMessage::CHANNEL, &notice.to_string()],
+            );
             self.notice = Some((notice.clone(), cx.steady_ms));
         }
     }
@@ -399,13 +405,13 @@ impl HelloTemplate<'_> {
     fn publish_if_due(
         &self,
         cx: &mut Cx<'_>,
-        link: &mut Link,
+        link: &mut InstanceLink,
         options: Option<&MasterOptions>,
         published_ms: &mut Option<i64>,
     ) -> bool {
         let is_due = published_ms.is_none_or(|at_ms| cx.steady_ms - at_ms > cx.timing.hello_ms);
         let Some(connection) = link.commands.as_ref().filter(|_| is_due) else { return false };
-        let hello = Hello {
+        let hello = HelloMessage {
             sentinel: Address::new(self.ip.unwrap_or(&connection.local_ip), self.port),
             id: self.id.to_owned(),
             current_epoch: self.current_epoch,
@@ -414,8 +420,11 @@ impl HelloTemplate<'_> {
             config_epoch: self.config_epoch,
         };
         let publish = options.map_or("PUBLISH", |options| options.command("PUBLISH"));
-        let is_sent =
-            link.send(cx, ExpectedReply::Logged("PUBLISH"), &[publish, Hello::CHANNEL, &hello.to_string()]);
+        let is_sent = link.send(
+            cx,
+            ExpectedReply::Logged("PUBLISH"),
+            &[publish, HelloMessage::CHANNEL, &hello.to_string()],
+        );
         if is_sent {
             *published_ms = Some(cx.steady_ms);
         }

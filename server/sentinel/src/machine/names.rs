@@ -2,13 +2,13 @@
 //! known under another name. Without `resolve-hostnames`, it is never added, so sentinel.conf contains only IP
 //! addresses.
 
-use super::event::{Action, Cx};
-use super::instance::Master;
-use super::{Machine, Shared};
+use super::event::{Cx, SentinelAction};
+use super::instance::MonitoredMaster;
+use super::{SentinelGlobals, SentinelMachine};
 use crate::address::Address;
 use crate::settings::MasterConf;
 
-impl Shared {
+impl SentinelGlobals {
     /// Returns whether a host's IP address is known. For a host name, also requests a lookup if `resolve-hostnames` is
     /// enabled.
     pub(super) fn knows_host(&self, cx: &mut Cx<'_>, address: &Address) -> bool {
@@ -18,12 +18,12 @@ impl Shared {
         if !self.options.resolve_hostnames || !address.is_well_formed() {
             return false;
         }
-        cx.out.push(Action::Resolve { name: address.host.clone() });
+        cx.out.push(SentinelAction::Resolve { name: address.host.clone() });
         cx.hosts.ip(&address.host).is_some()
     }
 }
 
-impl Machine {
+impl SentinelMachine {
     /// Retries the replica additions and hello messages that were waiting for a name lookup.
     pub(super) fn name_resolved(&mut self, cx: &mut Cx<'_>) {
         for master in self.masters.values_mut() {
@@ -37,7 +37,7 @@ impl Machine {
     /// Returns the host names of all instances, and of the masters that replicas report. The caller looks them up regularly.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let peers = self.shared.peers.values().map(|peer| &peer.address);
-        let addresses = self.masters.values().flat_map(Master::addresses).chain(peers);
+        let addresses = self.masters.values().flat_map(MonitoredMaster::addresses).chain(peers);
         let is_name = |address: &&Address| self.shared.options.resolve_hostnames && address.has_name();
         addresses.filter(is_name).map(|address| address.host.as_str())
     }
@@ -72,7 +72,7 @@ impl Machine {
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     fn addresses(&self) -> impl Iterator<Item = &Address> {
         let reported = self.replicas.values().filter_map(|replica| replica.reported_master.as_ref());
         std::iter::once(&self.profile.address).chain(self.replicas.keys()).chain(reported)

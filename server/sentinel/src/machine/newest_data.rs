@@ -8,10 +8,10 @@
 //! compared their data.
 
 use super::event::Cx;
-use super::instance::{Master, Replica, Server};
+use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer};
 use crate::address::Address;
-use crate::info::Role;
-use crate::notice::{RoleState, WatchState};
+use crate::info::ReportedRole;
+use crate::notice::{MasterConfirmation, MonitoredServerStatus};
 
 /// The time allowed for a running replica to connect to its master and compare their data.
 const COMPARISON_MS: i64 = 1500;
@@ -20,7 +20,7 @@ const FIRST_INFO_MS: i64 = 500;
 
 /// Why this Sentinel is waiting for a server that may have newer data than the master.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum WaitReason {
+pub(super) enum NewerDataWaitReason {
     FirstInfo,
     Comparing,
     Absent,
@@ -28,7 +28,7 @@ pub(super) enum WaitReason {
     Loading,
 }
 
-impl Server {
+impl MonitoredServer {
     /// Returns whether the server answers, and has loaded its data.
     fn is_ready(&self) -> bool {
         self.is_current() && !self.info.is_loading
@@ -36,25 +36,25 @@ impl Server {
 
     /// Returns whether the server is a master, or a former master that has not accepted another master's data.
     fn was_master(&self) -> bool {
-        self.role == Some(Role::Master) || self.info.watch_state.is_some_and(|state| state.was_master)
+        self.role == Some(ReportedRole::Master) || self.info.watch_state.is_some_and(|state| state.was_master)
     }
 
     /// Returns how long this Sentinel has seen both servers running with their data loaded.
-    fn ready_with_ms(&self, other: &Server, now_ms: i64) -> i64 {
+    fn ready_with_ms(&self, other: &MonitoredServer, now_ms: i64) -> i64 {
         now_ms - self.new_run_ms.max(other.new_run_ms).unwrap_or(now_ms)
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     /// While the master's role is unconfirmed, returns the longest-lasting reason to wait for another server.
-    pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<WaitReason> {
-        let state = self.server.info.watch_state.filter(|state| state.role != RoleState::Settled)?;
+    pub(super) fn awaited_copy(&self, cx: &Cx<'_>) -> Option<NewerDataWaitReason> {
+        let state = self.server.info.watch_state.filter(|state| state.role != MasterConfirmation::Settled)?;
         // The master reports how many replicas it had before its restart, and any of them may have been promoted since.
         // If sentinel.conf was regenerated, this Sentinel has no record of past failovers. It then counts a replica as
         // known only once its INFO has arrived, which shows whether it used to be a master.
         let remembers = self.has_saved_state || self.config_epoch > 0;
         let known = self.replicas.values().filter(|replica| remembers || replica.server.info_ms.is_some());
-        let unknown = (known.count() < state.awaited_replicas).then_some(WaitReason::Absent);
+        let unknown = (known.count() < state.awaited_replicas).then_some(NewerDataWaitReason::Absent);
         let is_linked =
             |address| self.server.info.replicas.iter().any(|linked| cx.hosts.are_same(linked, address));
         let others = self.replicas.iter().filter(|(address, replica)| {
@@ -63,7 +63,12 @@ impl Master {
         others.filter_map(|(_, replica)| self.awaited(cx, &state, replica)).chain(unknown).max()
     }
 
-    fn awaited(&self, cx: &Cx<'_>, master: &WatchState, replica: &Replica) -> Option<WaitReason> {
+    fn awaited(
+        &self,
+        cx: &Cx<'_>,
+        master: &MonitoredServerStatus,
+        replica: &MonitoredReplica,
+    ) -> Option<NewerDataWaitReason> {
         let server = &replica.server;
         let now_ms = cx.steady_ms;
         let unchanged_ms =
@@ -72,7 +77,7 @@ impl Master {
             && server.info_ms < self.server.new_run_ms
             && unchanged_ms < FIRST_INFO_MS
         {
-            return Some(WaitReason::FirstInfo);
+            return Some(NewerDataWaitReason::FirstInfo);
         }
         let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
         if !server.is_current() {
@@ -81,23 +86,23 @@ impl Master {
             let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
             let may_return =
                 !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
-            return (may_have_more && may_return).then_some(WaitReason::Absent);
+            return (may_have_more && may_return).then_some(NewerDataWaitReason::Absent);
         }
         if server.info.is_loading {
-            return may_be_newer.then_some(WaitReason::Loading);
+            return may_be_newer.then_some(NewerDataWaitReason::Loading);
         }
         if server.info.master_lost_data {
             // A server that has just come back stays marked down until the next tick, so wait until it can be promoted.
-            return server.down.is_down.then_some(WaitReason::Comparing);
+            return server.down.is_down.then_some(NewerDataWaitReason::Comparing);
         }
         let will_compare = may_be_newer && server.was_master()
             || master.is_holding && self.may_be_ahead(replica) && unchanged_ms < COMPARISON_MS;
-        (will_compare && server.info.watch_state.is_some()).then_some(WaitReason::Comparing)
+        (will_compare && server.info.watch_state.is_some()).then_some(NewerDataWaitReason::Comparing)
     }
 
     /// Returns whether the replicas show signs of a past failover of which this Sentinel has no record.
     pub(super) fn has_forgotten_failover(&self, cx: &Cx<'_>) -> bool {
-        let shows_failover = |replica: &Replica| {
+        let shows_failover = |replica: &MonitoredReplica| {
             replica.server.was_master()
                 || replica.reported_master.is_some() && !replica.follows(cx, &self.profile.address)
         };
@@ -105,11 +110,11 @@ impl Master {
     }
 
     /// Returns whether the configured master started as a replica, and has at least as much data as `replica`.
-    pub(super) fn has_data_of(&self, replica: &Replica) -> bool {
+    pub(super) fn has_data_of(&self, replica: &MonitoredReplica) -> bool {
         self.has_started_as_replica()
             && self.server.is_ready()
             && !self.server.info.master_link_up
-            && if replica.server.role == Some(Role::Master) {
+            && if replica.server.role == Some(ReportedRole::Master) {
                 self.server.info.master_lost_data
             } else {
                 replica.offset <= self.server.info.offset
@@ -117,7 +122,7 @@ impl Master {
     }
 
     /// Returns whether a replica may have writes that are missing from the files that the master loaded.
-    fn may_be_ahead(&self, replica: &Replica) -> bool {
+    fn may_be_ahead(&self, replica: &MonitoredReplica) -> bool {
         let master = &self.server.info;
         let info = &replica.server.info;
         let is_continued = info.replid == master.previous_replid && replica.offset <= master.previous_offset;
@@ -128,7 +133,7 @@ impl Master {
     }
 
     /// Returns the eligible replica with the highest replication offset. Replica priority only breaks ties.
-    fn longest_copy(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
+    fn longest_copy(&self, cx: &Cx<'_>, eligible: impl Fn(&MonitoredReplica) -> bool) -> Option<&Address> {
         let longer = |address: &&Address| {
             self.best_replica(cx, |replica| {
                 eligible(replica) && replica.offset > self.replicas[*address].offset
@@ -139,7 +144,7 @@ impl Master {
 
     /// Returns the replica to promote, if any has newer data than the running master.
     pub(super) fn newer_copy(&self, cx: &Cx<'_>) -> Option<&Address> {
-        if !self.server.is_ready() || self.server.role != Some(Role::Master) {
+        if !self.server.is_ready() || self.server.role != Some(ReportedRole::Master) {
             return None;
         }
         let address = self.longest_copy(cx, |replica| self.is_newer(cx, replica))?;
@@ -157,7 +162,7 @@ impl Master {
     /// Returns whether the configured master is a Balas server that has been a replica ever since it started.
     fn has_started_as_replica(&self) -> bool {
         let server = &self.server;
-        server.role == Some(Role::Replica)
+        server.role == Some(ReportedRole::Replica)
             && Some(server.role_since_ms) <= server.new_run_ms
             && server.info.watch_state.is_some()
     }
@@ -166,18 +171,19 @@ impl Master {
     pub(super) fn wrong_role_since_ms(&self) -> Option<i64> {
         let servers = self.replicas.values().map(|replica| &replica.server).chain([&self.server]);
         let loaded = servers.filter_map(|server| server.new_run_ms).filter(|_| self.has_started_as_replica());
-        (self.server.role == Some(Role::Replica)).then(|| loaded.fold(self.server.role_since_ms, i64::max))
+        (self.server.role == Some(ReportedRole::Replica))
+            .then(|| loaded.fold(self.server.role_since_ms, i64::max))
     }
 
     /// Returns whether the master is unconfirmed, and a promotable replica has newer data.
     pub(super) fn is_refused(&self, cx: &Cx<'_>) -> bool {
-        let refuses = |replica: &Replica| {
+        let refuses = |replica: &MonitoredReplica| {
             replica.server.is_current() && replica.priority != 0 && self.is_newer(cx, replica)
         };
         self.server.is_unconfirmed() && self.replicas.values().any(refuses)
     }
 
-    fn is_newer(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
+    fn is_newer(&self, cx: &Cx<'_>, replica: &MonitoredReplica) -> bool {
         let info = &replica.server.info;
         if !replica.follows(cx, &self.profile.address) {
             return false;
@@ -187,7 +193,7 @@ impl Master {
         }
         // Redis and Valkey replicas do not compare data, so the master is known to be behind only if it started empty.
         self.server.info.watch_state.is_some_and(|state| {
-            state.role != RoleState::Settled
+            state.role != MasterConfirmation::Settled
                 && state.started_empty
                 && (state.is_holding || self.histories.contains(info.replid.as_ref()))
         }) && self.may_be_ahead(replica)
@@ -210,7 +216,7 @@ impl Master {
         });
         let newest = longer.or(Some(&self.profile.address));
         let was_elected = state.was_master && self.config_epoch > 0;
-        let is_awaited = |replica: &Replica| match replica.server.is_current() {
+        let is_awaited = |replica: &MonitoredReplica| match replica.server.is_current() {
             true => replica.server.info.is_loading || replica.server.info_ms < server.new_run_ms,
             false => !replica.server.down.is_down,
         };
@@ -227,10 +233,10 @@ impl Master {
             let follows_itself =
                 info.master.as_ref().is_some_and(|master| cx.hosts.are_same(master, &self.profile.address));
             let is_any_master =
-                self.replicas.values().any(|replica| replica.server.role == Some(Role::Master));
+                self.replicas.values().any(|replica| replica.server.role == Some(ReportedRole::Master));
             return newest.filter(|_| was_elected || follows_itself && !is_any_master);
         };
-        if followed.role != Some(Role::Master) {
+        if followed.role != Some(ReportedRole::Master) {
             return newest.filter(|_| !followed.info.master_link_up);
         }
         let has_compared = server.ready_with_ms(followed, cx.steady_ms) >= COMPARISON_MS;
@@ -241,13 +247,13 @@ impl Master {
         // The configured master only has a copy of `followed`'s data, so prefer a server that refuses to sync from
         // `followed`, regardless of offsets.
         let refuses =
-            |replica: &Replica| replica.server.info.master_lost_data && replica.follows(cx, address);
-        let will_compare = |(other, replica): (&Address, &Replica)| {
+            |replica: &MonitoredReplica| replica.server.info.master_lost_data && replica.follows(cx, address);
+        let will_compare = |(other, replica): (&Address, &MonitoredReplica)| {
             let server = &replica.server;
             other != address
                 && server.is_current()
                 && server.info.watch_state.is_some()
-                && (server.role == Some(Role::Master)
+                && (server.role == Some(ReportedRole::Master)
                     || replica.follows(cx, address) && server.was_master() && !refuses(replica))
         };
         let is_open = self.restarted_source(cx).is_some() && self.replicas.iter().any(will_compare);
@@ -263,15 +269,20 @@ impl Master {
     /// source's before the source is promoted, because no comparison takes place afterward.
     pub(super) fn restarted_source(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, source) = self.followed_by(cx, &self.server)?;
-        let is_restarted = source.is_ready() && source.role == Some(Role::Master) && source.is_unconfirmed();
+        let is_restarted =
+            source.is_ready() && source.role == Some(ReportedRole::Master) && source.is_unconfirmed();
         let has_accepted = !self.server.info.master_lost_data && !self.server.was_master();
         (is_restarted && has_accepted && self.has_started_as_replica() && self.server.is_ready())
             .then_some(address)
     }
 
     /// Returns the replication source of `server`, if this Sentinel lists that source as a replica.
-    pub(super) fn followed_by(&self, cx: &Cx<'_>, server: &Server) -> Option<(&Address, &Server)> {
-        let followed = server.info.master.as_ref().filter(|_| server.role == Some(Role::Replica))?;
+    pub(super) fn followed_by(
+        &self,
+        cx: &Cx<'_>,
+        server: &MonitoredServer,
+    ) -> Option<(&Address, &MonitoredServer)> {
+        let followed = server.info.master.as_ref().filter(|_| server.role == Some(ReportedRole::Replica))?;
         let (address, replica) =
             self.replicas.iter().find(|(address, _)| cx.hosts.are_same(address, followed))?;
         Some((address, &replica.server))
@@ -283,13 +294,13 @@ impl Master {
     /// This stays true until a replica has synced, because a master that has just started counts as down until the next
     /// tick, and must not be replaced in that time.
     pub(super) fn awaits_start_of_master(&self, cx: &Cx<'_>) -> bool {
-        let is_starting = |replica: &Replica| {
+        let is_starting = |replica: &MonitoredReplica| {
             replica.server.info.watch_state.is_some_and(|state| state.is_planned_start)
                 && replica.synced_ms < replica.server.new_run_ms
         };
         let mut running = self.replicas.values().filter(|replica| replica.server.is_current());
         self.config_epoch > 0
-            && (!self.server.is_current() || self.server.role == Some(Role::Master))
+            && (!self.server.is_current() || self.server.role == Some(ReportedRole::Master))
             && self.replicas.values().any(|replica| !replica.follows(cx, &self.profile.address))
             && running.clone().any(is_starting)
             && running.all(|replica| replica.synced_ms < replica.server.new_run_ms)

@@ -1,7 +1,7 @@
 //! The SENTINEL subcommands that modify state or cast a vote.
 
-use super::Machine;
-use super::event::{Action, Cx, LogLevel};
+use super::SentinelMachine;
+use super::event::{Cx, LogLevel, SentinelAction};
 use super::failover::FailoverKind;
 use super::profile::EventSubject;
 use crate::address::Address;
@@ -40,7 +40,7 @@ pub struct MasterDownReply {
     pub vote: Option<(SentinelId, Epoch)>,
 }
 
-impl Machine {
+impl SentinelMachine {
     /// SENTINEL IS-MASTER-DOWN-BY-ADDR. `candidate` is `None` if the other Sentinel does not ask for a vote.
     pub fn is_master_down_by_addr(
         &mut self,
@@ -82,7 +82,7 @@ impl Machine {
             return Err(CommandError::NoGoodReplica);
         }
         let text = format!("Executing user requested FAILOVER of '{name}'");
-        cx.out.push(Action::Log { level: LogLevel::Notice, text });
+        cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text });
         let kind = if is_coordinated { FailoverKind::Coordinated } else { FailoverKind::Forced };
         master.start_failover(cx, &mut self.shared, kind);
         if is_coordinated {
@@ -101,7 +101,7 @@ impl Machine {
         let new =
             master.replicas.keys().chain([&master.profile.address]).find(is_same).unwrap_or(address).clone();
         let text = format!("Executing user requested FAILOVER of '{name}' to {new}");
-        cx.out.push(Action::Log { level: LogLevel::Notice, text });
+        cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text });
         // Use at least the Unix time as the epoch. Offline Sentinels may have higher epochs than this Sentinel has
         // seen, but the current time exceeds them all, including any from an earlier SENTINEL FAILOVER … TO.
         let epoch = self.shared.current_epoch.saturating_add(1).max(cx.unix_ms.try_into().unwrap_or(0));

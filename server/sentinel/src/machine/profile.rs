@@ -1,6 +1,6 @@
 //! A master's name, address and settings, with helpers for emitting Sentinel events about that master.
 
-use super::event::{Action, Cx, LogLevel};
+use super::event::{Cx, LogLevel, SentinelAction};
 use crate::address::Address;
 use crate::settings::MasterOptions;
 
@@ -52,10 +52,10 @@ impl MasterProfile {
         }
         text.push_str(details);
         if let Some(path) = self.options.notification_script.clone().filter(|_| level == LogLevel::Warning) {
-            cx.out.push(Action::Emit { level, channel, text: text.clone() });
-            cx.out.push(Action::RunScript { path, args: vec![channel.to_owned(), text] });
+            cx.out.push(SentinelAction::Emit { level, channel, text: text.clone() });
+            cx.out.push(SentinelAction::RunScript { path, args: vec![channel.to_owned(), text] });
         } else {
-            cx.out.push(Action::Emit { level, channel, text });
+            cx.out.push(SentinelAction::Emit { level, channel, text });
         }
     }
 
@@ -80,6 +80,6 @@ impl MasterProfile {
         let ports = (from.port.to_string(), to.port.to_string());
         let (old, new) = (cx.hosts.shown(&from.host), cx.hosts.shown(&to.host));
         let args = [self.name.as_str(), role, "start", old, &ports.0, new, &ports.1];
-        cx.out.push(Action::RunScript { path, args: args.map(str::to_owned).to_vec() });
+        cx.out.push(SentinelAction::RunScript { path, args: args.map(str::to_owned).to_vec() });
     }
 }

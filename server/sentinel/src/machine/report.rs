@@ -1,19 +1,19 @@
 //! Handles replies to PING, INFO and SENTINEL IS-MASTER-DOWN-BY-ADDR.
 
 use super::error_log::first_error;
-use super::event::{Cx, LinkId, LogLevel, Reply};
-use super::failover::{Failover, Stage};
-use super::instance::{Master, ReconfigState, Replica, Vote};
+use super::event::{Cx, InstanceReply, LinkId, LogLevel};
+use super::failover::{FailoverAttempt, FailoverStage};
+use super::instance::{LeaderVote, MonitoredMaster, MonitoredReplica, ReconfigState};
 use super::link::ExpectedReply;
 use super::profile::EventSubject;
-use super::{Action, LinkOwner, Machine, Shared};
+use super::{LinkOwner, SentinelAction, SentinelGlobals, SentinelMachine};
 use crate::address::Address;
-use crate::info::{Info, Role};
-use crate::notice::{RoleState, WatchState};
+use crate::info::{InfoReply, ReportedRole};
+use crate::notice::{MasterConfirmation, MonitoredServerStatus};
 use crate::settings::is_sentinel_id;
 
-impl Machine {
-    pub(super) fn reply(&mut self, cx: &mut Cx<'_>, id: LinkId, reply: Reply) {
+impl SentinelMachine {
+    pub(super) fn reply(&mut self, cx: &mut Cx<'_>, id: LinkId, reply: InstanceReply) {
         let Some(expected) = self.link_mut(id).and_then(|link| link.take_expected(id)) else { return };
         let is_refused = first_error(&reply).is_some();
         if matches!(expected, ExpectedReply::Logged(_)) && !is_refused {
@@ -29,13 +29,13 @@ impl Machine {
         match expected {
             ExpectedReply::Logged(_) | ExpectedReply::Abort => {}
             ExpectedReply::Subscribed => {
-                if let (Reply::Error(_), Some(link)) = (reply, self.link_mut(id)) {
+                if let (InstanceReply::Error(_), Some(link)) = (reply, self.link_mut(id)) {
                     link.close_subscription(cx);
                 }
             }
             ExpectedReply::Ping => self.pong(cx, &owner, id, &reply),
             ExpectedReply::Info => {
-                let Reply::Text(text) = reply else { return };
+                let InstanceReply::Text(text) = reply else { return };
                 match &owner {
                     LinkOwner::Master(name) => {
                         let Some(master) = self.masters.get_mut(name) else { return };
@@ -49,9 +49,9 @@ impl Machine {
                 }
             }
             ExpectedReply::WatchState => {
-                let Reply::Text(text) = reply else { return };
+                let InstanceReply::Text(text) = reply else { return };
                 let Some(server) = self.server_mut(&owner) else { return };
-                let Some(watch_state) = WatchState::parse(&text) else { return };
+                let Some(watch_state) = MonitoredServerStatus::parse(&text) else { return };
                 if let LinkOwner::Master(name) = &owner {
                     server.info.watch_state = Some(watch_state);
                     let Some(master) = self.masters.get_mut(name) else { return };
@@ -96,10 +96,10 @@ impl Machine {
         }
     }
 
-    fn pong(&mut self, cx: &mut Cx<'_>, owner: &LinkOwner, id: LinkId, reply: &Reply) {
+    fn pong(&mut self, cx: &mut Cx<'_>, owner: &LinkOwner, id: LinkId, reply: &InstanceReply) {
         let (valid, busy, served) = match reply {
-            Reply::Status(text) => (text == "PONG", false, text == "PONG"),
-            Reply::Error(text) => {
+            InstanceReply::Status(text) => (text == "PONG", false, text == "PONG"),
+            InstanceReply::Error(text) => {
                 let works = text.starts_with("LOADING") || text.starts_with("MASTERDOWN");
                 (works, text.starts_with("BUSY"), false)
             }
@@ -130,15 +130,16 @@ impl Machine {
     }
 }
 
-impl Master {
-    fn master_reported(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, text: String) {
-        let info = &Info::parse(&text);
+impl MonitoredMaster {
+    fn master_reported(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals, text: String) {
+        let info = &InfoReply::parse(&text);
         self.server.info_text = Some(text);
-        let restarted = self.server.update(cx, &self.profile, EventSubject::Master, Role::Master, info);
+        let restarted =
+            self.server.update(cx, &self.profile, EventSubject::Master, ReportedRole::Master, info);
         if restarted && self.profile.options.reboot_down_after_ms > 0 {
             self.restarted_ms = Some(cx.steady_ms);
         }
-        if info.role == Some(Role::Replica) && self.is_appointed(cx.steady_ms) {
+        if info.role == Some(ReportedRole::Replica) && self.is_appointed(cx.steady_ms) {
             self.server.send_replicaof(cx, &self.profile, None);
         }
         self.note_run(cx);
@@ -146,22 +147,28 @@ impl Master {
     }
 
     /// Adds the replicas that the master has reported.
-    pub(super) fn add_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut Shared) {
-        let Info { replicas, waiting_replicas, .. } = &self.server.info;
+    pub(super) fn add_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
+        let InfoReply { replicas, waiting_replicas, .. } = &self.server.info;
         for address in replicas.iter().chain(waiting_replicas) {
             let hosts = cx.hosts;
             let is_known = |known: &Address| hosts.are_same(known, address);
             if !self.replicas.keys().any(is_known) && shared.knows_host(cx, address) {
-                self.replicas.insert(address.clone(), Replica::new(cx.steady_ms));
+                self.replicas.insert(address.clone(), MonitoredReplica::new(cx.steady_ms));
                 self.profile.notice(cx, "+slave", EventSubject::Replica(address));
                 shared.save = true;
             }
         }
     }
 
-    fn replica_reported(&mut self, cx: &mut Cx<'_>, shared: &mut Shared, address: &Address, text: String) {
+    fn replica_reported(
+        &mut self,
+        cx: &mut Cx<'_>,
+        shared: &mut SentinelGlobals,
+        address: &Address,
+        text: String,
+    ) {
         let now_ms = cx.steady_ms;
-        let info = &Info::parse(&text);
+        let info = &InfoReply::parse(&text);
         let master = self.current_address().clone();
         if let Some(reported) = info.master.as_ref().filter(|reported| cx.hosts.ip(&reported.host).is_none())
         {
@@ -172,13 +179,13 @@ impl Master {
         replica.server.info_text = Some(text);
         let subject = EventSubject::Replica(address);
         let old_role = replica.server.role;
-        replica.server.update(cx, &self.profile, subject, Role::Replica, info);
+        replica.server.update(cx, &self.profile, subject, ReportedRole::Replica, info);
         let is_new_run = replica.server.new_run_ms == Some(now_ms);
         if is_new_run && !info.has_keys && !info.is_loading {
             replica.synced_ms = None;
         }
         replica.master_link_down_ms = info.master_link_down_ms;
-        if info.role == Some(Role::Replica) {
+        if info.role == Some(ReportedRole::Replica) {
             if replica.reported_master != info.master || old_role != info.role {
                 replica.reported_master.clone_from(&info.master);
                 replica.reported_master_since_ms = now_ms;
@@ -196,9 +203,11 @@ impl Master {
             return;
         }
         match info.role {
-            Some(Role::Master) if self.awaits_promotion_of(address) => self.promoted(cx, shared, address),
-            Some(Role::Master) => self.correct_role(cx, address),
-            Some(Role::Replica) => {
+            Some(ReportedRole::Master) if self.awaits_promotion_of(address) => {
+                self.promoted(cx, shared, address)
+            }
+            Some(ReportedRole::Master) => self.correct_role(cx, address),
+            Some(ReportedRole::Replica) => {
                 self.correct_master(cx, address);
                 self.follow_reconfiguration(cx, address);
             }
@@ -208,7 +217,7 @@ impl Master {
 
     fn awaits_promotion_of(&self, address: &Address) -> bool {
         let stage = self.failover.as_ref().map(|failover| &failover.stage);
-        matches!(stage, Some(Stage::WaitPromotion(promoted)) if promoted == address)
+        matches!(stage, Some(FailoverStage::WaitPromotion(promoted)) if promoted == address)
     }
 
     /// Turns a replica that has become a master back into a replica.
@@ -218,7 +227,7 @@ impl Master {
         let wrong_role_ms = 4 * cx.timing.hello_ms;
         let sane = self.looks_sane(cx);
         let is_appointed = self.is_appointed(now_ms);
-        let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
+        let is_promoted = self.failover.as_ref().and_then(FailoverAttempt::promoted) == Some(address);
         let source =
             self.restarted_source(cx).filter(|source| *source != address && self.failover.is_none()).cloned();
         let Some(replica) = self.replicas.get_mut(address) else { return };
@@ -235,7 +244,8 @@ impl Master {
             now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
         // Skip the delay if a majority of the Sentinels has told this server that it was replaced, and it has not been
         // promoted since.
-        let is_replaced = server.info.watch_state.is_some_and(|state| state.role == RoleState::Replaced);
+        let is_replaced =
+            server.info.watch_state.is_some_and(|state| state.role == MasterConfirmation::Replaced);
         let is_due = !is_promoted && (long_enough || is_replaced || is_appointed);
         if to.is_some_and(|to| is_due && server.send_replicaof(cx, &self.profile, Some(&to))) {
             self.profile.notice(cx, "+convert-to-slave", EventSubject::Replica(address));
@@ -282,7 +292,7 @@ impl Master {
 
     /// Tracks a replica's progress in switching to the new master.
     fn follow_reconfiguration(&mut self, cx: &mut Cx<'_>, address: &Address) {
-        let Some(new_master) = self.failover.as_ref().and_then(Failover::new_master) else { return };
+        let Some(new_master) = self.failover.as_ref().and_then(FailoverAttempt::new_master) else { return };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let subject = EventSubject::Replica(address);
         let is_sent = matches!(replica.reconfiguration, ReconfigState::Sent { .. });
@@ -298,19 +308,23 @@ impl Master {
 
     /// Records another Sentinel's reply to SENTINEL IS-MASTER-DOWN-BY-ADDR: whether it considers the master down, and
     /// how it voted.
-    fn opinion_arrived(&mut self, cx: &mut Cx<'_>, id: &str, reply: &Reply) {
-        let Reply::Array(parts) = reply else { return };
-        let [Reply::Integer(down), Reply::Text(leader), Reply::Integer(epoch)] = &parts[..] else { return };
+    fn opinion_arrived(&mut self, cx: &mut Cx<'_>, id: &str, reply: &InstanceReply) {
+        let InstanceReply::Array(parts) = reply else { return };
+        let [InstanceReply::Integer(down), InstanceReply::Text(leader), InstanceReply::Integer(epoch)] =
+            &parts[..]
+        else {
+            return;
+        };
         let Some(watcher) = self.sentinels.get_mut(id) else { return };
         watcher.answered_ms = cx.steady_ms;
         watcher.says_down = *down == 1;
         if leader == "*" || !is_sentinel_id(leader) {
             return;
         }
-        let vote = Vote { epoch: *epoch as u64, leader: Some(leader.clone()) };
+        let vote = LeaderVote { epoch: *epoch as u64, leader: Some(leader.clone()) };
         if watcher.vote.epoch != vote.epoch {
             let text = format!("{id} voted for {leader} {epoch}");
-            cx.out.push(Action::Log { level: LogLevel::Notice, text });
+            cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text });
         }
         watcher.vote = vote;
     }

@@ -1,7 +1,7 @@
 //! Selects the replica to promote.
 
 use super::event::Cx;
-use super::instance::{Master, Replica};
+use super::instance::{MonitoredMaster, MonitoredReplica};
 use crate::address::Address;
 use crate::watch::FAILOVER_MS;
 use std::collections::VecDeque;
@@ -26,17 +26,21 @@ impl RecentReplIds {
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Returns the best `eligible` replica to promote, ranked by lowest priority value, then highest replication
     /// offset, then smallest run ID. Replicas that are down or too stale are excluded.
-    pub(super) fn best_replica(&self, cx: &Cx<'_>, eligible: impl Fn(&Replica) -> bool) -> Option<&Address> {
+    pub(super) fn best_replica(
+        &self,
+        cx: &Cx<'_>,
+        eligible: impl Fn(&MonitoredReplica) -> bool,
+    ) -> Option<&Address> {
         let now_ms = cx.steady_ms;
         let timing = cx.timing;
         let down = &self.server.down;
         let down_ms = down.last_ms.filter(|_| down.is_down).map_or(0, |since_ms| now_ms - since_ms);
         let max_link_down_ms = self.max_lag_ms().saturating_add(down_ms);
         let max_info_age_ms = if down.is_down { 5 * timing.ping_ms } else { 3 * timing.info_ms };
-        let is_suitable = |replica: &Replica| {
+        let is_suitable = |replica: &MonitoredReplica| {
             let server = &replica.server;
             !server.down.is_down
                 && server.link.is_connected()
@@ -47,7 +51,7 @@ impl Master {
                 && (replica.master_link_down_ms <= max_link_down_ms || server.info.master_lost_data)
                 && !server.is_same_process(&self.server)
         };
-        let rank = |replica: &Replica| {
+        let rank = |replica: &MonitoredReplica| {
             let run_id = replica.server.run_id.clone();
             (replica.priority, std::cmp::Reverse(replica.offset), run_id.is_none(), run_id)
         };
@@ -63,14 +67,14 @@ impl Master {
     /// Returns whether a replica is a former master whose successor failed within about `down-after-milliseconds`.
     /// Redis Sentinels would not have replaced the former master by then, so it may be promoted again even though it
     /// never synced from its successor.
-    fn was_replaced_early(&self, replica: &Replica) -> bool {
+    fn was_replaced_early(&self, replica: &MonitoredReplica) -> bool {
         let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS);
         replica.served_ms.is_some_and(|served_ms| self.server.link.available_ms - served_ms <= limit_ms)
     }
 
     /// Returns whether a replica has a copy of the master's data. Redis skips this check and can promote an empty
     /// replica, which wipes the other servers' data when they sync from it.
-    pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &Replica) -> bool {
+    pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &MonitoredReplica) -> bool {
         let info = &replica.server.info;
         if self.has_data_of(replica) {
             return false;

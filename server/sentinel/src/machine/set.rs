@@ -1,15 +1,15 @@
 //! SENTINEL SET.
 
-use super::Machine;
+use super::SentinelMachine;
 use super::event::{Cx, LogLevel};
-use super::instance::Master;
+use super::instance::MonitoredMaster;
 use super::profile::EventSubject;
 use crate::conf::{directive_name, set_master_option};
 use std::fmt;
 
 /// An error from SENTINEL SET. `Display` produces Redis' message, without the `ERR ` prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SetError {
+pub enum SentinelSetError {
     UnknownMaster,
     UnknownOption(String),
     InvalidArgument { option: String, argument: String },
@@ -18,33 +18,33 @@ pub enum SetError {
     ReconfigScript,
 }
 
-impl fmt::Display for SetError {
+impl fmt::Display for SentinelSetError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            SetError::UnknownMaster => f.write_str("No such master with that name"),
-            SetError::UnknownOption(option) => {
+            SentinelSetError::UnknownMaster => f.write_str("No such master with that name"),
+            SentinelSetError::UnknownOption(option) => {
                 write!(f, "Unknown option or number of arguments for SENTINEL SET '{option}'")
             }
-            SetError::InvalidArgument { option, argument } => {
+            SentinelSetError::InvalidArgument { option, argument } => {
                 write!(f, "Invalid argument '{argument}' for SENTINEL SET '{option}'")
             }
-            SetError::ScriptsDenied => f.write_str(
+            SentinelSetError::ScriptsDenied => f.write_str(
                 "Reconfiguration of scripts path is denied for security reasons. To allow it, set \
                  deny-scripts-reconfig no in sentinel.conf.",
             ),
-            SetError::NotificationScript => {
+            SentinelSetError::NotificationScript => {
                 f.write_str("Notification script seems non existing or non executable")
             }
-            SetError::ReconfigScript => {
+            SentinelSetError::ReconfigScript => {
                 f.write_str("Client reconfiguration script seems non existing or non executable")
             }
         }
     }
 }
 
-impl std::error::Error for SetError {}
+impl std::error::Error for SentinelSetError {}
 
-impl Machine {
+impl SentinelMachine {
     /// SENTINEL SET. `words` are the options and their values. As in Redis, options applied before an error are not
     /// rolled back. `is_executable` returns whether a file exists and can be run.
     pub fn set(
@@ -53,10 +53,10 @@ impl Machine {
         name: &str,
         words: &[&str],
         is_executable: impl Fn(&str) -> bool,
-    ) -> Result<(), SetError> {
+    ) -> Result<(), SentinelSetError> {
         let start = cx.out.len();
         let deny_scripts = self.shared.options.deny_scripts_reconfig;
-        let master = self.masters.get_mut(name).ok_or(SetError::UnknownMaster)?;
+        let master = self.masters.get_mut(name).ok_or(SentinelSetError::UnknownMaster)?;
         let mut rest = words;
         let mut result = Ok(());
         while !rest.is_empty() && result.is_ok() {
@@ -70,7 +70,7 @@ impl Machine {
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     /// Applies the first option in `words`, and returns the number of words consumed.
     fn set_next(
         &mut self,
@@ -78,11 +78,11 @@ impl Master {
         words: &[&str],
         deny_scripts: bool,
         is_executable: &dyn Fn(&str) -> bool,
-    ) -> Result<usize, SetError> {
+    ) -> Result<usize, SentinelSetError> {
         let option = directive_name(words[0]);
-        let unknown = || SetError::UnknownOption(words[0].to_owned());
+        let unknown = || SentinelSetError::UnknownOption(words[0].to_owned());
         let value = *words.get(1).ok_or_else(unknown)?;
-        let invalid = |argument: &str| SetError::InvalidArgument {
+        let invalid = |argument: &str| SentinelSetError::InvalidArgument {
             option: words[0].to_owned(),
             argument: argument.to_owned(),
         };
@@ -109,13 +109,13 @@ impl Master {
                     "down-after-milliseconds" | "failover-timeout" | "parallel-syncs" => drop(at_least(1)?),
                     "master-reboot-down-after-period" => drop(at_least(0)?),
                     "notification-script" | "client-reconfig-script" if deny_scripts => {
-                        return Err(SetError::ScriptsDenied);
+                        return Err(SentinelSetError::ScriptsDenied);
                     }
                     "notification-script" if !value.is_empty() && !is_executable(value) => {
-                        return Err(SetError::NotificationScript);
+                        return Err(SentinelSetError::NotificationScript);
                     }
                     "client-reconfig-script" if !value.is_empty() && !is_executable(value) => {
-                        return Err(SetError::ReconfigScript);
+                        return Err(SentinelSetError::ReconfigScript);
                     }
                     _ => {}
                 }

@@ -1,11 +1,11 @@
 //! A Sentinel's status, for INFO and metrics.
 
 use super::event::Cx;
-use super::instance::Master;
-use super::{Machine, QuorumCheck, SimulatedFailures};
+use super::instance::MonitoredMaster;
+use super::{QuorumCheck, SentinelMachine, SimulatedFailures};
 use crate::settings::Epoch;
 
-pub struct Summary {
+pub struct SentinelSummary {
     /// How long the Sentinel has been in TILT mode, or `None` if it is not in TILT mode.
     pub tilt_ms: Option<i64>,
     pub simulated: SimulatedFailures,
@@ -57,9 +57,9 @@ impl FailoverStats {
     }
 }
 
-impl Machine {
-    pub fn summary(&self, cx: &Cx<'_>) -> Summary {
-        Summary {
+impl SentinelMachine {
+    pub fn summary(&self, cx: &Cx<'_>) -> SentinelSummary {
+        SentinelSummary {
             tilt_ms: self.shared.tilt.since_ms.map(|since_ms| cx.steady_ms - since_ms),
             simulated: self.shared.simulated,
             masters: self.masters.values().map(|master| master.summary(cx)).collect(),
@@ -67,7 +67,7 @@ impl Machine {
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     fn summary(&self, cx: &Cx<'_>) -> MasterSummary {
         let address = &self.profile.address;
         let options = &self.profile.options;

@@ -7,9 +7,9 @@ mod names;
 
 use super::*;
 use crate::hosts::HostCache;
-use crate::notice::{Notice, RoleVerdict};
+use crate::notice::{AssignedRole, SentinelNotice};
 use crate::settings::MasterOptions;
-use crate::timing::Timing;
+use crate::timing::TimingConfig;
 use protocol::link::EndpointsDigest;
 use std::collections::{BTreeSet, VecDeque};
 
@@ -30,7 +30,7 @@ enum Votes {
 
 /// A Sentinel with a master, two replicas and two other Sentinels, `aaaa` and `bbbb`.
 struct Bench {
-    machine: Machine,
+    machine: SentinelMachine,
     rng: fastrand::Rng,
     hosts: HostCache,
     steady_ms: i64,
@@ -51,10 +51,10 @@ struct Bench {
     /// All commands as `host command`, without PING, INFO and PUBLISH.
     commands: Vec<String>,
     /// The verdicts that were sent to the master.
-    verdicts: Vec<RoleVerdict>,
+    verdicts: Vec<AssignedRole>,
     saves: usize,
     /// Actions that follow, in this order.
-    todo: VecDeque<Action>,
+    todo: VecDeque<SentinelAction>,
     performing: bool,
 }
 
@@ -76,12 +76,13 @@ impl Bench {
         for (id, host) in [("aaaa", "10.0.1.1"), ("bbbb", "10.0.1.2")] {
             master.sentinels.insert(id.to_owned(), Address::new(host, 26379));
         }
-        let conf = Conf { my_id: Some(SELF.to_owned()), masters: vec![master], ..Conf::default() };
+        let conf =
+            SentinelConf { my_id: Some(SELF.to_owned()), masters: vec![master], ..SentinelConf::default() };
         let (mut rng, mut out) = (fastrand::Rng::with_seed(1), Vec::new());
-        let (timing, hosts) = (Timing::default(), HostCache::default());
+        let (timing, hosts) = (TimingConfig::default(), HostCache::default());
         let (steady_ms, unix_ms) = (0, 1_000_000);
         let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng: &mut rng, out: &mut out };
-        let machine = Machine::new(&mut cx, conf, 26379, None);
+        let machine = SentinelMachine::new(&mut cx, conf, 26379, None);
         let master_info =
             format!("role:master\nslave0:ip={OLD_REPLICA},port=6379\nslave1:ip={NEW_REPLICA},port=6379\n");
         let infos = [
@@ -110,8 +111,8 @@ impl Bench {
         }
     }
 
-    fn call<R>(&mut self, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> R {
-        let (timing, mut out) = (Timing::default(), Vec::new());
+    fn call<R>(&mut self, f: impl FnOnce(&mut SentinelMachine, &mut Cx<'_>) -> R) -> R {
+        let (timing, mut out) = (TimingConfig::default(), Vec::new());
         let Bench { steady_ms, unix_ms, rng, hosts, .. } = self;
         let (steady_ms, unix_ms) = (*steady_ms, *unix_ms);
         let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts, rng, out: &mut out };
@@ -127,26 +128,26 @@ impl Bench {
         result
     }
 
-    fn perform(&mut self, action: Action) {
+    fn perform(&mut self, action: SentinelAction) {
         match action {
-            Action::Connect { link, address, .. } if self.dead.contains(&address.host) => {
+            SentinelAction::Connect { link, address, .. } if self.dead.contains(&address.host) => {
                 let event = if self.refuses {
-                    Event::ConnectRefused { link }
+                    SentinelInput::ConnectRefused { link }
                 } else {
-                    Event::LinkDown { link, end: CloseKind::Broken }
+                    SentinelInput::LinkDown { link, end: CloseKind::Broken }
                 };
                 self.call(|machine, cx| machine.step(cx, event));
             }
-            Action::Connect { link, address, .. } => {
+            SentinelAction::Connect { link, address, .. } => {
                 self.links.insert(link, address);
                 let endpoints = EndpointsDigest::from_bits(link.number()).expect("IDs begin at 1");
                 self.call(|machine, cx| {
-                    machine.step(cx, Event::LinkUp { link, local_ip: "10.0.1.3".into(), endpoints })
+                    machine.step(cx, SentinelInput::LinkUp { link, local_ip: "10.0.1.3".into(), endpoints })
                 });
             }
-            Action::Send { link, command } => self.answer(link, &command),
-            Action::Emit { channel, text, .. } => self.events.push(format!("{channel} {text}")),
-            Action::SaveConfig => self.saves += 1,
+            SentinelAction::Send { link, command } => self.answer(link, &command),
+            SentinelAction::Emit { channel, text, .. } => self.events.push(format!("{channel} {text}")),
+            SentinelAction::SaveConfig => self.saves += 1,
             _ => {}
         }
     }
@@ -157,16 +158,16 @@ impl Bench {
             return;
         }
         let reply = match command[0].as_str() {
-            "PING" => Reply::Status("PONG".to_owned()),
-            "SUBSCRIBE" => Reply::Array(Vec::new()),
-            "INFO" => Reply::Text(self.infos.get(&host).cloned().unwrap_or_default()),
+            "PING" => InstanceReply::Status("PONG".to_owned()),
+            "SUBSCRIBE" => InstanceReply::Array(Vec::new()),
+            "INFO" => InstanceReply::Text(self.infos.get(&host).cloned().unwrap_or_default()),
             "PUBLISH" => {
-                let notice = Notice::parse(&command[2]).filter(|_| host == MASTER);
+                let notice = SentinelNotice::parse(&command[2]).filter(|_| host == MASTER);
                 let link = notice.as_ref().and_then(|notice| notice.link).filter(|_| !self.has_proxy);
                 self.verdicts.extend(notice.map(|notice| notice.verdict));
-                let info = self.infos.get(&host).and_then(|info| crate::Info::parse(info).watch_state);
-                info.map_or(Reply::Integer(1), |watch_state| {
-                    Reply::Text(watch_state.for_sentinel(link).to_string())
+                let info = self.infos.get(&host).and_then(|info| crate::InfoReply::parse(info).watch_state);
+                info.map_or(InstanceReply::Integer(1), |watch_state| {
+                    InstanceReply::Text(watch_state.for_sentinel(link).to_string())
                 })
             }
             "SENTINEL" => {
@@ -178,10 +179,10 @@ impl Bench {
                 };
                 let epoch = command[4].parse::<u64>().expect("an epoch") as i64;
                 let is_down = self.votes != Votes::ForUsWithoutAgreement || leader == "*";
-                Reply::Array(vec![
-                    Reply::Integer(is_down.into()),
-                    Reply::Text(leader.to_owned()),
-                    Reply::Integer(epoch),
+                InstanceReply::Array(vec![
+                    InstanceReply::Integer(is_down.into()),
+                    InstanceReply::Text(leader.to_owned()),
+                    InstanceReply::Integer(epoch),
                 ])
             }
             _ => {
@@ -189,10 +190,10 @@ impl Bench {
                 if command.join(" ") == "SLAVEOF NO ONE" {
                     self.infos.insert(host, "role:master\n".to_owned());
                 }
-                Reply::Status("OK".to_owned())
+                InstanceReply::Status("OK".to_owned())
             }
         };
-        self.call(|machine, cx| machine.step(cx, Event::Reply { link, reply }));
+        self.call(|machine, cx| machine.step(cx, SentinelInput::Reply { link, reply }));
     }
 
     /// Runs the Sentinel for this time.
@@ -200,12 +201,12 @@ impl Bench {
         for _ in 0..ms / 100 {
             self.steady_ms += 100;
             self.unix_ms += 100;
-            self.call(|machine, cx| machine.step(cx, Event::Tick));
+            self.call(|machine, cx| machine.step(cx, SentinelInput::Tick));
         }
     }
 
     fn hello(&mut self, text: &str) {
-        self.call(|machine, cx| machine.step(cx, Event::Hello { link: None, message: text.into() }));
+        self.call(|machine, cx| machine.step(cx, SentinelInput::Hello { link: None, message: text.into() }));
     }
 
     fn has_event(&self, event: &str) -> bool {
@@ -315,7 +316,7 @@ fn one_vote_per_epoch_which_is_saved_first() {
     assert_eq!(ask(5, "bbbb"), (Some(("bbbb".to_owned(), 5)), 1));
 
     let conf = bench.machine.conf();
-    let restarted = bench.call(|_, cx| Machine::new(cx, conf, 26379, None));
+    let restarted = bench.call(|_, cx| SentinelMachine::new(cx, conf, 26379, None));
     bench.machine = restarted;
     let again =
         bench.call(|machine, cx| machine.is_master_down_by_addr(cx, &address(MASTER), 5, Some("aaaa")));

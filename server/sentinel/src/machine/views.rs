@@ -1,12 +1,14 @@
 //! Replies to the read-only SENTINEL subcommands.
 
 use super::event::Cx;
-use super::failover::{Failover, FailoverKind, Stage};
-use super::instance::{DownState, Master, PeerOpinion, ReconfigState, Replica, Server};
-use super::link::Link;
-use super::{CommandError, Machine, Peer};
+use super::failover::{FailoverAttempt, FailoverKind, FailoverStage};
+use super::instance::{
+    DownState, MonitoredMaster, MonitoredReplica, MonitoredServer, PeerMasterView, ReconfigState,
+};
+use super::link::InstanceLink;
+use super::{CommandError, PeerSentinel, SentinelMachine};
 use crate::address::Address;
-use crate::info::Role;
+use crate::info::ReportedRole;
 use std::collections::BTreeSet;
 use std::fmt;
 
@@ -54,7 +56,7 @@ impl fmt::Display for QuorumCheck {
     }
 }
 
-impl Machine {
+impl SentinelMachine {
     /// SENTINEL MASTERS.
     pub fn masters_view(&self, cx: &Cx<'_>) -> Vec<InstanceFields> {
         self.masters.values().map(|master| master.view(cx)).collect()
@@ -75,7 +77,7 @@ impl Machine {
     /// SENTINEL SENTINELS.
     pub fn sentinels_view(&self, cx: &Cx<'_>, name: &str) -> Result<Vec<InstanceFields>, CommandError> {
         let master = self.masters.get(name).ok_or(CommandError::UnknownMaster)?;
-        let view = |(id, watcher): (&String, &PeerOpinion)| {
+        let view = |(id, watcher): (&String, &PeerMasterView)| {
             let peer = self.shared.peers.get(id)?;
             let users = self.masters.values().filter(|master| master.sentinels.contains_key(id)).count();
             Some(master.sentinel_view(cx, id, watcher, peer, users))
@@ -85,18 +87,18 @@ impl Machine {
 
     /// SENTINEL CKQUORUM.
     pub fn check_quorum(&self, name: &str) -> Result<QuorumCheck, CommandError> {
-        self.masters.get(name).map(Master::check_quorum).ok_or(CommandError::UnknownMaster)
+        self.masters.get(name).map(MonitoredMaster::check_quorum).ok_or(CommandError::UnknownMaster)
     }
 
     /// Returns each instance's last INFO reply, for SENTINEL INFO-CACHE. `names` selects the masters; an empty list
     /// selects all masters.
     pub fn cached_info(&self, cx: &Cx<'_>, names: &[&str]) -> Vec<(String, Vec<CachedInfo>)> {
         let is_selected = |name: &str| names.is_empty() || names.contains(&name);
-        let cached = |server: &Server| CachedInfo {
+        let cached = |server: &MonitoredServer| CachedInfo {
             age_ms: server.info_ms.map_or(0, |at_ms| cx.steady_ms - at_ms),
             text: server.info_text.clone(),
         };
-        let servers = |master: &Master| {
+        let servers = |master: &MonitoredMaster| {
             let replicas = master.replicas.values().map(|replica| &replica.server);
             std::iter::once(&master.server).chain(replicas).map(cached).collect()
         };
@@ -159,7 +161,7 @@ impl FieldsBuilder {
         self.add(name, at_ms.map_or(0, |at_ms| self.now_ms - at_ms));
     }
 
-    fn add_link(&mut self, link: &Link, users: usize, stage: Option<&Stage>) {
+    fn add_link(&mut self, link: &InstanceLink, users: usize, stage: Option<&FailoverStage>) {
         self.add("link-pending-commands", link.pending());
         self.add("link-refcount", users);
         if let Some(stage) = stage {
@@ -176,14 +178,14 @@ impl FieldsBuilder {
         }
     }
 
-    fn add_role(&mut self, server: &Server) {
+    fn add_role(&mut self, server: &MonitoredServer) {
         self.add_age("info-refresh", server.info_ms);
-        self.add("role-reported", server.role.unwrap_or(Role::Replica).name());
+        self.add("role-reported", server.role.unwrap_or(ReportedRole::Replica).name());
         self.add_age("role-reported-time", Some(server.role_since_ms));
     }
 }
 
-impl Master {
+impl MonitoredMaster {
     pub(super) fn check_quorum(&self) -> QuorumCheck {
         let usable = 1 + self.sentinels.values().filter(|watcher| !watcher.down.is_down).count();
         let voters = self.sentinels.len() + 1;
@@ -195,7 +197,7 @@ impl Master {
     }
 
     fn view(&self, cx: &Cx<'_>) -> InstanceFields {
-        let Master { profile, failover, .. } = self;
+        let MonitoredMaster { profile, failover, .. } = self;
         let options = &profile.options;
         let server = self.current_server();
         let is_replaced = self.current_address() != &profile.address;
@@ -236,10 +238,10 @@ impl Master {
         view.fields
     }
 
-    fn replica_view(&self, cx: &Cx<'_>, address: &Address, replica: &Replica) -> InstanceFields {
+    fn replica_view(&self, cx: &Cx<'_>, address: &Address, replica: &MonitoredReplica) -> InstanceFields {
         let server = &replica.server;
         let name = Address::new(cx.hosts.shown(&address.host), address.port).to_string();
-        let is_promoted = self.failover.as_ref().and_then(Failover::promoted) == Some(address);
+        let is_promoted = self.failover.as_ref().and_then(FailoverAttempt::promoted) == Some(address);
         let progress = replica.reconfiguration;
         let flags = [
             (server.down.is_down, "s_down"),
@@ -272,8 +274,8 @@ impl Master {
         &self,
         cx: &Cx<'_>,
         id: &str,
-        watcher: &PeerOpinion,
-        peer: &Peer,
+        watcher: &PeerMasterView,
+        peer: &PeerSentinel,
         users: usize,
     ) -> InstanceFields {
         let flags = [

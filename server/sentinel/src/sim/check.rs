@@ -1,7 +1,7 @@
 //! The invariants that are checked after each state machine step.
 
 use super::world::{Host, MASTER_NAME};
-use crate::{Action, Address, Epoch, Machine, SentinelId};
+use crate::{Address, Epoch, SentinelAction, SentinelId, SentinelMachine};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -51,14 +51,14 @@ impl Checker {
     pub(super) fn check_step(
         &mut self,
         host: Host,
-        machine: &Machine,
-        actions: &[Action],
+        machine: &SentinelMachine,
+        actions: &[SentinelAction],
     ) -> Result<(), (&'static str, String)> {
         for action in actions {
-            let Action::Emit { channel, text, .. } = action else { continue };
+            let SentinelAction::Emit { channel, text, .. } = action else { continue };
             match *channel {
                 "+vote-for-leader" => {
-                    if actions.first() != Some(&Action::SaveConfig) {
+                    if actions.first() != Some(&SentinelAction::SaveConfig) {
                         return Err(("vote-is-saved", format!("host {host} did not save its vote")));
                     }
                     self.check_vote(host, text)?;
@@ -81,7 +81,7 @@ impl Checker {
         Ok(())
     }
 
-    fn check_leader(&mut self, machine: &Machine) -> Result<(), (&'static str, String)> {
+    fn check_leader(&mut self, machine: &SentinelMachine) -> Result<(), (&'static str, String)> {
         // Fall back to the current epoch if the failover is already over. A failover that reinstates the old master
         // finishes in the same step as its election.
         let (epoch, forced) =
@@ -99,7 +99,7 @@ impl Checker {
         Ok(())
     }
 
-    fn check_master(&mut self, host: Host, machine: &Machine) -> Result<(), (&'static str, String)> {
+    fn check_master(&mut self, host: Host, machine: &SentinelMachine) -> Result<(), (&'static str, String)> {
         let (Some(address), Some(epoch)) =
             (machine.master_address(MASTER_NAME), machine.config_epoch(MASTER_NAME))
         else {

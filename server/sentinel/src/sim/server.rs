@@ -2,8 +2,8 @@
 
 use super::data::{Data, Writes};
 use super::world::Host;
-use crate::{Address, PLANNED_START_MS, RestartRules, SentinelWatch, StartRole, WatchState};
-use protocol::lineage::{Lineage, Term};
+use crate::{Address, MonitoredServerStatus, PLANNED_START_MS, RestartRules, SentinelWatch, StartRole};
+use protocol::lineage::{Lineage, LineageTerm};
 
 /// The connection of a replica to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,7 +69,7 @@ impl Server {
         let mut watch = SentinelWatch::new(None);
         watch.loaded(now_ms, start_role(&master));
         Server {
-            lineage: Lineage { terms: vec![Term::new(&run_id, 0)], ..Lineage::default() },
+            lineage: Lineage { terms: vec![LineageTerm::new(&run_id, 0)], ..Lineage::default() },
             replid: run_id.clone(),
             run_id,
             started_ms: now_ms,
@@ -106,7 +106,7 @@ impl Server {
             self.begin_history(run_id.clone());
         }
         if self.replid == run_id {
-            self.lineage.push(Term::provisional(&run_id, 0));
+            self.lineage.push(LineageTerm::provisional(&run_id, 0));
         }
         (self.has_history, self.settle_ms) = (self.data != Data::EMPTY, None);
         self.saved = self.saved.filter(|_| dir != Dir::Lost);
@@ -133,7 +133,7 @@ impl Server {
             (self.link, self.master_lost_data) = (Link::Down { since_ms: now_ms, was_in_sync: false }, false);
             if self.master.is_none() {
                 self.lineage = self.lineage(writes);
-                self.lineage.push(Term::new(&replid, 0));
+                self.lineage.push(LineageTerm::new(&replid, 0));
                 self.begin_history(replid);
             }
         }
@@ -163,7 +163,7 @@ impl Server {
         self.master.is_none() && now_ms >= self.watch.holds_until_ms()
     }
 
-    pub(super) fn watch_state(&self, now_ms: i64, writes: &Writes) -> WatchState {
+    pub(super) fn watch_state(&self, now_ms: i64, writes: &Writes) -> MonitoredServerStatus {
         let mut watch_state = self.watch.state(now_ms, self.saved);
         watch_state.allows_fast_failover &= self.can_log_in;
         watch_state.may_lack_data =
@@ -188,7 +188,11 @@ impl Server {
             format!("uptime_in_seconds:{}", (now_ms - self.started_ms) / 1000),
             format!("role:{}", if self.master.is_none() { "master" } else { "slave" }),
             format!("master_replid:{}\nmaster_repl_offset:{offset}", self.replid),
-            format!("{}:{}", WatchState::FIELD, self.watch_state(now_ms, writes).for_sentinel(None)),
+            format!(
+                "{}:{}",
+                MonitoredServerStatus::FIELD,
+                self.watch_state(now_ms, writes).for_sentinel(None)
+            ),
             format!("db0:keys={offset}"),
             format!("waiting_replicas:{}", Address::list(self.watch.waiting(now_ms)).unwrap_or_default()),
         ];

@@ -6,8 +6,8 @@ use super::network::{Network, Proxy};
 use super::replication::Clients;
 use super::server::{Dir, Link, Server};
 use crate::{
-    Action, Address, Conf, Cx, Event, Hello, HostCache, LinkId, LinkPurpose, Machine, MasterConf,
-    MasterOptions, Notice, Reply, Timing,
+    Address, Cx, HelloMessage, HostCache, InstanceReply, LinkId, LinkPurpose, MasterConf, MasterOptions,
+    SentinelAction, SentinelConf, SentinelInput, SentinelMachine, SentinelNotice, TimingConfig,
 };
 use protocol::link::{CloseKind, EndpointsDigest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,7 +42,7 @@ enum Process {
 }
 
 struct Sentinel {
-    machine: Machine,
+    machine: SentinelMachine,
     /// Every saved version of sentinel.conf, with the current version last.
     files: Vec<String>,
     /// The offset of this host's wall clock from simulated time.
@@ -60,7 +60,7 @@ struct Node {
 
 enum Message {
     Command(Vec<String>),
-    Reply(Reply),
+    Reply(InstanceReply),
     Published(String),
     Ended(CloseKind),
 }
@@ -120,7 +120,7 @@ pub struct World {
     nodes: Vec<Node>,
     addresses: Vec<Address>,
     /// The initial sentinel.conf of every Sentinel.
-    first_conf: Conf,
+    first_conf: SentinelConf,
     servers: usize,
     connections: BTreeMap<u64, Connection>,
     links: BTreeMap<(Host, LinkId), u64>,
@@ -136,7 +136,7 @@ impl World {
         let address = |host: Host| Address::new(format!("10.0.0.{}", host + 1), port(host));
         let mut conf = MasterConf::new(MASTER_NAME, address(0), quorum);
         conf.options = MasterOptions { down_after_ms, failover_timeout_ms: 10_000, ..conf.options };
-        let conf = Conf { masters: vec![conf], ..Conf::default() };
+        let conf = SentinelConf { masters: vec![conf], ..SentinelConf::default() };
         let mut world = World {
             now_ms: START_MS,
             rng: fastrand::Rng::with_seed(seed),
@@ -170,12 +170,12 @@ impl World {
         }
         for host in servers..servers + sentinels {
             let mut rng = world.rng.fork();
-            let (timing, hosts) = (Timing::default(), HostCache::default());
+            let (timing, hosts) = (TimingConfig::default(), HostCache::default());
             let mut out = Vec::new();
             let (steady_ms, unix_ms) = (START_MS, START_MS);
             let mut cx =
                 Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng: &mut rng, out: &mut out };
-            let machine = Machine::new(&mut cx, conf.clone(), SENTINEL_PORT, None);
+            let machine = SentinelMachine::new(&mut cx, conf.clone(), SENTINEL_PORT, None);
             let sentinel =
                 Sentinel { files: vec![machine.conf().rewrite("")], machine, clock_error_ms: 0, rng };
             let process = Process::Sentinel(Box::new(sentinel));
@@ -233,7 +233,7 @@ impl World {
         self.nodes[host].started
     }
 
-    pub(super) fn machine(&self, host: Host) -> Option<&Machine> {
+    pub(super) fn machine(&self, host: Host) -> Option<&SentinelMachine> {
         match &self.nodes[host].process {
             Process::Sentinel(sentinel) => Some(&sentinel.machine),
             Process::Server(_) => None,
@@ -281,7 +281,7 @@ impl World {
                     return;
                 }
                 if self.nodes[host].state == HostState::Running {
-                    self.call(host, |machine, cx| machine.step(cx, Event::Tick));
+                    self.call(host, |machine, cx| machine.step(cx, SentinelInput::Tick));
                 }
                 let interval_ms = self.rng.i64(50..=100);
                 self.push(interval_ms, event);
@@ -300,11 +300,15 @@ impl World {
     }
 
     /// Calls the state machine of a Sentinel, checks the actions, and carries them out.
-    pub(super) fn call<R>(&mut self, host: Host, f: impl FnOnce(&mut Machine, &mut Cx<'_>) -> R) -> R {
+    pub(super) fn call<R>(
+        &mut self,
+        host: Host,
+        f: impl FnOnce(&mut SentinelMachine, &mut Cx<'_>) -> R,
+    ) -> R {
         let Process::Sentinel(sentinel) = &mut self.nodes[host].process else {
             panic!("host {host} is not a Sentinel");
         };
-        let (timing, hosts) = (Timing::default(), HostCache::default());
+        let (timing, hosts) = (TimingConfig::default(), HostCache::default());
         let mut out = Vec::new();
         let unix_ms = self.now_ms + sentinel.clock_error_ms;
         let (steady_ms, rng) = (self.now_ms, &mut sentinel.rng);
@@ -320,15 +324,15 @@ impl World {
         result
     }
 
-    fn perform(&mut self, host: Host, action: Action) {
+    fn perform(&mut self, host: Host, action: SentinelAction) {
         match action {
-            Action::SaveConfig => {
+            SentinelAction::SaveConfig => {
                 let Process::Sentinel(sentinel) = &mut self.nodes[host].process else { return };
                 let old = sentinel.files.last().map_or("", String::as_str);
                 let new = sentinel.machine.conf().rewrite(old);
                 sentinel.files.push(new);
             }
-            Action::Connect { link, address, purpose } => {
+            SentinelAction::Connect { link, address, purpose } => {
                 self.serial += 1;
                 let Some(server) = self.host_of(&address) else { return };
                 let proxy = self.network.proxy_of(server);
@@ -352,17 +356,17 @@ impl World {
                 let delay_ms = self.delay_ms();
                 self.push(delay_ms, SimEvent::Connect { connection: id });
             }
-            Action::Send { link, command } => {
+            SentinelAction::Send { link, command } => {
                 if let Some(&id) = self.links.get(&(host, link)) {
                     self.send(id, true, Message::Command(command));
                 }
             }
-            Action::Close { link } => {
+            SentinelAction::Close { link } => {
                 if let Some(&id) = self.links.get(&(host, link)) {
                     self.forget(id);
                 }
             }
-            Action::Emit { channel, text, .. } => self.trace(host, &format!("{channel} {text}")),
+            SentinelAction::Emit { channel, text, .. } => self.trace(host, &format!("{channel} {text}")),
             _ => {}
         }
     }
@@ -432,14 +436,20 @@ impl World {
         } else if !open || refused {
             self.forget(id);
             let end = CloseKind::Broken;
-            let event = if refused { Event::ConnectRefused { link } } else { Event::LinkDown { link, end } };
+            let event = if refused {
+                SentinelInput::ConnectRefused { link }
+            } else {
+                SentinelInput::LinkDown { link, end }
+            };
             self.call(client, |machine, cx| machine.step(cx, event));
         } else {
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.accepted_by = Some(self.nodes[server].started);
             }
             let local_ip = self.address(client).host;
-            self.call(client, |machine, cx| machine.step(cx, Event::LinkUp { link, local_ip, endpoints }));
+            self.call(client, |machine, cx| {
+                machine.step(cx, SentinelInput::LinkUp { link, local_ip, endpoints })
+            });
         }
     }
 
@@ -461,14 +471,14 @@ impl World {
             // Drop the command: the process that accepted the connection has closed it or exited.
             Some(Message::Command(_)) => {}
             Some(Message::Reply(reply)) => {
-                self.call(client, |machine, cx| machine.step(cx, Event::Reply { link, reply }));
+                self.call(client, |machine, cx| machine.step(cx, SentinelInput::Reply { link, reply }));
             }
             Some(Message::Published(text)) => self.call(client, |machine, cx| {
-                machine.step(cx, Event::Hello { link: Some(link), message: text.clone() });
+                machine.step(cx, SentinelInput::Hello { link: Some(link), message: text.clone() });
             }),
             Some(Message::Ended(end)) => {
                 self.forget(id);
-                self.call(client, |machine, cx| machine.step(cx, Event::LinkDown { link, end }));
+                self.call(client, |machine, cx| machine.step(cx, SentinelInput::LinkDown { link, end }));
             }
             None => {}
         }
@@ -477,10 +487,10 @@ impl World {
     /// Runs a command on a server or on a Sentinel.
     fn serve(&mut self, id: u64, host: Host, command: &[String]) {
         let words: Vec<&str> = command.iter().map(String::as_str).collect();
-        let ok = || Reply::Status("OK".to_owned());
+        let ok = || InstanceReply::Status("OK".to_owned());
         let is_server = host < self.servers;
         let reply = match words[..] {
-            ["PING"] => Reply::Status("PONG".to_owned()),
+            ["PING"] => InstanceReply::Status("PONG".to_owned()),
             ["CLIENT", "SETNAME", _] if is_server => {
                 let link = self.connections[&id].at_server;
                 self.server_mut(host).watch.link_opened(link);
@@ -493,18 +503,18 @@ impl World {
                 };
                 let replicas: Vec<Address> =
                     self.servers().filter(follows).map(|other| self.address(other)).collect();
-                Reply::Text(self.server(host).info(self.now_ms, &self.writes, &replicas))
+                InstanceReply::Text(self.server(host).info(self.now_ms, &self.writes, &replicas))
             }
             ["SLAVEOF", "NO", "ONE"] => self.set_master(host, None),
             ["SLAVEOF", master, port] => {
                 self.set_master(host, Some(Address::new(master, port.parse().expect("a port"))))
             }
-            ["PUBLISH", Hello::CHANNEL, text] if is_server => self.publish(host, text),
-            ["PUBLISH", Hello::CHANNEL, text] => {
+            ["PUBLISH", HelloMessage::CHANNEL, text] if is_server => self.publish(host, text),
+            ["PUBLISH", HelloMessage::CHANNEL, text] => {
                 self.call(host, |machine, cx| {
-                    machine.step(cx, Event::Hello { link: None, message: text.into() })
+                    machine.step(cx, SentinelInput::Hello { link: None, message: text.into() })
                 });
-                Reply::Integer(1)
+                InstanceReply::Integer(1)
             }
             ["CLIENT", "KILL", "TYPE", kind] => {
                 let is_killed = |c: &Connection| {
@@ -524,8 +534,12 @@ impl World {
                 let opinion =
                     self.call(host, |m, cx| m.is_master_down_by_addr(cx, &address, epoch, candidate));
                 let (leader, epoch) = opinion.vote.unwrap_or_else(|| ("*".to_owned(), 0));
-                let is_down = Reply::Integer(i64::from(opinion.is_down));
-                Reply::Array(vec![is_down, Reply::Text(leader), Reply::Integer(epoch as i64)])
+                let is_down = InstanceReply::Integer(i64::from(opinion.is_down));
+                InstanceReply::Array(vec![
+                    is_down,
+                    InstanceReply::Text(leader),
+                    InstanceReply::Integer(epoch as i64),
+                ])
             }
             _ => ok(),
         };
@@ -533,11 +547,11 @@ impl World {
     }
 
     /// Handles PUBLISH on a server.
-    fn publish(&mut self, host: Host, text: &str) -> Reply {
-        if let Some(notice) = Notice::parse(text) {
+    fn publish(&mut self, host: Host, text: &str) -> InstanceReply {
+        if let Some(notice) = SentinelNotice::parse(text) {
             let now_ms = self.now_ms;
             let link = self.server_mut(host).watch.notice(now_ms, notice);
-            return Reply::Text(
+            return InstanceReply::Text(
                 self.server(host).watch_state(now_ms, &self.writes).for_sentinel(link).to_string(),
             );
         }
@@ -547,17 +561,17 @@ impl World {
         for id in subscribers.map(|(id, _)| *id).collect::<Vec<u64>>() {
             self.send(id, false, Message::Published(text.to_owned()));
         }
-        Reply::Integer(1)
+        InstanceReply::Integer(1)
     }
 
-    fn set_master(&mut self, host: Host, master: Option<Address>) -> Reply {
+    fn set_master(&mut self, host: Host, master: Option<Address>) -> InstanceReply {
         let (now_ms, replid) = (self.now_ms, random_id(&mut self.rng));
         self.last_sent[host] = self.server(host).data;
         if let Process::Server(server) = &mut self.nodes[host].process {
             server.replicate(master, replid, now_ms, &self.writes);
         }
         self.note_writers();
-        Reply::Status("OK".to_owned())
+        InstanceReply::Status("OK".to_owned())
     }
 
     pub(super) fn pause(&mut self, host: Host) {
@@ -614,10 +628,10 @@ impl World {
                 let last = sentinel.files.len() - 1;
                 let file = if old_file { chosen % (last + 1) } else { last };
                 let text = sentinel.files[file].clone();
-                let conf = Conf::parse(&text, |_| true).expect("a file that a Sentinel has written");
+                let conf = SentinelConf::parse(&text, |_| true).expect("a file that a Sentinel has written");
                 sentinel.files.push(text);
                 self.nodes[host].state = HostState::Running;
-                self.call(host, |machine, cx| *machine = Machine::new(cx, conf, SENTINEL_PORT, None));
+                self.call(host, |machine, cx| *machine = SentinelMachine::new(cx, conf, SENTINEL_PORT, None));
                 self.push(0, SimEvent::Tick { host, started });
             }
         }

@@ -11,7 +11,7 @@ use crate::uncommitted::UncommittedOutput;
 use crate::{CommitTicket, OutputBuffer, Session};
 use config::BufferLimit;
 use os::write_some;
-use protocol::{Reply, ReplyError};
+use protocol::{ReplyError, ReplyWriter};
 use std::io::{self, Write};
 use std::mem;
 
@@ -79,7 +79,7 @@ impl Conn {
         let mut kept = Vec::new();
         // Writing to a `Vec` cannot fail.
         let _ = self.output.write_to(&mut kept, self.uncommitted.free_bytes());
-        Reply::new(&mut kept, self.session.resp).error(&ReplyError::UNCOMMITTED);
+        ReplyWriter::new(&mut kept, self.session.resp).error(&ReplyError::UNCOMMITTED);
         (self.output, self.uncommitted) = (OutputBuffer::from((kept, 0)), UncommittedOutput::default());
         self.session.close_after_reply();
     }

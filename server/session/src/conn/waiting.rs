@@ -2,7 +2,7 @@
 
 use super::Conn;
 use crate::WaitCondition;
-use acl::DelayGuard;
+use acl::DelayedConnectionGuard;
 
 /// The reason why a client waits.
 pub struct WaitState {
@@ -10,7 +10,7 @@ pub struct WaitState {
     /// The deadline, as registered in the IO thread's timeout list.
     pub deadline_ms: Option<i64>,
     /// Counts the client as delayed ([`WaitCondition::Delayed`]).
-    _delay: Option<DelayGuard>,
+    _delay: Option<DelayedConnectionGuard>,
     /// The delayed error reply to a failed login ([`WaitCondition::LoginFailed`]).
     pub late_reply: Vec<u8>,
     /// Whether the client is registered in its IO thread's wait lists.
@@ -48,7 +48,7 @@ impl Conn {
     }
 
     /// Suspends the client until its user is back within its rate limits.
-    pub fn delay(&mut self, delay: DelayGuard) {
+    pub fn delay(&mut self, delay: DelayedConnectionGuard) {
         self.waiting =
             Some(WaitState { _delay: Some(delay), ..WaitState::new(WaitCondition::Delayed, None) });
     }
@@ -74,7 +74,7 @@ impl Conn {
     }
 
     /// Marks the wait as answered, for example by CLIENT UNBLOCK. The caller must then send the reply to the client's
-    /// IO thread as `Mail::Unblock`; nothing else can end the wait.
+    /// IO thread as `IoThreadMessage::Unblock`; nothing else can end the wait.
     pub fn answer_wait(&mut self) {
         if let Some(waiting) = &mut self.waiting {
             waiting.wait = WaitCondition::Answered;

@@ -2,7 +2,7 @@
 //!
 //! The `store` crate holds the reverse mapping, from keys and channels to clients, and keeps the two in sync.
 
-use super::{Session, SessionFlags, Waiter};
+use super::{BlockedCommand, Session, SessionFlags};
 use crate::{MultiState, SubscriptionKind, Subscriptions, TrackingOptions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ impl Session {
     reader!(watched: &[(usize, Box<[u8]>)]);
     reader!(subscriptions: Option<&Subscriptions>);
     reader!(tracking: Option<&TrackingOptions>);
-    reader!(blocked: Option<&Arc<Waiter>>);
+    reader!(blocked: Option<&Arc<BlockedCommand>>);
 
     #[inline]
     pub fn begin_multi(&mut self) {
@@ -113,11 +113,11 @@ impl Session {
         is_target
     }
 
-    pub fn block(&mut self, waiter: Arc<Waiter>) {
+    pub fn block(&mut self, waiter: Arc<BlockedCommand>) {
         self.blocked = Some(waiter);
     }
 
-    pub fn unblock(&mut self) -> Option<Arc<Waiter>> {
+    pub fn unblock(&mut self) -> Option<Arc<BlockedCommand>> {
         self.blocked.take()
     }
 }

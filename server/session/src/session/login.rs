@@ -1,7 +1,7 @@
 //! Authentication: a session's ACL user, and the session flags derived from that user's rules.
 
 use super::{Session, SessionFlags};
-use crate::request::ConnRequest;
+use crate::request::DeferredConnAction;
 use acl::{Acl, User, UserConnectionGuard};
 use stats::Stats;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl Session {
     /// Completes an AUTH that [`Session::log_in`] has accepted.
     pub fn note_password(&mut self, password: &acl::PasswordHash) {
         self.password_fingerprint = Some(password.fingerprint());
-        self.ask(ConnRequest::UserChanged);
+        self.ask(DeferredConnAction::UserChanged);
     }
 
     /// Returns this session with `user`'s permissions, for ACL checks without a connection. The session does not count
@@ -102,7 +102,7 @@ impl Session {
 
     /// Returns the per-user usage counters that the current command is charged to, if any.
     #[inline]
-    pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::Usage>> {
+    pub fn metered_usage(&self) -> Option<&std::sync::Arc<acl::UserUsage>> {
         let is_exempt = self.is(SessionFlags::LIMITED.union(SessionFlags::BETWEEN_NODES));
         self.membership.as_ref().filter(|_| !is_exempt).map(|membership| &membership.usage)
     }

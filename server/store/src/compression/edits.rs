@@ -6,7 +6,7 @@
 
 use crate::Dataset;
 use keyspace::compression::convert_key;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use keyspace::{Entry, EntryMut};
 use os::clock;
 use os::work_memory::{MemoryCharge, QUEUED};
@@ -27,10 +27,10 @@ fn budget_bytes(limit_bytes: u64, used_bytes: u64) -> u64 {
 }
 
 #[derive(Default)]
-pub(super) struct EditedStrings(Mutex<Queue>);
+pub(super) struct EditedStrings(Mutex<EditedStringQueue>);
 
 #[derive(Default)]
-struct Queue {
+struct EditedStringQueue {
     strings: VecDeque<EditedString>,
     /// The total extra memory that the queued strings use.
     bytes: usize,
@@ -56,7 +56,7 @@ impl EditedStrings {
     }
 
     fn pop_due(&self, now_ms: i64) -> Option<EditedString> {
-        let Queue { strings, bytes } = &mut *self.0.lock();
+        let EditedStringQueue { strings, bytes } = &mut *self.0.lock();
         strings.front().filter(|string| string.due_ms <= now_ms)?;
         let string = strings.pop_front()?;
         *bytes -= string.charge.bytes();

@@ -13,17 +13,17 @@ mod schedule;
 
 pub use loading::LoadedItem;
 
-use crate::{Dataset, Throttle, exceeds};
+use crate::{BackgroundThrottle, Dataset, exceeds};
 use config::container::{ProcessCgroups, system_memory_bytes};
 use keyspace::Keyspace;
 use keyspace::compression::{
-    CompressionTotals, DictionaryContent, DictionaryPreference, RecompressionPass, ReviewOutcome,
+    CompressionTotals, DictionaryContent, DictionaryPreference, DictionaryReviewOutcome, RecompressionPass,
 };
-use keyspace::defrag::PassStatus;
+use keyspace::defrag::DefragPassStatus;
 use os::work_memory::QUEUED;
 use os::{clock, log};
 use parking_lot::{Mutex, MutexGuard};
-use schedule::{DatasetMetrics, ReviewSchedule};
+use schedule::{CompressionReviewSchedule, DatasetMetrics};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use threads::{LoadingMode, WakeSignal};
@@ -35,12 +35,12 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 const AWAITED_STEPS: usize = 4096;
 
 #[derive(Default)]
-pub struct CompressionWork {
+pub struct CompressionCoordinator {
     state: Mutex<Option<CompressionState>>,
     /// The state for a dataset that a replica is loading alongside its current one.
     staged: Mutex<Option<CompressionState>>,
     /// The status that commands read. It has its own lock, because `state` stays locked throughout a review.
-    status: Mutex<Option<Status>>,
+    status: Mutex<Option<CompressionStatus>>,
     /// Whether any client is waiting for compression to free memory or run out of work.
     has_waiters: AtomicBool,
     bell: WakeSignal,
@@ -48,7 +48,7 @@ pub struct CompressionWork {
     trainings: AtomicU64,
 }
 
-impl CompressionWork {
+impl CompressionCoordinator {
     pub fn is_converting(&self) -> bool {
         self.status.lock().is_some_and(|status| status.is_converting)
     }
@@ -61,17 +61,17 @@ impl CompressionWork {
 
 /// The part of a [`CompressionState`] that commands read.
 #[derive(Clone, Copy)]
-struct Status {
+struct CompressionStatus {
     generation: u64,
-    schedule: ReviewSchedule,
+    schedule: CompressionReviewSchedule,
     is_converting: bool,
     steps_over_limit: usize,
 }
 
-/// The review and conversion state for one [generation](keyspace::compression::Compression::generation) of a keyspace.
+/// The review and conversion state for one [generation](keyspace::compression::StringCompressor::generation) of a keyspace.
 struct CompressionState {
     generation: u64,
-    schedule: ReviewSchedule,
+    schedule: CompressionReviewSchedule,
     /// The running conversion, and the time spent on it so far.
     conversion: Option<(RecompressionPass, Duration)>,
     /// Some keys may have been stored before compression was enabled. The next review then always starts a conversion,
@@ -101,7 +101,7 @@ impl<'a> CompressionWorker<'a> {
         state.take_if(|state| state.generation != generation);
         let state = state.get_or_insert_with(|| CompressionState {
             generation,
-            schedule: ReviewSchedule::new(data.compression_metrics(keyspace)),
+            schedule: CompressionReviewSchedule::new(data.compression_metrics(keyspace)),
             conversion: None,
             has_unvisited_keys: !keyspace.is_empty(),
             steps_over_limit: 0,
@@ -129,20 +129,20 @@ impl<'a> CompressionWorker<'a> {
         let verdict =
             self.keyspace.compression().review(self.keyspace, preference, &mut self.state.rng, &mut pace);
         let now_ms = clock::steady_ms();
-        let is_renewed =
-            matches!(verdict, ReviewOutcome::Replaced(_)) || preference == DictionaryPreference::New;
+        let is_renewed = matches!(verdict, DictionaryReviewOutcome::Replaced(_))
+            || preference == DictionaryPreference::New;
         self.state.schedule.note_review(
             DatasetMetrics { now_ms, ..before },
             now_ms - before.now_ms,
             is_renewed,
         );
         match verdict {
-            ReviewOutcome::Replaced(conversion) => {
+            DictionaryReviewOutcome::Replaced(conversion) => {
                 self.data.compression.trainings.fetch_add(1, Relaxed);
                 self.begin_conversion(conversion);
             }
-            ReviewOutcome::Unchanged if !self.state.has_unvisited_keys && !is_renewed => {}
-            ReviewOutcome::Unchanged | ReviewOutcome::Convert => {
+            DictionaryReviewOutcome::Unchanged if !self.state.has_unvisited_keys && !is_renewed => {}
+            DictionaryReviewOutcome::Unchanged | DictionaryReviewOutcome::Convert => {
                 self.begin_conversion(RecompressionPass::default())
             }
         }
@@ -158,20 +158,20 @@ impl<'a> CompressionWorker<'a> {
         let CompressionState { generation, schedule, steps_over_limit, .. } = *self.state;
         let is_converting = self.state.conversion.is_some();
         *self.data.compression.status.lock() =
-            Some(Status { generation, schedule, is_converting, steps_over_limit });
+            Some(CompressionStatus { generation, schedule, is_converting, steps_over_limit });
     }
 
     /// Runs one step of the current conversion.
-    fn convert(&mut self) -> PassStatus {
-        let Some((conversion, took)) = &mut self.state.conversion else { return PassStatus::Complete };
+    fn convert(&mut self) -> DefragPassStatus {
+        let Some((conversion, took)) = &mut self.state.conversion else { return DefragPassStatus::Complete };
         let began = clock::monotonic();
         let progress = conversion.step(self.keyspace);
-        if progress != PassStatus::Blocked {
+        if progress != DefragPassStatus::Blocked {
             *took += began.elapsed();
         }
         self.state.steps_over_limit =
             if self.data.exceeds_memory_limit() { self.state.steps_over_limit + 1 } else { 0 };
-        if progress == PassStatus::Complete {
+        if progress == DefragPassStatus::Complete {
             let metrics = self.data.compression_metrics(self.keyspace);
             self.state.schedule.note_conversion(metrics, took.as_millis() as i64, conversion.freed_bytes());
             self.state.conversion = None;
@@ -219,7 +219,7 @@ impl Dataset {
                 self.compress_edited_strings(clock::steady_ms());
                 compression.drop_unused_dictionary();
             }
-            let mut throttle = Throttle::new(self.gate.threads());
+            let mut throttle = BackgroundThrottle::new(self.gate.threads());
             while compression.is_on() && self.compress_some(&mut throttle) {
                 self.wake_waiting_writers();
                 throttle.pause_if_due();
@@ -235,7 +235,7 @@ impl Dataset {
     }
 
     /// Performs one step of compression work. Returns whether more can be done immediately.
-    fn compress_some(&self, throttle: &mut Throttle) -> bool {
+    fn compress_some(&self, throttle: &mut BackgroundThrottle) -> bool {
         let mut guard = self.compression_state_of(&self.keyspace);
         if self.loading.get() != LoadingMode::No {
             return false;
@@ -249,13 +249,15 @@ impl Dataset {
         let mut worker = CompressionWorker::new(self, &self.keyspace, &mut guard);
         let continues = match worker.convert() {
             // Skip reviews while a backup is being restored, because they would sample only the keys restored so far.
-            PassStatus::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => false,
-            PassStatus::Complete => {
+            DefragPassStatus::Complete if self.restore.has_dictionary() && !self.exceeds_memory_limit() => {
+                false
+            }
+            DefragPassStatus::Complete => {
                 let due = worker.state.schedule.due(&worker.metrics());
                 due.map(|preference| worker.review(preference, || _ = throttle.pause_if_due())).is_some()
             }
-            PassStatus::Blocked => self.compression.has_waiters.load(Relaxed),
-            PassStatus::Continues => true,
+            DefragPassStatus::Blocked => self.compression.has_waiters.load(Relaxed),
+            DefragPassStatus::Continues => true,
         };
         worker.publish_status();
         MutexGuard::unlock_fair(guard);
@@ -263,7 +265,7 @@ impl Dataset {
     }
 
     fn compression_state_of(&self, keyspace: &Keyspace) -> MutexGuard<'_, Option<CompressionState>> {
-        let CompressionWork { state, staged, .. } = &self.compression;
+        let CompressionCoordinator { state, staged, .. } = &self.compression;
         if !std::ptr::eq(keyspace, &self.keyspace) {
             return staged.lock();
         }

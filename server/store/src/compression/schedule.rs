@@ -47,18 +47,18 @@ impl DatasetMetrics {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct ReviewSchedule {
+pub(super) struct CompressionReviewSchedule {
     /// The metrics recorded for the last review or its conversion.
     last: DatasetMetrics,
     rest_ms: i64,
     renew_at_ms: i64,
 }
 
-impl ReviewSchedule {
+impl CompressionReviewSchedule {
     /// Creates a schedule in which all existing keys count as new.
-    pub(super) fn new(metrics: DatasetMetrics) -> ReviewSchedule {
+    pub(super) fn new(metrics: DatasetMetrics) -> CompressionReviewSchedule {
         let last = DatasetMetrics { keys: 0, ..metrics };
-        ReviewSchedule { last, rest_ms: MIN_REST_MS, renew_at_ms: metrics.now_ms + MAX_AGE_MS }
+        CompressionReviewSchedule { last, rest_ms: MIN_REST_MS, renew_at_ms: metrics.now_ms + MAX_AGE_MS }
     }
 
     /// Whether the dataset has grown so much that the last sample is no longer representative.
@@ -127,7 +127,7 @@ mod tests {
         DatasetMetrics { now_ms: 0, used_bytes: 1600, limit_bytes: 10_000, keys: 800, changes: 0 };
 
     fn due(now: DatasetMetrics) -> Option<DictionaryPreference> {
-        let mut schedule = ReviewSchedule::new(DatasetMetrics::default());
+        let mut schedule = CompressionReviewSchedule::new(DatasetMetrics::default());
         schedule.note_review(REVIEWED, 30, false);
         schedule.due(&now)
     }
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn keys_that_fill_the_room_of_a_conversion_count_as_growth() {
         let (full, mut schedule) =
-            (DatasetMetrics { limit_bytes: 1600, ..REVIEWED }, ReviewSchedule::new(REVIEWED));
+            (DatasetMetrics { limit_bytes: 1600, ..REVIEWED }, CompressionReviewSchedule::new(REVIEWED));
         schedule.note_review(full, 30, true);
         assert!(!schedule.is_outgrown(&full));
         schedule.note_conversion(full, 30, 500);

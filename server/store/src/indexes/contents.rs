@@ -2,14 +2,14 @@
 //!
 //! A search works on a snapshot and holds no lock. Document analysis and segment merges also run outside the lock.
 
-use super::cost::{ChargedUser, CostShares, CpuStopwatch};
-use super::journal::Journal;
-use super::queue::{IndexSize, Key, Queue};
+use super::cost::{ChargedUser, CpuStopwatch, UserCostShares};
+use super::journal::WrittenKeysTracker;
+use super::queue::{IndexChangeQueue, IndexSize, SharedKeyName};
 use arc_swap::ArcSwap;
 use foldhash::HashSet;
 use os::work_memory::{MemoryCharge, QUEUED};
 use parking_lot::{Mutex, MutexGuard};
-use search::{Definition, Document, Index, MergeScheduler};
+use search::{Document, Index, IndexDefinition, MergeScheduler};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -28,9 +28,9 @@ const MERGE_STEP_MAX_BYTES: usize = 8 << 20;
 
 pub struct IndexContents {
     /// The latest definition, used to extract documents from keys.
-    pub(crate) schema: ArcSwap<Definition>,
+    pub(crate) schema: ArcSwap<IndexDefinition>,
     index: Mutex<Arc<Index>>,
-    /// The keys that this node's clients have written. Tracked only for [`Definition::deletes_only_written_keys`].
+    /// The keys that this node's clients have written. Tracked only for [`IndexDefinition::deletes_only_written_keys`].
     pub(super) written: Mutex<HashSet<Box<[u8]>>>,
     /// Held while changes are taken from the queue, analyzed and applied.
     applying: Mutex<()>,
@@ -40,13 +40,13 @@ pub struct IndexContents {
     unmerged_bytes: AtomicUsize,
     /// The weights for charging background CPU time to users. Merges are weighted by each user's indexing time, and
     /// vector graph updates by the number of vectors that the user changed.
-    merge_shares: CostShares,
-    graph_shares: CostShares,
-    pub(crate) queue: Mutex<Queue>,
+    merge_shares: UserCostShares,
+    graph_shares: UserCostShares,
+    pub(crate) queue: Mutex<IndexChangeQueue>,
     /// The slot at which the indexer resumes reading *stale* keys: changed keys whose values were not queued because
     /// the queue was full.
     pub(crate) stale_cursor: AtomicUsize,
-    pub(crate) journal: Journal,
+    pub(crate) journal: WrittenKeysTracker,
     readers: Mutex<ActiveSearches>,
     /// Copies of `index`'s metrics, readable without its lock.
     documents: AtomicUsize,
@@ -75,9 +75,9 @@ impl ActiveSearches {
 }
 
 impl IndexContents {
-    session::reader!(journal: &Journal);
+    session::reader!(journal: &WrittenKeysTracker);
 
-    pub(super) fn new(definition: Arc<Definition>) -> IndexContents {
+    pub(super) fn new(definition: Arc<IndexDefinition>) -> IndexContents {
         IndexContents {
             index: Mutex::new(Arc::new(Index::new(definition.clone(), os::random::seed()))),
             schema: ArcSwap::new(definition),
@@ -86,11 +86,11 @@ impl IndexContents {
             merges: Mutex::default(),
             may_merge: AtomicBool::new(false),
             unmerged_bytes: AtomicUsize::new(0),
-            merge_shares: CostShares::default(),
-            graph_shares: CostShares::default(),
+            merge_shares: UserCostShares::default(),
+            graph_shares: UserCostShares::default(),
             queue: Mutex::default(),
             stale_cursor: AtomicUsize::new(0),
-            journal: Journal::default(),
+            journal: WrittenKeysTracker::default(),
             readers: Mutex::new(ActiveSearches { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
             documents: AtomicUsize::new(0),
             memory_bytes: AtomicUsize::new(0),
@@ -101,7 +101,7 @@ impl IndexContents {
     }
 
     /// Switches to a definition that FT.ALTER has extended, keeping the indexed documents. See [`Index::alter`].
-    pub(super) fn alter(&self, definition: Arc<Definition>) {
+    pub(super) fn alter(&self, definition: Arc<IndexDefinition>) {
         self.change(|index| index.alter(definition.clone()));
         self.schema.store(definition);
     }
@@ -149,7 +149,7 @@ impl IndexContents {
     /// Queues a change. Returns whether it is the only change in the queue.
     pub(crate) fn push(
         &self,
-        key: Key,
+        key: SharedKeyName,
         document: Option<Document>,
         expiry_ms: Option<i64>,
         payer: ChargedUser,

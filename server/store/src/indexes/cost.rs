@@ -1,6 +1,6 @@
 //! Charges indexing CPU time to the users whose writes caused it.
 
-use acl::{Usage, UsageDelta};
+use acl::{UsageDelta, UserUsage};
 use os::clock;
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -17,16 +17,16 @@ pub fn nanos_charged_to_writers() -> u64 {
 
 /// The user charged for indexing a change. Empty for scans, replication and migrations.
 #[derive(Clone, Default)]
-pub(crate) struct ChargedUser(Option<Arc<Usage>>);
+pub(crate) struct ChargedUser(Option<Arc<UserUsage>>);
 
 impl ChargedUser {
-    pub(crate) fn set(&mut self, usage: Option<&Arc<Usage>>) {
+    pub(crate) fn set(&mut self, usage: Option<&Arc<UserUsage>>) {
         if !self.is(usage) {
             self.0 = usage.cloned();
         }
     }
 
-    fn is(&self, usage: Option<&Arc<Usage>>) -> bool {
+    fn is(&self, usage: Option<&Arc<UserUsage>>) -> bool {
         self.0.as_ref().map(Arc::as_ptr) == usage.map(Arc::as_ptr)
     }
 
@@ -40,7 +40,7 @@ impl ChargedUser {
 
 /// Splits the cost of shared work, such as a merge, among the users whose changes caused it.
 #[derive(Default)]
-pub(super) struct CostShares(Mutex<UserWeights>);
+pub(super) struct UserCostShares(Mutex<UserWeights>);
 
 #[derive(Default)]
 struct UserWeights {
@@ -49,7 +49,7 @@ struct UserWeights {
     is_settled: bool,
 }
 
-impl CostShares {
+impl UserCostShares {
     pub(super) fn add(&self, payer: &ChargedUser, weight: u64) {
         if weight == 0 {
             return;
@@ -86,13 +86,13 @@ impl CostShares {
 /// charged user changes.
 pub(super) struct CpuStopwatch<'s> {
     /// Receives each user's measured time as a weight.
-    shares: &'s CostShares,
+    shares: &'s UserCostShares,
     /// The user being charged, and the thread's CPU time when work on that user's changes began.
     running: Option<(ChargedUser, u64)>,
 }
 
 impl CpuStopwatch<'_> {
-    pub(super) fn new(shares: &CostShares) -> CpuStopwatch<'_> {
+    pub(super) fn new(shares: &UserCostShares) -> CpuStopwatch<'_> {
         CpuStopwatch { shares, running: None }
     }
 

@@ -1,6 +1,6 @@
 //! Saves the graphs of vector indexes in snapshots, and restores them after a load.
 
-use super::Indexes;
+use super::IndexRegistry;
 use crate::Dataset;
 use os::memory;
 use os::work_memory::{MemoryCharge, QUEUED};
@@ -13,7 +13,7 @@ pub(super) struct LoadedGraphs {
     _charge: MemoryCharge,
 }
 
-impl Indexes {
+impl IndexRegistry {
     /// Stores the serialized graphs from a loaded file until they can be restored. Requires: that file's keys and index
     /// definitions are installed.
     pub fn set_loaded_graphs(&self, parts: Vec<Vec<u8>>) {

@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 /// The maximum number of key hashes that the journal, or any of its readers, keeps.
 const KEYS_MAX: usize = 1 << 16;
 
-pub struct Journal(Mutex<JournalState>);
+pub struct WrittenKeysTracker(Mutex<WrittenKeysState>);
 
-struct JournalState {
+struct WrittenKeysState {
     readers: usize,
     /// The hashes of the most recently written keys. **Invariant:** empty if there is no reader.
     hashes: VecDeque<u64>,
@@ -22,9 +22,9 @@ struct JournalState {
     memory: MemoryCharge,
 }
 
-impl Default for Journal {
-    fn default() -> Journal {
-        Journal(Mutex::new(JournalState {
+impl Default for WrittenKeysTracker {
+    fn default() -> WrittenKeysTracker {
+        WrittenKeysTracker(Mutex::new(WrittenKeysState {
             readers: 0,
             hashes: VecDeque::new(),
             count: 0,
@@ -33,7 +33,7 @@ impl Default for Journal {
     }
 }
 
-impl Journal {
+impl WrittenKeysTracker {
     /// Records a write to `key`.
     ///
     /// Requires: the key's slot is locked, and the change is already queued, so that a later search finds it in the
@@ -52,21 +52,21 @@ impl Journal {
     }
 
     /// Starts tracking writes. A search must call this before it brings the index up to date.
-    pub fn follow(&self) -> JournalReader<'_> {
+    pub fn follow(&self) -> WrittenKeysReader<'_> {
         let mut entries = self.0.lock();
         entries.readers += 1;
-        JournalReader { journal: self, seen: RefCell::new((entries.count, HashSet::default())) }
+        WrittenKeysReader { journal: self, seen: RefCell::new((entries.count, HashSet::default())) }
     }
 }
 
 /// A journal reader, which tracks the keys written since it was created.
-pub struct JournalReader<'a> {
-    journal: &'a Journal,
-    /// The [`JournalState::count`] at the last read, and the key hashes seen so far.
+pub struct WrittenKeysReader<'a> {
+    journal: &'a WrittenKeysTracker,
+    /// The [`WrittenKeysState::count`] at the last read, and the key hashes seen so far.
     seen: RefCell<(u64, HashSet<u64>)>,
 }
 
-impl JournalReader<'_> {
+impl WrittenKeysReader<'_> {
     /// Whether `key` may have been written since tracking began. Always true once [`KEYS_MAX`] is exceeded.
     ///
     /// Requires: the slot of the key is locked.
@@ -86,7 +86,7 @@ impl JournalReader<'_> {
     }
 }
 
-impl Drop for JournalReader<'_> {
+impl Drop for WrittenKeysReader<'_> {
     fn drop(&mut self) {
         let mut entries = self.journal.0.lock();
         entries.readers -= 1;
@@ -105,9 +105,9 @@ mod tests {
 
     #[test]
     fn a_reader_knows_the_keys_since_its_start_up_to_a_limit() {
-        let journal = Journal::default();
+        let journal = WrittenKeysTracker::default();
         let write = |keys: std::ops::Range<usize>| keys.for_each(|key| journal.note(&key.to_le_bytes()));
-        let count = |written: &JournalReader<'_>| {
+        let count = |written: &WrittenKeysReader<'_>| {
             (0..5000_usize).filter(|key| written.may_contain(&key.to_le_bytes())).count()
         };
         write(0..1000);

@@ -3,7 +3,7 @@
 use super::contents::IndexContents;
 use parking_lot::Mutex;
 use protocol::SLOT_COUNT;
-use search::Definition;
+use search::IndexDefinition;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -25,10 +25,10 @@ pub(crate) enum ScanReason {
 }
 
 pub struct LiveIndex {
-    pub definition: Arc<Definition>,
+    pub definition: Arc<IndexDefinition>,
     /// The version of the index's record in the catalog.
     pub version: u64,
-    pub(super) last_use: super::temporary::LastUse,
+    pub(super) last_use: super::temporary::LastUseTime,
     contents: Arc<IndexContents>,
     /// The scan's position, or `None` if no scan is in progress.
     pub(crate) scan: Mutex<Option<ScanPosition>>,
@@ -40,7 +40,7 @@ pub struct LiveIndex {
 }
 
 impl LiveIndex {
-    pub(super) fn new(definition: Definition, version: u64, scan: Option<ScanReason>) -> LiveIndex {
+    pub(super) fn new(definition: IndexDefinition, version: u64, scan: Option<ScanReason>) -> LiveIndex {
         let definition = Arc::new(definition);
         LiveIndex {
             contents: Arc::new(IndexContents::new(definition.clone())),

@@ -9,7 +9,7 @@
 //! *Stale keys* are changed keys whose indexing was deferred because the queue was full.
 //!
 //! **Invariant:** a thread that holds an index's lock never waits for a slot lock, or for the locks that control
-//! exclusive access (the `Gate`).
+//! exclusive access (the `IoThreadGate`).
 
 mod contents;
 mod cost;
@@ -23,7 +23,7 @@ mod temporary;
 pub use contents::IndexContents;
 pub(crate) use cost::ChargedUser;
 pub use cost::nanos_charged_to_writers;
-pub use journal::JournalReader;
+pub use journal::WrittenKeysReader;
 pub use live::LiveIndex;
 pub(crate) use live::{ScanPosition, ScanReason};
 pub(crate) use queue::{BEHIND_BYTES, GARBAGE, GROWTH};
@@ -33,9 +33,9 @@ use crate::lazyfree;
 use arc_swap::ArcSwap;
 use os::log;
 use parking_lot::Mutex;
-use persistence::index_catalog::{Catalog, FIRST_CLUSTER_VERSION, Record, RecordKind};
+use persistence::index_catalog::{CatalogRecord, FIRST_CLUSTER_VERSION, IndexCatalog, RecordKind};
 use rpds::{ListSync, RedBlackTreeMapSync};
-use search::Definition;
+use search::IndexDefinition;
 use sha1::{Digest, Sha1};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,7 +53,7 @@ type PersistentBytesMap<T> = RedBlackTreeMapSync<Vec<u8>, T>;
 /// An immutable snapshot of all indexes. Successive versions share their unchanged parts.
 #[derive(Default)]
 pub struct IndexSet {
-    pub catalog: Catalog,
+    pub catalog: IndexCatalog,
     digest: OnceLock<[u8; 20]>,
     live: PersistentBytesMap<Arc<LiveIndex>>,
     /// Maps a prefix length, and then a key prefix of that length, to the indexes that cover the prefix.
@@ -145,7 +145,7 @@ pub struct IndexProgress {
 }
 
 #[derive(Default)]
-pub struct Indexes {
+pub struct IndexRegistry {
     is_in_cluster: bool,
     is_any: AtomicBool,
     pub(crate) set: ArcSwap<IndexSet>,
@@ -158,9 +158,9 @@ pub struct Indexes {
     indexer: OnceLock<Thread>,
 }
 
-impl Indexes {
-    pub(crate) fn new(is_in_cluster: bool) -> Indexes {
-        Indexes { is_in_cluster, ..Indexes::default() }
+impl IndexRegistry {
+    pub(crate) fn new(is_in_cluster: bool) -> IndexRegistry {
+        IndexRegistry { is_in_cluster, ..IndexRegistry::default() }
     }
 
     #[inline]
@@ -208,9 +208,9 @@ impl Indexes {
     /// Requires: no other thread runs a write or begins a snapshot.
     pub(crate) fn merge(
         &self,
-        other: Catalog,
-        scan: impl Fn(&Definition, Option<&LiveIndex>) -> Option<ScanReason>,
-    ) -> Catalog {
+        other: IndexCatalog,
+        scan: impl Fn(&IndexDefinition, Option<&LiveIndex>) -> Option<ScanReason>,
+    ) -> IndexCatalog {
         let _changing = self.changing.lock();
         let mut set = {
             let old = self.set.load();
@@ -223,7 +223,7 @@ impl Indexes {
         let mut gone = Vec::new();
         for name in taken.names(RecordKind::Index) {
             let earlier = set.remove(name);
-            let scan = |definition: &Definition| scan(definition, earlier.as_deref());
+            let scan = |definition: &IndexDefinition| scan(definition, earlier.as_deref());
             let new = taken
                 .get(RecordKind::Index, name)
                 .and_then(|record| build(name, record, earlier.as_ref(), scan));
@@ -249,14 +249,14 @@ impl Indexes {
     /// Adds the indexes of a file that is being loaded.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
-    pub fn add_loaded(&self, catalog: Catalog) {
+    pub fn add_loaded(&self, catalog: IndexCatalog) {
         self.merge(catalog, |_, _| Some(ScanReason::Again));
     }
 
     /// Replaces all indexes with the ones in a loaded dataset's catalog.
     ///
     /// Requires: no other thread runs a write or begins a snapshot.
-    pub fn replace(&self, catalog: Catalog) {
+    pub fn replace(&self, catalog: IndexCatalog) {
         let _changing = self.changing.lock();
         let mut set = IndexSet { catalog: catalog.clone(), ..IndexSet::default() };
         let built = catalog
@@ -277,7 +277,7 @@ impl Indexes {
     /// Requires: no other thread runs a write or begins a snapshot.
     pub fn clear(&self) {
         if !self.set.load().catalog.is_empty() {
-            self.replace(Catalog::default());
+            self.replace(IndexCatalog::default());
         }
     }
 
@@ -326,12 +326,12 @@ impl Indexes {
 /// comes from a newer release. The record then stays in the catalog.
 fn build(
     name: &[u8],
-    record: &Record,
+    record: &CatalogRecord,
     earlier: Option<&Arc<LiveIndex>>,
-    scan: impl Fn(&Definition) -> Option<ScanReason>,
+    scan: impl Fn(&IndexDefinition) -> Option<ScanReason>,
 ) -> Option<Arc<LiveIndex>> {
     let args: Vec<&[u8]> = std::iter::once(name).chain(record.words.iter().map(Vec::as_slice)).collect();
-    let definition = Definition::parse(&args).inspect_err(|error| {
+    let definition = IndexDefinition::parse(&args).inspect_err(|error| {
         let name = String::from_utf8_lossy(name);
         let error = error.to_string();
         log::warning(&format!(

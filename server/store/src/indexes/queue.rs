@@ -3,7 +3,7 @@
 use super::cost::ChargedUser;
 use super::stale::StaleKeys;
 use foldhash::HashMap;
-use os::Shrink;
+use os::ShrinkIfSparse;
 use os::work_memory::{MemoryAccount, MemoryCharge, QUEUED};
 use protocol::Slot;
 use search::Document;
@@ -28,7 +28,7 @@ pub(crate) static GROWTH: MemoryAccount = MemoryAccount::new();
 /// [`QUEUED`].
 pub(crate) static GARBAGE: MemoryAccount = MemoryAccount::new();
 
-pub(super) type Key = Arc<[u8]>;
+pub(super) type SharedKeyName = Arc<[u8]>;
 
 /// The index metrics used to estimate how much memory deleted documents still occupy.
 #[derive(Default)]
@@ -43,17 +43,17 @@ pub(super) struct IndexSize {
 
 /// An index's pending changes. The queue holds at most one change per key, so its length is bounded by the number of
 /// keys that are, or are about to be, in the index.
-pub(crate) struct Queue {
+pub(crate) struct IndexChangeQueue {
     /// Each key's new document (`None` for a removal), its contribution to `growth`, and the user to charge.
-    pending: HashMap<Key, (Option<Document>, usize, ChargedUser)>,
+    pending: HashMap<SharedKeyName, (Option<Document>, usize, ChargedUser)>,
     /// The keys, ordered by the sequence number of their first pending change.
-    order: VecDeque<(u64, Key)>,
+    order: VecDeque<(u64, SharedKeyName)>,
     /// The sequence number of the oldest change that has been popped but not yet applied.
     taken: Option<u64>,
     /// The total number of changes pushed or deferred, which is also the latest sequence number.
     pushed: u64,
-    expiries: BTreeSet<(i64, Key)>,
-    expiry_of: HashMap<Key, i64>,
+    expiries: BTreeSet<(i64, SharedKeyName)>,
+    expiry_of: HashMap<SharedKeyName, i64>,
     /// The number of pending removals. `taken_removals` counts those popped since `size` was measured.
     removals: usize,
     taken_removals: usize,
@@ -70,12 +70,12 @@ pub(crate) struct Queue {
     growth: MemoryCharge,
     stale: StaleKeys,
     /// The most recently applied large documents, with their [`Document::growth_bytes`].
-    recent: VecDeque<(Key, usize)>,
+    recent: VecDeque<(SharedKeyName, usize)>,
 }
 
-impl Default for Queue {
-    fn default() -> Queue {
-        Queue {
+impl Default for IndexChangeQueue {
+    fn default() -> IndexChangeQueue {
+        IndexChangeQueue {
             pending: HashMap::default(),
             order: VecDeque::new(),
             taken: None,
@@ -100,11 +100,11 @@ pub(super) fn memory_bytes_of(key: &[u8]) -> usize {
     (2 * size_of::<usize>() + key.len()).next_multiple_of(16)
 }
 
-impl Queue {
+impl IndexChangeQueue {
     /// Adds a change. `expiry_ms` is when the key or one of its fields expires.
     pub(super) fn push(
         &mut self,
-        key: Key,
+        key: SharedKeyName,
         document: Option<Document>,
         expiry_ms: Option<i64>,
         payer: ChargedUser,
@@ -144,7 +144,7 @@ impl Queue {
     }
 
     /// Pops the oldest change if its sequence number is at most `count`.
-    pub(super) fn pop(&mut self, count: u64) -> Option<(Key, Option<Document>, ChargedUser)> {
+    pub(super) fn pop(&mut self, count: u64) -> Option<(SharedKeyName, Option<Document>, ChargedUser)> {
         self.order.front().filter(|(number, _)| *number <= count)?;
         let (number, key) = self.order.pop_front()?;
         self.taken.get_or_insert(number);
@@ -208,7 +208,7 @@ impl Queue {
         from: usize,
         mark: u64,
         is_wanted: &dyn Fn(Slot) -> bool,
-    ) -> Option<(Slot, Key)> {
+    ) -> Option<(Slot, SharedKeyName)> {
         self.stale.first(from, mark, is_wanted)
     }
 
@@ -221,7 +221,7 @@ impl Queue {
     }
 
     /// Returns the earliest expiry time and its key.
-    pub(crate) fn first_expiry(&self) -> Option<(i64, Key)> {
+    pub(crate) fn first_expiry(&self) -> Option<(i64, SharedKeyName)> {
         self.expiries.first().cloned()
     }
 
@@ -236,9 +236,9 @@ impl Queue {
         if self.order.capacity() <= KEPT_CHANGES {
             return 0;
         }
-        let bucket_bytes = size_of::<(Key, (Option<Document>, usize, ChargedUser))>() + 1;
+        let bucket_bytes = size_of::<(SharedKeyName, (Option<Document>, usize, ChargedUser))>() + 1;
         self.pending_capacity.next_power_of_two() * bucket_bytes
-            + self.order.capacity() * size_of::<(u64, Key)>()
+            + self.order.capacity() * size_of::<(u64, SharedKeyName)>()
     }
 
     fn estimate_garbage(&mut self) {
@@ -260,21 +260,24 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keyspace::types::Limits;
+    use keyspace::types::EncodingLimits;
     use keyspace::types::hash::HashValue;
-    use search::{Definition, SourceValue};
+    use search::{IndexDefinition, SourceValue};
 
     fn document(len: usize) -> Document {
         let words = Vec::from_iter("idx SCHEMA t TEXT".split(' ').map(str::as_bytes));
         let mut hash = HashValue::new();
-        hash.set(b"t", &vec![b'x'; len], &Limits::default());
-        Document::extract(&Definition::parse(&words).unwrap(), SourceValue::Hash { hash: &hash, now_ms: 0 })
+        hash.set(b"t", &vec![b'x'; len], &EncodingLimits::default());
+        Document::extract(
+            &IndexDefinition::parse(&words).unwrap(),
+            SourceValue::Hash { hash: &hash, now_ms: 0 },
+        )
     }
 
     #[test]
     fn a_stream_is_deferred_from_a_full_queue_until_no_key_is_stale() {
-        let (mut queue, large) = (Queue::default(), document(10_000));
-        let push = |queue: &mut Queue, key: &[u8]| {
+        let (mut queue, large) = (IndexChangeQueue::default(), document(10_000));
+        let push = |queue: &mut IndexChangeQueue, key: &[u8]| {
             queue.push(key.into(), Some(large.clone()), None, ChargedUser::default())
         };
         for key in (0..1000_u32).map(u32::to_le_bytes) {
@@ -294,7 +297,7 @@ mod tests {
 
     #[test]
     fn a_change_of_a_large_document_counts_only_by_its_growth() {
-        let mut queue = Queue::default();
+        let mut queue = IndexChangeQueue::default();
         let mut growth_for = |lens: &[Option<usize>]| {
             lens.iter().for_each(|len| {
                 queue.push(b"key"[..].into(), len.map(document), None, ChargedUser::default())

@@ -1,9 +1,9 @@
 //! Stale keys: keys that replication or a migration changed while an index was too far behind to queue their values.
 //! The index rereads them later.
 
-use super::queue::{Key, memory_bytes_of};
+use super::queue::{SharedKeyName, memory_bytes_of};
 use foldhash::HashMap;
-use os::Shrink;
+use os::ShrinkIfSparse;
 use os::work_memory::{MemoryCharge, QUEUED};
 use protocol::Slot;
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ pub fn stale_mark() -> u64 {
 /// imported.
 pub(super) struct StaleKeys {
     /// The [`stale_mark`] at which each key became stale.
-    numbers: HashMap<Key, u64>,
-    by_slot: BTreeMap<(Slot, u64), Key>,
+    numbers: HashMap<SharedKeyName, u64>,
+    by_slot: BTreeMap<(Slot, u64), SharedKeyName>,
     key_bytes: usize,
     memory: MemoryCharge,
 }
@@ -54,7 +54,7 @@ impl StaleKeys {
         if self.contains(key) {
             return;
         }
-        let key = Key::from(key);
+        let key = SharedKeyName::from(key);
         let number = COUNT.fetch_add(1, Relaxed) + 1;
         self.key_bytes += memory_bytes_of(&key);
         self.by_slot.insert((Slot::of(&key), number), key.clone());
@@ -71,7 +71,8 @@ impl StaleKeys {
     }
 
     fn count_memory(&mut self) {
-        let table_bytes = self.numbers.capacity().next_power_of_two() * (size_of::<(Key, u64)>() + 1);
+        let table_bytes =
+            self.numbers.capacity().next_power_of_two() * (size_of::<(SharedKeyName, u64)>() + 1);
         self.memory.set(self.key_bytes + self.len() * TREE_BYTES + table_bytes);
     }
 
@@ -82,7 +83,7 @@ impl StaleKeys {
         mut from: usize,
         mark: u64,
         is_wanted: &dyn Fn(Slot) -> bool,
-    ) -> Option<(Slot, Key)> {
+    ) -> Option<(Slot, SharedKeyName)> {
         let (&(last, _), _) = self.by_slot.last_key_value()?;
         loop {
             let mut slots = (from..=last.index()).filter_map(|index| Slot::new(index as u16));

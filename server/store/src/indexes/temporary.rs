@@ -1,15 +1,15 @@
 //! The idle time of TEMPORARY indexes, and the removal of their keys.
 
 use super::LiveIndex;
-use os::{Shrink, clock, log};
+use os::{ShrinkIfSparse, clock, log};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// When an index was last used, in steady-clock milliseconds.
-pub(super) struct LastUse(AtomicI64);
+pub(super) struct LastUseTime(AtomicI64);
 
-impl Default for LastUse {
-    fn default() -> LastUse {
-        LastUse(clock::steady_ms().into())
+impl Default for LastUseTime {
+    fn default() -> LastUseTime {
+        LastUseTime(clock::steady_ms().into())
     }
 }
 

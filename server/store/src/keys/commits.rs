@@ -1,8 +1,8 @@
 //! Tracks which writes a command's reply depends on, for [synchronous replication](crate::commits).
 
-use super::Keys;
+use super::KeyspaceAccess;
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Appends the buffered commands to the write log. Returns the log offset after them, or `None` if there were none.
     #[inline]
     pub fn append_to_log(&mut self) -> Option<u64> {

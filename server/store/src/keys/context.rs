@@ -1,10 +1,10 @@
 //! Accessors for the running command's database, lookup rules, change count and log entries.
 
-use super::{Keys, LookupRules};
-use crate::Effects;
+use super::{KeyspaceAccess, LookupRules};
+use crate::CommandEffects;
 use protocol::Argv;
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     #[inline]
     pub fn select(&mut self, db: usize) {
         self.db = db;
@@ -22,7 +22,7 @@ impl Keys<'_> {
     }
 
     #[inline]
-    pub fn effects(&mut self) -> &mut Effects {
+    pub fn effects(&mut self) -> &mut CommandEffects {
         self.effects
     }
 
@@ -48,7 +48,7 @@ impl Keys<'_> {
         self.effects.rewrite(self.db, args);
     }
 
-    /// Like [`Keys::rewrite`], for a command that consists of `head` and then `tail`.
+    /// Like [`KeyspaceAccess::rewrite`], for a command that consists of `head` and then `tail`.
     pub fn rewrite_with(&mut self, head: &[&[u8]], tail: Argv<'_>) {
         let arg = |at: usize| if at < head.len() { head[at] } else { tail.get(at - head.len()) };
         self.effects.rewrite_from(self.db, (0..head.len() + tail.len()).map(arg));

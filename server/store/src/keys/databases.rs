@@ -1,14 +1,14 @@
 //! Operations on whole databases.
 
 use super::guards::database;
-use crate::Keys;
+use crate::KeyspaceAccess;
 use crate::changes::KeyspaceChange;
 use keyspace::table::Table;
 use keyspace::{Entry, SlotGuard};
 use threads::ExclusiveProof;
 
 /// Operations on whole databases. Those that change keys leave no slot locked.
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Removes and returns all keys of a database.
     pub fn take_all(&mut self, proof: ExclusiveProof<'_>, db: usize) -> Vec<Table<Entry>> {
         self.record_databases(proof, &[db], KeyspaceChange::Emptying);

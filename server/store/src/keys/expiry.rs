@@ -1,9 +1,9 @@
 //! Lazy expiry: a master deletes an expired key when a command accesses it, while a replica only hides the key.
 
 use super::hashes::has_overdue_fields;
-use crate::Keys;
+use crate::KeyspaceAccess;
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Removes `key` if it has expired and this node is a master. Returns false if the key has expired.
     #[inline]
     pub(super) fn check_expiry(&mut self, key: &[u8]) -> bool {
@@ -12,7 +12,7 @@ impl Keys<'_> {
         slot.expires() == 0 && !slot.has_timed() || self.check_expiry_of(key)
     }
 
-    /// The slow path of [`Keys::check_expiry`], for a slot with keys or fields that expire.
+    /// The slow path of [`KeyspaceAccess::check_expiry`], for a slot with keys or fields that expire.
     fn check_expiry_of(&mut self, key: &[u8]) -> bool {
         let rules = self.rules;
         if rules.ignores_expiry {

@@ -1,6 +1,6 @@
 //! Keyspace notifications that list the changed hash fields (`S`, `T`, `I` and `V` in `notify-keyspace-events`).
 
-use super::Keys;
+use super::KeyspaceAccess;
 use config::EventClasses;
 
 /// The fields that a command has changed. Their names are kept only if events need them.
@@ -30,14 +30,14 @@ impl<'f> ChangedFields<'f> {
     }
 }
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     #[inline]
     pub fn no_changed_fields<'f>(&self) -> ChangedFields<'f> {
         ChangedFields { count: 0, names: self.rules.notify.names_fields().then(Vec::new) }
     }
 
     /// Counts `changes` changes to the hash at `key`, and publishes `event` for the fields in `names`. Zero changes is
-    /// equivalent to [`Keys::unchanged`].
+    /// equivalent to [`KeyspaceAccess::unchanged`].
     #[inline]
     pub fn changed_fields<'f>(
         &mut self,

@@ -4,7 +4,7 @@
 //! *exclusive access* runs while all other commands are stopped, so it can lock slots on demand, in any order.
 
 use super::slot_index::SlotIndex;
-use crate::{Dataset, Keys};
+use crate::{Dataset, KeyspaceAccess};
 use command_table::DbSlot;
 use foldhash::HashMap;
 use keyspace::{Db, SlotGuard};
@@ -57,7 +57,7 @@ fn partition(data: &Dataset, (db, slot): DbSlot) -> DbSlot {
 
 /// The slot is locked by a slow script.
 #[derive(Debug)]
-pub struct SlotBusy;
+pub struct SlotBusyError;
 
 impl<'a> SlotGuards<'a> {
     #[inline]
@@ -67,7 +67,7 @@ impl<'a> SlotGuards<'a> {
 
     /// Locks one slot. Set `writes` if the command may modify it.
     #[inline]
-    pub fn one(data: &'a Dataset, place: DbSlot, writes: bool) -> Result<SlotGuards<'a>, SlotBusy> {
+    pub fn one(data: &'a Dataset, place: DbSlot, writes: bool) -> Result<SlotGuards<'a>, SlotBusyError> {
         Ok(SlotGuards::One(lock_slot(data, place, writes)?))
     }
 
@@ -76,7 +76,7 @@ impl<'a> SlotGuards<'a> {
         data: &'a Dataset,
         places: &mut Vec<DbSlot>,
         writes: bool,
-    ) -> Result<SlotGuards<'a>, SlotBusy> {
+    ) -> Result<SlotGuards<'a>, SlotBusyError> {
         for place in places.iter_mut() {
             *place = partition(data, *place);
         }
@@ -214,12 +214,12 @@ impl<'a> MultiSlotGuards<'a> {
 }
 
 /// Locking.
-impl<'a> Keys<'a> {
+impl<'a> KeyspaceAccess<'a> {
     /// Locks one slot of the current database.
     ///
     /// Requires: no slot is locked.
     #[inline]
-    pub(crate) fn lock_one(&mut self, slot: Slot) -> Result<(), SlotBusy> {
+    pub(crate) fn lock_one(&mut self, slot: Slot) -> Result<(), SlotBusyError> {
         self.guards = SlotGuards::one(self.data, (self.db, slot), self.rules.writes)?;
         Ok(())
     }
@@ -227,7 +227,7 @@ impl<'a> Keys<'a> {
     /// Locks all `places`, in order.
     ///
     /// Requires: no slot is locked.
-    pub fn lock_many(&mut self, places: &mut Vec<DbSlot>) -> Result<(), SlotBusy> {
+    pub fn lock_many(&mut self, places: &mut Vec<DbSlot>) -> Result<(), SlotBusyError> {
         self.guards = SlotGuards::all(self.data, places, self.rules.writes)?;
         Ok(())
     }
@@ -284,7 +284,7 @@ impl<'a> Keys<'a> {
     }
 
     /// Declares that subsequent operations access only `key`, so that its slot guard is looked up only once. Call
-    /// [`Keys::focus`] with `None` afterwards.
+    /// [`KeyspaceAccess::focus`] with `None` afterwards.
     #[inline]
     pub fn focus_on(&mut self, key: &[u8]) {
         if let SlotGuards::Many(_) = &self.guards {
@@ -340,11 +340,11 @@ pub(super) fn database(data: &Dataset, db: usize) -> &Db {
 
 /// Locks a slot. Fails if a slow script holds it.
 #[inline(always)]
-pub fn lock_slot(data: &Dataset, (db, slot): DbSlot, writes: bool) -> Result<SlotGuard<'_>, SlotBusy> {
+pub fn lock_slot(data: &Dataset, (db, slot): DbSlot, writes: bool) -> Result<SlotGuard<'_>, SlotBusyError> {
     let db = database(data, db);
     let mut guard = match db.try_lock(slot) {
         Some(guard) => guard,
-        None => wait_for(data, db, slot).ok_or(SlotBusy)?,
+        None => wait_for(data, db, slot).ok_or(SlotBusyError)?,
     };
     if writes {
         guard.ensure_saved();

@@ -4,7 +4,7 @@
 //! fields that it accesses, so that replicas compute the same result. Other expired fields are left to the expire
 //! cycle, unless there are only a few.
 
-use super::Keys;
+use super::KeyspaceAccess;
 use keyspace::types::ExpiringFields;
 use keyspace::types::hash::{HashValue, LiveFields};
 use keyspace::types::set::{LiveMembers, SetValue};
@@ -40,7 +40,7 @@ impl VisibleSet<'_> {
     }
 }
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Returns the cutoff time: fields that expire before it are hidden from the command.
     #[inline]
     pub fn hides_before_ms(&self) -> i64 {
@@ -73,7 +73,7 @@ impl Keys<'_> {
         self.get_mut(key).map(|entry| entry.into_timed_mut(key).ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
 
-    /// Like [`Keys::timed_mut`], but creates the key if necessary. The caller must add a field.
+    /// Like [`KeyspaceAccess::timed_mut`], but creates the key if necessary. The caller must add a field.
     #[inline]
     pub fn get_or_create_timed<'k, 'n, T: ExpiringFields>(
         &'k mut self,
@@ -109,7 +109,7 @@ impl Keys<'_> {
         self.note_own_expiry(self.db, key);
     }
 
-    /// The slow path of [`Keys::expire_fields`]. It also runs on a writable replica, for writes from the replica's own
+    /// The slow path of [`KeyspaceAccess::expire_fields`]. It also runs on a writable replica, for writes from the replica's own
     /// clients.
     fn remove_if_expired(&mut self, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
         let now_ms = self.hides_before_ms();

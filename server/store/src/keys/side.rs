@@ -1,17 +1,17 @@
 //! Per-slot records of the clients that are blocked on, watching or caching the slot's keys.
 
-use crate::Keys;
+use crate::KeyspaceAccess;
 use keyspace::{Entry, Type};
 use session::Session;
 
 /// Blocked clients.
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Registers a client as blocked on `key`. Returns false if it was registered already.
     pub fn block(&mut self, key: &[u8], client: u64) -> bool {
         self.slot(key).side_mut().blocked.add(key, client)
     }
 
-    /// Undoes [`Keys::block`] for `key` in database `db`.
+    /// Undoes [`KeyspaceAccess::block`] for `key` in database `db`.
     pub fn unblock_in(&mut self, db: usize, key: &[u8], client: u64) {
         let slot = self.slot_in(db, key);
         slot.side_mut().blocked.remove(key, client);
@@ -32,7 +32,7 @@ impl Keys<'_> {
 }
 
 /// Client-side caching.
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// If the client uses client-side caching, records that it has read `key`.
     pub fn remember(&mut self, key: &[u8], session: &Session) {
         let data = self.data;
@@ -41,7 +41,7 @@ impl Keys<'_> {
 }
 
 /// WATCH.
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Registers a client as watching `key`. Returns false if it was registered already.
     pub fn watch(&mut self, key: &[u8], client: u64) -> bool {
         let watches = &self.data.watches;

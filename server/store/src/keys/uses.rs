@@ -9,7 +9,7 @@
 //! A handler can therefore access its key repeatedly without inflating the count. Under an LRM (least recently
 //! modified) policy, only a recorded change is a use. A key's *access bits* hold its timestamp or LFU counter.
 
-use super::{Keys, LookupRules};
+use super::{KeyspaceAccess, LookupRules};
 
 /// The last two arguments that the running command used as keys, enough for a source and a destination. They are
 /// identified by address, because a key passed twice counts as two uses.
@@ -55,7 +55,7 @@ impl RecentKeyUses {
     }
 }
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Makes the next write access count as a separate use. This lets a command that combines two other commands touch
     /// its key twice, as it does in Redis.
     #[inline]

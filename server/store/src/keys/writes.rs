@@ -1,14 +1,14 @@
 //! Tracks which keys a command has changed.
 //!
-//! Write access to a key is treated as a change unless the handler fails or calls [`Keys::unchanged`], so a handler
+//! Write access to a key is treated as a change unless the handler fails or calls [`KeyspaceAccess::unchanged`], so a handler
 //! cannot forget to report a change. When the command ends or unlocks its slots, the changes are
 //! [recorded](crate::changes): reported to observers such as WATCH, client-side caching and blocked clients.
 //!
-//! A handler also *counts* its changes, which adds them to `Effects::dirty`, the equivalent of Redis' `server.dirty`.
+//! A handler also *counts* its changes, which adds them to `CommandEffects::dirty`, the equivalent of Redis' `server.dirty`.
 
-use super::Keys;
+use super::KeyspaceAccess;
 use crate::changes::KeyspaceChange;
-use crate::effects::{ChangeKind, Effects, WriteAccess};
+use crate::effects::{CommandEffects, KeyWriteKind, KeyWriteRecord};
 use command_table::{Command, Flags, KeyFlags};
 use config::EventClasses;
 use protocol::Argv;
@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 /// The capacity to which the list of write accesses is shrunk after use.
 const KEPT_ACCESSES: usize = 64;
 
-impl Keys<'_> {
+impl KeyspaceAccess<'_> {
     /// Records write access to a key. Every mutating method does this automatically, so a handler calls it only to
     /// control the order of its changes.
     #[inline]
@@ -32,7 +32,7 @@ impl Keys<'_> {
         self.changed_by(1, key, class, event);
     }
 
-    /// Like [`Keys::changed`], for any number of changes. Zero changes is equivalent to [`Keys::unchanged`].
+    /// Like [`KeyspaceAccess::changed`], for any number of changes. Zero changes is equivalent to [`KeyspaceAccess::unchanged`].
     #[inline]
     pub fn changed_by(&mut self, changes: usize, key: &[u8], class: EventClasses, event: &str) {
         if changes == 0 {
@@ -43,15 +43,15 @@ impl Keys<'_> {
     }
 
     /// Counts changes that do not break a WATCH, invalidate client caches or wake blocked clients. Zero changes is
-    /// equivalent to [`Keys::unchanged`].
+    /// equivalent to [`KeyspaceAccess::unchanged`].
     pub fn changed_quietly(&mut self, changes: usize) {
         if changes == 0 {
             return self.unchanged();
         }
-        let Effects { writes, dirty, .. } = &mut *self.effects;
+        let CommandEffects { writes, dirty, .. } = &mut *self.effects;
         let uncounted = writes.iter_mut().rev().take_while(|write| write.dirty_before == *dirty);
         for write in uncounted {
-            write.kind = ChangeKind::Quiet;
+            write.kind = KeyWriteKind::Quiet;
         }
         *dirty += changes as u64;
     }
@@ -59,11 +59,11 @@ impl Keys<'_> {
     /// Declares that the write accesses since the last counted change modified nothing.
     #[inline]
     pub fn unchanged(&mut self) {
-        let Effects { writes, dirty, .. } = &mut *self.effects;
+        let CommandEffects { writes, dirty, .. } = &mut *self.effects;
         while writes.pop_if(|write| write.dirty_before == *dirty).is_some() {}
     }
 
-    /// Records the changes of a finished command. `has_counted` is whether it increased [`Effects::dirty`].
+    /// Records the changes of a finished command. `has_counted` is whether it increased [`CommandEffects::dirty`].
     #[inline]
     pub fn end_command(&mut self, command: &Command, argv: Argv<'_>, has_counted: bool) {
         if cfg!(debug_assertions) {
@@ -75,7 +75,7 @@ impl Keys<'_> {
             } else {
                 assert!(has_counted, "{name} has neither counted a change nor called `unchanged`");
             }
-            let is_told = effects.writes.iter().any(|write| write.kind == ChangeKind::Written);
+            let is_told = effects.writes.iter().any(|write| write.kind == KeyWriteKind::Written);
             assert!(!is_told || !effects.logged || effects.has_commands(), "{name} has not logged a change");
             assert!(
                 !is_told || !is_for_keys || self.are_writes_declared(command, argv),
@@ -98,7 +98,7 @@ impl Keys<'_> {
         self.effects
             .writes
             .iter()
-            .all(|write| write.kind != ChangeKind::Written || declared.contains(&*write.key))
+            .all(|write| write.kind != KeyWriteKind::Written || declared.contains(&*write.key))
     }
 
     /// Reports all pending write accesses to observers such as WATCH, whether or not the command has counted them as
@@ -114,7 +114,7 @@ impl Keys<'_> {
     fn record_writes(&mut self) {
         let mut writes = std::mem::take(&mut self.effects.writes);
         writes.dedup_by(|a, b| (a.db, &a.key, a.kind) == (b.db, &b.key, b.kind));
-        for WriteAccess { db, key, kind, keeps_access, .. } in writes.drain(..) {
+        for KeyWriteRecord { db, key, kind, keeps_access, .. } in writes.drain(..) {
             let slot = self.guards.of(self.data, self.is_exclusive.then_some(self.rules.writes), db, &key);
             if self.rules.tracks_modification_time && !keeps_access {
                 slot.get_and_touch(&key, |_| self.rules.access.created());

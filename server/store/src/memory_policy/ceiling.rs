@@ -29,7 +29,7 @@ pub(crate) fn percent_of(bytes: u64, percent: u64) -> u64 {
 
 /// How close resident memory is to a cgroup's limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Pressure {
+pub(super) enum MemoryPressure {
     Low,
     /// Memory is running low, so defragmentation must keep up with writes.
     Tight,
@@ -51,11 +51,11 @@ pub(super) struct CgroupMemory {
 }
 
 impl CgroupMemory {
-    pub(crate) fn pressure(&self) -> Pressure {
+    pub(crate) fn pressure(&self) -> MemoryPressure {
         match self.resident_bytes {
-            bytes if bytes > self.room_bytes(OVERFULL_PERCENT) => Pressure::Overfull,
-            bytes if bytes > self.room_bytes(TIGHT_PERCENT) => Pressure::Tight,
-            _ => Pressure::Low,
+            bytes if bytes > self.room_bytes(OVERFULL_PERCENT) => MemoryPressure::Overfull,
+            bytes if bytes > self.room_bytes(TIGHT_PERCENT) => MemoryPressure::Tight,
+            _ => MemoryPressure::Low,
         }
     }
 

@@ -2,7 +2,7 @@
 //! even if the `memory` thread is late with its next measurement or with defragmentation.
 
 use super::ceiling::percent_of;
-use super::{CgroupLimit, Plan, Sample, URGENT_PERCENT};
+use super::{CgroupLimit, MemoryPlan, MemorySample, URGENT_PERCENT};
 
 /// Writes may always fill a cgroup to this percentage of its limit.
 const FREE_GROWTH_PERCENT: u64 = 95;
@@ -19,7 +19,7 @@ pub(super) struct GrowthLimit {
 }
 
 impl GrowthLimit {
-    pub(super) fn plan(&mut self, sample: &Sample, plan: &mut Plan) {
+    pub(super) fn plan(&mut self, sample: &MemorySample, plan: &mut MemoryPlan) {
         let is_urgent = plan.pass.is_some_and(|pace| pace.cpu_percent == URGENT_PERCENT);
         let is_freeing = is_urgent || plan.purges_all_threads || sample.is_purging;
         if !is_freeing || sample.now_ms - self.set_at_ms >= MAX_WAIT_MS {
@@ -45,9 +45,12 @@ mod tests {
     fn writes_wait_only_while_waste_is_freed_and_not_for_long() {
         let mut limit = GrowthLimit::default();
         let mut plan = |now_ms, resident_bytes, is_purging| {
-            let (limits, mut plan) = (vec![CgroupLimit { bytes: 1000, foreign_bytes: 100 }], Plan::default());
-            limit
-                .plan(&Sample { now_ms, resident_bytes, is_purging, limits, ..Sample::default() }, &mut plan);
+            let (limits, mut plan) =
+                (vec![CgroupLimit { bytes: 1000, foreign_bytes: 100 }], MemoryPlan::default());
+            limit.plan(
+                &MemorySample { now_ms, resident_bytes, is_purging, limits, ..MemorySample::default() },
+                &mut plan,
+            );
             (plan.resident_limit_bytes, plan.resumes_writes)
         };
         assert_eq!(plan(0, 500, false), (Some(850), true));

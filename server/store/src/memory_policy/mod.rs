@@ -1,4 +1,4 @@
-//! The memory policy, which turns a [`Sample`] of memory metrics into a [`Decision`] without any IO. The `memory`
+//! The memory policy, which turns a [`MemorySample`] of memory metrics into a [`MemoryDecision`] without any IO. The `memory`
 //! thread is its only caller, and applies the decisions.
 //!
 //! | kind of memory | examples | at its limit |
@@ -23,13 +23,13 @@ mod simulation;
 pub use passes::{DefragAssist, DefragPace, URGENT_PERCENT};
 
 use crate::MemoryLimitAction;
-use ceiling::{CgroupMemory, Pressure, TIGHT_PERCENT, percent_of};
+use ceiling::{CgroupMemory, MemoryPressure, TIGHT_PERCENT, percent_of};
 use config::Settings;
 use growth::GrowthLimit;
 use passes::{DefragSchedule, MemoryUsage};
 use purges::PurgeSchedule;
 use std::time::Duration;
-use work::WorkLimits;
+use work::WorkMemoryLimiter;
 
 /// The sampling interval while memory is tight or can grow without commands. A client can write about 10 MB in this
 /// time.
@@ -50,7 +50,7 @@ pub struct CgroupLimit {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum PassState {
+pub enum DefragPassState {
     #[default]
     None,
     Running,
@@ -59,7 +59,7 @@ pub enum PassState {
 
 /// A point-in-time reading of the node's memory.
 #[derive(Clone, Debug, Default)]
-pub struct Sample {
+pub struct MemorySample {
     pub now_ms: i64,
     pub used_bytes: u64,
     /// Resident anonymous memory, which excludes the executable's code.
@@ -85,7 +85,7 @@ pub struct Sample {
     pub is_snapshot_given_up: bool,
     /// The snapshot is streamed only to tools such as `balas backup`, not to replicas.
     pub is_snapshot_for_tools: bool,
-    pub pass: PassState,
+    pub pass: DefragPassState,
     /// The dataset has changed since the last sample that led to a plan.
     pub is_written: bool,
     pub is_loading: bool,
@@ -93,15 +93,15 @@ pub struct Sample {
     pub at_limit: MemoryLimitAction,
     /// Eviction must continue, because `maxmemory` was lowered or a command's eviction time ran out.
     pub is_eviction_unfinished: bool,
-    /// Writes are paused because a command found resident memory above [`Plan::resident_limit_bytes`].
+    /// Writes are paused because a command found resident memory above [`MemoryPlan::resident_limit_bytes`].
     pub is_outgrown: bool,
-    /// This sample follows [`Decision::Purge`].
+    /// This sample follows [`MemoryDecision::Purge`].
     pub is_purged: bool,
-    /// The purge requested by [`Plan::purges_all_threads`] is still running.
+    /// The purge requested by [`MemoryPlan::purges_all_threads`] is still running.
     pub is_purging: bool,
 }
 
-impl Sample {
+impl MemorySample {
     /// Returns the memory used by work in progress.
     fn work_bytes(&self) -> u64 {
         self.lag_bytes + self.bus_bytes + self.snapshot_bytes.unwrap_or(0)
@@ -133,32 +133,32 @@ impl Sample {
 
     /// Returns the pressure in the fullest cgroup. Work in progress can raise the pressure to `Tight` at most, because
     /// `Overfull` would make commands wait for defragmentation, which cannot free that memory.
-    fn container_pressure(&self) -> Pressure {
+    fn container_pressure(&self) -> MemoryPressure {
         let pressure = |group: CgroupMemory| {
             let with_work = CgroupMemory { fixed_bytes: group.fixed_bytes + self.work_bytes(), ..group };
-            group.pressure().max(with_work.pressure().min(Pressure::Tight))
+            group.pressure().max(with_work.pressure().min(MemoryPressure::Tight))
         };
-        self.groups().map(pressure).fold(Pressure::Low, Pressure::max)
+        self.groups().map(pressure).fold(MemoryPressure::Low, MemoryPressure::max)
     }
 
     /// Returns `Tight` if a snapshot is running on a nearly full machine, so that waste is reclaimed before the
     /// snapshot needs the memory.
-    fn snapshot_pressure(&self) -> Pressure {
+    fn snapshot_pressure(&self) -> MemoryPressure {
         let is_tight = (1..self.resident_bytes).contains(&percent_of(self.machine_bytes, TIGHT_PERCENT));
-        if is_tight && self.snapshot_bytes.is_some() { Pressure::Tight } else { Pressure::Low }
+        if is_tight && self.snapshot_bytes.is_some() { MemoryPressure::Tight } else { MemoryPressure::Low }
     }
 }
 
 #[derive(Debug)]
-pub enum Decision {
+pub enum MemoryDecision {
     /// Return free pages to the operating system, then take another sample immediately.
     Purge,
-    Plan(Plan),
+    Plan(MemoryPlan),
 }
 
 /// The limits and actions that apply until the next sample.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
+pub struct MemoryPlan {
     /// The usage above which keys are evicted to stay within the container limit. Exceeding it never makes a command
     /// fail.
     pub ceiling_bytes: Option<u64>,
@@ -193,7 +193,7 @@ pub struct Plan {
 }
 
 #[derive(Default)]
-pub struct Policy {
+pub struct MemoryPolicy {
     /// The baseline waste (resident minus used memory) of the process without keys.
     empty_waste_bytes: u64,
     purges: PurgeSchedule,
@@ -207,47 +207,48 @@ pub struct Policy {
     key_ceiling_bytes: u64,
     warned_at_ms: Option<i64>,
     growth_limit: GrowthLimit,
-    work_limits: WorkLimits,
+    work_limits: WorkMemoryLimiter,
 }
 
-impl Policy {
+impl MemoryPolicy {
     /// Creates a policy. `empty` is a baseline sample, taken before any keys are loaded.
-    pub fn new(empty: &Sample) -> Policy {
-        Policy {
+    pub fn new(empty: &MemorySample) -> MemoryPolicy {
+        MemoryPolicy {
             empty_waste_bytes: empty.resident_bytes.saturating_sub(empty.used_bytes),
-            ..Policy::default()
+            ..MemoryPolicy::default()
         }
     }
 
-    pub fn decide(&mut self, sample: &Sample, settings: &Settings) -> Decision {
+    pub fn decide(&mut self, sample: &MemorySample, settings: &Settings) -> MemoryDecision {
         let waste_bytes = sample.resident_bytes.saturating_sub(sample.used_bytes + self.empty_waste_bytes);
         let usage = MemoryUsage { used_bytes: sample.used_bytes, waste_bytes };
         let pressure = sample
             .container_pressure()
             .max(usage.pressure(settings.maxmemory_bytes))
             .max(sample.snapshot_pressure());
-        let is_complete = sample.pass == PassState::Complete;
+        let is_complete = sample.pass == DefragPassState::Complete;
         if self.purges.is_due_near_limit(usage, pressure, sample.is_purged)
             || is_complete && !sample.is_purged
         {
-            return Decision::Purge;
+            return MemoryDecision::Purge;
         }
         // While loading, defragment only under memory pressure, because later AOF commands may reuse the free space.
-        let may_begin = sample.pass == PassState::None && !(sample.is_loading && pressure == Pressure::Low);
+        let may_begin =
+            sample.pass == DefragPassState::None && !(sample.is_loading && pressure == MemoryPressure::Low);
         if may_begin && settings.activedefrag && !settings.defrag_always && !self.is_pass_due {
             self.is_pass_due = self.schedule.is_due(usage, pressure, settings, sample.now_ms);
             // Purge first, because releasing free pages may make the pass unnecessary.
             if self.is_pass_due && !sample.is_purged {
-                return Decision::Purge;
+                return MemoryDecision::Purge;
             }
         }
         let is_near = settings.maxmemory_bytes > 0 && usage.resident_bytes() > settings.maxmemory_bytes / 2
             || sample.groups().any(|group| group.is_half_full());
         let growth_bytes = MIN_GROWTH_BYTES.max(sample.resident_bytes / GROWTH_FRACTION);
-        let mut plan = Plan {
+        let mut plan = MemoryPlan {
             interval: interval(sample, is_near, settings),
             outdated_above_bytes: is_near.then_some(sample.resident_bytes + growth_bytes),
-            ..Plan::default()
+            ..MemoryPlan::default()
         };
         if self.continues_pass(sample, may_begin, usage, pressure, settings) {
             plan.pass = Some(self.schedule.pace(usage, pressure, settings));
@@ -257,16 +258,16 @@ impl Policy {
         self.plan_eviction(sample, settings, &mut plan);
         self.growth_limit.plan(sample, &mut plan);
         self.work_limits.plan(sample, settings, &mut plan);
-        Decision::Plan(plan)
+        MemoryDecision::Plan(plan)
     }
 
     /// Begins or ends a defragmentation pass. Returns whether one should be running.
     fn continues_pass(
         &mut self,
-        sample: &Sample,
+        sample: &MemorySample,
         may_begin: bool,
         usage: MemoryUsage,
-        pressure: Pressure,
+        pressure: MemoryPressure,
         settings: &Settings,
     ) -> bool {
         let is_due = std::mem::take(&mut self.is_pass_due);
@@ -275,24 +276,24 @@ impl Policy {
             return false;
         }
         match sample.pass {
-            PassState::Running => return true,
-            PassState::None if !is_due => return may_begin && settings.defrag_always,
-            PassState::None if self.schedule.begin(usage, pressure, settings) => return true,
-            PassState::None => {}
+            DefragPassState::Running => return true,
+            DefragPassState::None if !is_due => return may_begin && settings.defrag_always,
+            DefragPassState::None if self.schedule.begin(usage, pressure, settings) => return true,
+            DefragPassState::None => {}
             // The pass has released the memory of the keys evicted so far. If the container is still overfull, more
             // must be evicted, so let the next ceiling be computed from the current usage.
-            PassState::Complete => self.overfull_used_bytes = None,
+            DefragPassState::Complete => self.overfull_used_bytes = None,
         }
         self.schedule.note_end(usage, sample.now_ms);
         false
     }
 
-    fn plan_eviction(&mut self, sample: &Sample, settings: &Settings, plan: &mut Plan) {
+    fn plan_eviction(&mut self, sample: &MemorySample, settings: &Settings, plan: &mut MemoryPlan) {
         let counted_bytes = sample.counted_bytes();
         let pressure = sample.container_pressure();
         let used_bytes = sample.groups().next().map(|group| group.used_bytes);
         self.overfull_used_bytes =
-            self.overfull_used_bytes.or(used_bytes).filter(|_| pressure == Pressure::Overfull);
+            self.overfull_used_bytes.or(used_bytes).filter(|_| pressure == MemoryPressure::Overfull);
         let may_evict = sample.at_limit == MemoryLimitAction::Evict;
         let for_keys = sample
             .groups()
@@ -303,7 +304,7 @@ impl Policy {
         // can write faster than they evict for `maxmemory`, and they spend longer evicting once usage exceeds the
         // ceiling.
         plan.ceiling_bytes = for_keys.map(|bytes| bytes + sample.buffer_bytes).filter(|&bytes| {
-            may_evict && (pressure > Pressure::Low || !(1..=bytes).contains(&settings.maxmemory_bytes))
+            may_evict && (pressure > MemoryPressure::Low || !(1..=bytes).contains(&settings.maxmemory_bytes))
         });
         let exceeds_ceiling = plan.ceiling_bytes.is_some_and(|bytes| bytes <= counted_bytes);
         plan.exceeds_maxmemory = sample
@@ -322,7 +323,7 @@ impl Policy {
     }
 }
 
-fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
+fn interval(sample: &MemorySample, is_near: bool, settings: &Settings) -> Duration {
     // The `memory` thread evicts only while no commands run. Once a command interrupts it, it does not resume until the
     // next sample, so sample often.
     let is_evicting = sample.is_eviction_unfinished && sample.at_limit == MemoryLimitAction::Evict;
@@ -332,7 +333,7 @@ fn interval(sample: &Sample, is_near: bool, settings: &Settings) -> Duration {
         || sample.is_outgrown
         || sample.snapshot_bytes.is_some()
         || is_near && (sample.is_loading || sample.bus_bytes > MIN_GROWTH_BYTES)
-        || sample.is_written && sample.container_pressure() > Pressure::Low
+        || sample.is_written && sample.container_pressure() > MemoryPressure::Low
     {
         BUSY_INTERVAL
     } else if sample.is_written && settings.defrag_always {

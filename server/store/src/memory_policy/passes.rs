@@ -4,7 +4,7 @@
 //! some allocations never move and others belong to a snapshot. Leftover waste therefore triggers another pass only
 //! after an exponential backoff. New waste is not subject to the backoff.
 
-use super::ceiling::Pressure;
+use super::ceiling::MemoryPressure;
 use config::Settings;
 
 /// The percentage of a core used by an *urgent* pass, which runs without pauses because memory is short.
@@ -15,7 +15,7 @@ pub const URGENT_PERCENT: u32 = 100;
 const MIN_WASTE_AGE_MS: i64 = 1000;
 const FIRST_RETRY_MS: i64 = 1000;
 const LAST_RETRY_MS: i64 = 1024 * FIRST_RETRY_MS;
-/// The new waste, as a percentage of used memory, that starts a pass under [`Pressure::Tight`]. Steady eviction leaves
+/// The new waste, as a percentage of used memory, that starts a pass under [`MemoryPressure::Tight`]. Steady eviction leaves
 /// about this much free.
 const TIGHT_WASTE_PERCENT: f64 = 6.25;
 const OVERFULL_WASTE_PERCENT: f64 = 2.0;
@@ -62,22 +62,22 @@ impl MemoryUsage {
 
     /// Returns `Tight` if waste pushes the process more than an eighth above `maxmemory`. The threshold is low because
     /// waste keeps growing until the pass ends.
-    pub(crate) fn pressure(&self, maxmemory_bytes: u64) -> Pressure {
+    pub(crate) fn pressure(&self, maxmemory_bytes: u64) -> MemoryPressure {
         let beyond_bytes = self.waste_bytes.saturating_sub(maxmemory_bytes.saturating_sub(self.used_bytes));
         if maxmemory_bytes > 0 && beyond_bytes > maxmemory_bytes / 8 {
-            Pressure::Tight
+            MemoryPressure::Tight
         } else {
-            Pressure::Low
+            MemoryPressure::Low
         }
     }
 
     /// Whether there is enough waste to justify a pass, ignoring an amount equal to `known_percent` of used memory.
-    fn exceeds(&self, known_percent: f64, pressure: Pressure, settings: &Settings) -> bool {
+    fn exceeds(&self, known_percent: f64, pressure: MemoryPressure, settings: &Settings) -> bool {
         let lower_percent = f64::from(settings.defrag_lower_percent);
         let (percent, bytes) = match pressure {
-            Pressure::Low => (lower_percent, settings.defrag_ignored_bytes),
-            Pressure::Tight => (lower_percent.min(TIGHT_WASTE_PERCENT), settings.defrag_ignored_bytes),
-            Pressure::Overfull => (OVERFULL_WASTE_PERCENT, 0),
+            MemoryPressure::Low => (lower_percent, settings.defrag_ignored_bytes),
+            MemoryPressure::Tight => (lower_percent.min(TIGHT_WASTE_PERCENT), settings.defrag_ignored_bytes),
+            MemoryPressure::Overfull => (OVERFULL_WASTE_PERCENT, 0),
         };
         let new_percent = self.waste_percent() - known_percent;
         new_percent > percent && new_percent / 100.0 * self.used_bytes as f64 > bytes as f64
@@ -111,18 +111,18 @@ impl DefragSchedule {
     pub(super) fn is_due(
         &mut self,
         usage: MemoryUsage,
-        pressure: Pressure,
+        pressure: MemoryPressure,
         settings: &Settings,
         now_ms: i64,
     ) -> bool {
         self.left_percent = self.left_percent.min(usage.waste_percent());
         let is_new = usage.exceeds(self.left_percent, pressure, settings);
-        let is_retried = now_ms >= self.retry_at_ms && usage.exceeds(0.0, Pressure::Low, settings);
+        let is_retried = now_ms >= self.retry_at_ms && usage.exceeds(0.0, MemoryPressure::Low, settings);
         if !is_new && !is_retried {
             self.wanted_since_ms = None;
             return false;
         }
-        if pressure == Pressure::Low
+        if pressure == MemoryPressure::Low
             && now_ms - *self.wanted_since_ms.get_or_insert(now_ms) < MIN_WASTE_AGE_MS
         {
             return false;
@@ -134,13 +134,23 @@ impl DefragSchedule {
     }
 
     /// Begins a pass, and returns whether enough waste remains to justify it. If not, the caller must end the pass.
-    pub(super) fn begin(&mut self, usage: MemoryUsage, pressure: Pressure, settings: &Settings) -> bool {
+    pub(super) fn begin(
+        &mut self,
+        usage: MemoryUsage,
+        pressure: MemoryPressure,
+        settings: &Settings,
+    ) -> bool {
         self.before = usage;
         usage.exceeds(0.0, pressure, settings)
     }
 
     /// Returns the pace of the running pass.
-    pub(super) fn pace(&self, usage: MemoryUsage, pressure: Pressure, settings: &Settings) -> DefragPace {
+    pub(super) fn pace(
+        &self,
+        usage: MemoryUsage,
+        pressure: MemoryPressure,
+        settings: &Settings,
+    ) -> DefragPace {
         let cpu_percent = if settings.defrag_always {
             settings.defrag_cpu_max_percent
         } else if self.is_urgent(usage, pressure) {
@@ -150,15 +160,15 @@ impl DefragSchedule {
         };
         DefragPace {
             cpu_percent,
-            help: if pressure == Pressure::Overfull { OVERFULL_HELP } else { USUAL_HELP },
+            help: if pressure == MemoryPressure::Overfull { OVERFULL_HELP } else { USUAL_HELP },
         }
     }
 
     /// Whether the pass must run without pauses: the container is overfull, or memory is tight and the process has
     /// grown by 1% since the pass began.
-    fn is_urgent(&self, usage: MemoryUsage, pressure: Pressure) -> bool {
+    fn is_urgent(&self, usage: MemoryUsage, pressure: MemoryPressure) -> bool {
         let has_grown = usage.resident_bytes() > self.before.resident_bytes() / 100 * 101;
-        pressure == Pressure::Overfull || pressure == Pressure::Tight && has_grown
+        pressure == MemoryPressure::Overfull || pressure == MemoryPressure::Tight && has_grown
     }
 
     /// Must be called when a pass has ended, and its free pages have been returned.
@@ -180,7 +190,7 @@ mod tests {
     }
 
     /// Returns the seconds in which passes begin. They take no time, and gain nothing.
-    fn passes(seconds: i64, pressure: Pressure, usage_at: impl Fn(i64) -> MemoryUsage) -> Vec<i64> {
+    fn passes(seconds: i64, pressure: MemoryPressure, usage_at: impl Fn(i64) -> MemoryUsage) -> Vec<i64> {
         let (mut schedule, settings) =
             (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
         let is_start = |&second: &i64| {
@@ -196,27 +206,27 @@ mod tests {
 
     #[test]
     fn little_or_brief_waste_starts_no_pass() {
-        assert!(passes(100, Pressure::Low, |_| usage(1000, 99)).is_empty());
-        assert!(passes(100, Pressure::Tight, |_| usage(2, 3)).is_empty());
-        assert!(passes(100, Pressure::Low, |second| usage(100, second as u64 % 2 * 500)).is_empty());
+        assert!(passes(100, MemoryPressure::Low, |_| usage(1000, 99)).is_empty());
+        assert!(passes(100, MemoryPressure::Tight, |_| usage(2, 3)).is_empty());
+        assert!(passes(100, MemoryPressure::Low, |second| usage(100, second as u64 % 2 * 500)).is_empty());
     }
 
     #[test]
     fn in_an_overfull_container_little_waste_starts_a_pass() {
-        assert_eq!(passes(100, Pressure::Overfull, |_| usage(80, 2)), [0]);
+        assert_eq!(passes(100, MemoryPressure::Overfull, |_| usage(80, 2)), [0]);
     }
 
     #[test]
     fn waste_that_no_pass_can_free_is_tried_less_and_less_often() {
-        assert_eq!(passes(3000, Pressure::Low, |_| usage(100, 50)), [1, 3, 8, 25, 90, 347, 1372, 2397]);
-        assert_eq!(passes(100, Pressure::Tight, |_| usage(100, 50)), [0, 1, 5, 21, 85]);
+        assert_eq!(passes(3000, MemoryPressure::Low, |_| usage(100, 50)), [1, 3, 8, 25, 90, 347, 1372, 2397]);
+        assert_eq!(passes(100, MemoryPressure::Tight, |_| usage(100, 50)), [0, 1, 5, 21, 85]);
     }
 
     #[test]
     fn new_waste_ends_the_delay() {
         for later in [usage(100, 70), usage(50, 50)] {
             let found =
-                passes(403, Pressure::Low, |second| if second < 400 { usage(100, 50) } else { later });
+                passes(403, MemoryPressure::Low, |second| if second < 400 { usage(100, 50) } else { later });
             assert_eq!(found.last(), Some(&401));
         }
     }
@@ -228,18 +238,18 @@ mod tests {
             400..410 => usage(200, 5),
             _ => usage(200, 100),
         };
-        assert_eq!(passes(413, Pressure::Low, usage_at).last(), Some(&411));
+        assert_eq!(passes(413, MemoryPressure::Low, usage_at).last(), Some(&411));
     }
 
     #[test]
     fn free_pages_need_no_pass_and_only_growth_near_a_limit_is_urgent() {
         let (mut schedule, settings) =
             (DefragSchedule::default(), Settings::from_values(&ParamValues::default()));
-        assert!(!schedule.begin(usage(200, 5), Pressure::Tight, &settings));
-        assert!(schedule.begin(usage(200, 30), Pressure::Tight, &settings));
-        assert!(!schedule.is_urgent(usage(100, 130), Pressure::Tight));
-        assert!(!schedule.is_urgent(usage(200, 90), Pressure::Low));
-        assert!(schedule.is_urgent(usage(200, 33), Pressure::Tight));
+        assert!(!schedule.begin(usage(200, 5), MemoryPressure::Tight, &settings));
+        assert!(schedule.begin(usage(200, 30), MemoryPressure::Tight, &settings));
+        assert!(!schedule.is_urgent(usage(100, 130), MemoryPressure::Tight));
+        assert!(!schedule.is_urgent(usage(200, 90), MemoryPressure::Low));
+        assert!(schedule.is_urgent(usage(200, 33), MemoryPressure::Tight));
     }
 
     #[test]
@@ -252,9 +262,10 @@ mod tests {
 
     #[test]
     fn only_waste_takes_a_process_beyond_maxmemory() {
-        let is_beyond = |used_mb, waste_mb| usage(used_mb, waste_mb).pressure(200 << 20) == Pressure::Tight;
+        let is_beyond =
+            |used_mb, waste_mb| usage(used_mb, waste_mb).pressure(200 << 20) == MemoryPressure::Tight;
         assert!(is_beyond(200, 26) && is_beyond(40, 190));
         assert!(!is_beyond(200, 24) && !is_beyond(40, 170) && !is_beyond(900, 10));
-        assert_eq!([0, u64::MAX].map(|bytes| usage(1, 900).pressure(bytes)), [Pressure::Low; 2]);
+        assert_eq!([0, u64::MAX].map(|bytes| usage(1, 900).pressure(bytes)), [MemoryPressure::Low; 2]);
     }
 }

@@ -1,8 +1,8 @@
 //! Decides when to *purge*: return free pages to the operating system. A purge reduces *waste*, which is resident
 //! memory that is not in use.
 
-use super::Sample;
-use super::ceiling::Pressure;
+use super::MemorySample;
+use super::ceiling::MemoryPressure;
 use super::passes::MemoryUsage;
 
 /// Near a limit, purge whenever waste has grown by `1 / NEAR_LIMIT_FRACTION` of resident memory.
@@ -16,7 +16,7 @@ const MIN_FRACTION: u64 = 16;
 
 #[derive(Default)]
 pub(super) struct PurgeSchedule {
-    /// The minimum waste observed since the last [`Decision::Purge`](super::Decision::Purge).
+    /// The minimum waste observed since the last [`MemoryDecision::Purge`](super::MemoryDecision::Purge).
     least_waste_bytes: u64,
     /// Free memory that the last purge could not release, because it shares pages with live allocations.
     fixed_bytes: u64,
@@ -31,18 +31,18 @@ impl PurgeSchedule {
     pub(crate) fn is_due_near_limit(
         &mut self,
         usage: MemoryUsage,
-        pressure: Pressure,
+        pressure: MemoryPressure,
         is_purged: bool,
     ) -> bool {
         self.least_waste_bytes =
             usage.waste_bytes.min(if is_purged { u64::MAX } else { self.least_waste_bytes });
-        pressure > Pressure::Low
+        pressure > MemoryPressure::Low
             && usage.waste_bytes - self.least_waste_bytes > usage.resident_bytes() / NEAR_LIMIT_FRACTION
     }
 
     /// Returns whether enough memory has been free for long enough to purge all threads.
-    pub(super) fn is_due(&mut self, sample: &Sample) -> bool {
-        let &Sample { used_bytes, resident_bytes, is_purging, now_ms, .. } = sample;
+    pub(super) fn is_due(&mut self, sample: &MemorySample) -> bool {
+        let &MemorySample { used_bytes, resident_bytes, is_purging, now_ms, .. } = sample;
         let free_bytes = resident_bytes.saturating_sub(used_bytes);
         if std::mem::replace(&mut self.was_purging, is_purging) || is_purging {
             // A purge is running or has just ended, so estimate how much free memory it cannot release. Exclude memory
@@ -77,7 +77,13 @@ mod tests {
         move |used_mb, resident_mb, is_purging| {
             now_ms += MIN_WASTE_AGE_MS;
             let (used_bytes, resident_bytes) = (used_mb << 20, resident_mb << 20);
-            purges.is_due(&Sample { used_bytes, resident_bytes, is_purging, now_ms, ..Sample::default() })
+            purges.is_due(&MemorySample {
+                used_bytes,
+                resident_bytes,
+                is_purging,
+                now_ms,
+                ..MemorySample::default()
+            })
         }
     }
 

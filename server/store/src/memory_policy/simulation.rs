@@ -10,7 +10,7 @@ const TICK_MS: i64 = 10;
 
 /// The workload for a few simulated seconds. Amounts are in bytes per tick.
 #[derive(Clone, Copy, Debug)]
-struct Phase {
+struct WorkloadPhase {
     written: u64,
     /// The percentage of evicted memory that stays resident because it shares pages with live keys.
     gaps_percent: u64,
@@ -20,10 +20,10 @@ struct Phase {
     replicated: u64,
 }
 
-impl Phase {
-    fn draw(rng: &mut fastrand::Rng) -> Phase {
+impl WorkloadPhase {
+    fn draw(rng: &mut fastrand::Rng) -> WorkloadPhase {
         let speed = |rng: &mut fastrand::Rng| [0, MB / 10, MB, 4 * MB][rng.usize(..4)];
-        Phase {
+        WorkloadPhase {
             written: [0, MB / 50, MB / 2, 2 * MB][rng.usize(..4)],
             gaps_percent: [0, 0, 10][rng.usize(..3)],
             saved: rng.bool().then(|| speed(rng)),
@@ -33,14 +33,14 @@ impl Phase {
 }
 
 #[derive(Debug)]
-struct Snapshot {
+struct SimulatedSnapshot {
     kept_bytes: u64,
     unsaved_bytes: u64,
     speed: u64,
 }
 
 #[derive(Default, Debug)]
-struct Node {
+struct SimulatedNode {
     now_ms: i64,
     key_bytes: u64,
     /// Memory in free pages, which can be returned to the operating system.
@@ -48,19 +48,19 @@ struct Node {
     /// Free memory in partly used pages, which only defragmentation can release.
     gap_bytes: u64,
     lag_bytes: u64,
-    snapshot: Option<Snapshot>,
+    snapshot: Option<SimulatedSnapshot>,
     /// The size of the keys that the running defragmentation pass has not visited.
     unvisited_bytes: Option<u64>,
     is_written: bool,
     waited_ms: i64,
-    plan: Plan,
+    plan: MemoryPlan,
 }
 
-impl Node {
-    fn sample(&self, is_purged: bool) -> Sample {
+impl SimulatedNode {
+    fn sample(&self, is_purged: bool) -> MemorySample {
         let snapshot_bytes = self.snapshot.as_ref().map(|snapshot| snapshot.kept_bytes);
         let used_bytes = self.key_bytes + self.lag_bytes + snapshot_bytes.unwrap_or(0);
-        Sample {
+        MemorySample {
             now_ms: self.now_ms,
             used_bytes,
             resident_bytes: EMPTY_BYTES + used_bytes + self.free_bytes + self.gap_bytes,
@@ -68,14 +68,14 @@ impl Node {
             lag_bytes: self.lag_bytes,
             snapshot_bytes,
             pass: match self.unvisited_bytes {
-                None => PassState::None,
-                Some(0) => PassState::Complete,
-                Some(_) => PassState::Running,
+                None => DefragPassState::None,
+                Some(0) => DefragPassState::Complete,
+                Some(_) => DefragPassState::Running,
             },
             is_written: self.is_written,
             is_purged,
             at_limit: MemoryLimitAction::Evict,
-            ..Sample::default()
+            ..MemorySample::default()
         }
     }
 
@@ -84,7 +84,7 @@ impl Node {
     }
 
     /// Runs the commands of a tick, unless they must wait for the snapshot.
-    fn write(&mut self, phase: Phase, settings: &Settings) {
+    fn write(&mut self, phase: WorkloadPhase, settings: &Settings) {
         let kept_bytes = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.kept_bytes);
         let must_wait = self.plan.snapshot_limit_bytes.is_some_and(|bytes| kept_bytes > bytes);
         self.waited_ms = if must_wait { self.waited_ms + TICK_MS } else { 0 };
@@ -108,7 +108,7 @@ impl Node {
     }
 
     /// Advances the snapshot, replication and defragmentation by one tick.
-    fn work(&mut self, phase: Phase) {
+    fn work(&mut self, phase: WorkloadPhase) {
         let replicated = self.lag_bytes.min(phase.replicated);
         self.lag_bytes -= replicated;
         self.free_bytes += replicated;
@@ -127,12 +127,12 @@ impl Node {
         }
     }
 
-    fn follow(&mut self, policy: &mut Policy, settings: &Settings) {
+    fn follow(&mut self, policy: &mut MemoryPolicy, settings: &Settings) {
         self.plan = match policy.decide(&self.sample(false), settings) {
-            Decision::Plan(plan) => plan,
-            Decision::Purge => {
+            MemoryDecision::Plan(plan) => plan,
+            MemoryDecision::Purge => {
                 self.free_bytes = 0;
-                let Decision::Plan(plan) = policy.decide(&self.sample(true), settings) else {
+                let MemoryDecision::Plan(plan) = policy.decide(&self.sample(true), settings) else {
                     panic!("a purge follows a purge: {self:?}")
                 };
                 plan
@@ -163,14 +163,14 @@ fn run(seed: u64) -> [usize; 4] {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut settings = Settings::from_values(&ParamValues::default());
     settings.maxmemory_bytes = LIMIT_BYTES / 100 * [0, 50, 75][rng.usize(..3)];
-    let (mut node, mut seen, mut has_had_gaps) = (Node::default(), [0; 4], false);
-    let mut policy = Policy::new(&node.sample(false));
+    let (mut node, mut seen, mut has_had_gaps) = (SimulatedNode::default(), [0; 4], false);
+    let mut policy = MemoryPolicy::new(&node.sample(false));
     let mut sample_at_ms = 0;
     for _ in 0..12 {
-        let phase = Phase::draw(&mut rng);
+        let phase = WorkloadPhase::draw(&mut rng);
         has_had_gaps |= phase.gaps_percent > 0;
         if let Some(speed) = phase.saved.filter(|_| node.snapshot.is_none()) {
-            node.snapshot = Some(Snapshot { kept_bytes: 0, unsaved_bytes: node.key_bytes, speed });
+            node.snapshot = Some(SimulatedSnapshot { kept_bytes: 0, unsaved_bytes: node.key_bytes, speed });
         }
         for _ in 0..rng.usize(50..500) {
             let before_bytes = node.key_bytes;
@@ -212,15 +212,18 @@ fn a_cache_stays_inside_its_container_and_loses_no_keys_to_work_in_progress() {
 fn the_snapshot_of_a_replica_is_given_up_at_once_and_then_holds_no_writes() {
     let mut settings = Settings::from_values(&ParamValues::default());
     settings.snapshot_buffer_limit_bytes = 10 * MB;
-    let plan = |sample: &Sample| match Policy::new(sample).decide(sample, &settings) {
-        Decision::Plan(plan) => (plan.snapshot_limit_bytes, plan.gives_up_snapshot),
-        Decision::Purge => panic!("there is no waste"),
+    let plan = |sample: &MemorySample| match MemoryPolicy::new(sample).decide(sample, &settings) {
+        MemoryDecision::Plan(plan) => (plan.snapshot_limit_bytes, plan.gives_up_snapshot),
+        MemoryDecision::Purge => panic!("there is no waste"),
     };
-    let full =
-        Sample { snapshot_bytes: Some(11 * MB), at_limit: MemoryLimitAction::Evict, ..Sample::default() };
+    let full = MemorySample {
+        snapshot_bytes: Some(11 * MB),
+        at_limit: MemoryLimitAction::Evict,
+        ..MemorySample::default()
+    };
     assert_eq!(plan(&full), (Some(10 * MB), false));
-    assert_eq!(plan(&Sample { is_replica: true, ..full.clone() }), (Some(10 * MB), true));
-    assert_eq!(plan(&Sample { is_snapshot_given_up: true, ..full }), (None, false));
+    assert_eq!(plan(&MemorySample { is_replica: true, ..full.clone() }), (Some(10 * MB), true));
+    assert_eq!(plan(&MemorySample { is_snapshot_given_up: true, ..full }), (None, false));
 }
 
 #[test]
@@ -228,10 +231,11 @@ fn writes_wait_only_briefly_for_a_tool_that_does_not_read() {
     let mut settings = Settings::from_values(&ParamValues::default());
     settings.snapshot_buffer_limit_bytes = 10 * MB;
     let given_up_at_ms = |is_snapshot_for_tools| {
-        let full = Sample { snapshot_bytes: Some(11 * MB), is_snapshot_for_tools, ..Sample::default() };
-        let (mut limits, mut plan) = (WorkLimits::default(), Plan::default());
+        let full =
+            MemorySample { snapshot_bytes: Some(11 * MB), is_snapshot_for_tools, ..MemorySample::default() };
+        let (mut limits, mut plan) = (WorkMemoryLimiter::default(), MemoryPlan::default());
         (0..5000).find(|&now_ms| {
-            limits.plan(&Sample { now_ms, ..full.clone() }, &settings, &mut plan);
+            limits.plan(&MemorySample { now_ms, ..full.clone() }, &settings, &mut plan);
             plan.gives_up_snapshot
         })
     };
@@ -240,15 +244,16 @@ fn writes_wait_only_briefly_for_a_tool_that_does_not_read() {
 
 #[test]
 fn a_snapshot_that_shrinks_is_not_given_up_if_its_memory_stays_resident() {
-    let (settings, mut limits) = (Settings::from_values(&ParamValues::default()), WorkLimits::default());
-    let mut sample = Sample {
+    let (settings, mut limits) =
+        (Settings::from_values(&ParamValues::default()), WorkMemoryLimiter::default());
+    let mut sample = MemorySample {
         machine_bytes: 1000 * MB,
         resident_bytes: 945 * MB,
         at_limit: MemoryLimitAction::Evict,
-        ..Sample::default()
+        ..MemorySample::default()
     };
     for snapshot_mb in (100..200).rev() {
-        let mut plan = Plan::default();
+        let mut plan = MemoryPlan::default();
         (sample.now_ms, sample.snapshot_bytes) = (sample.now_ms + 100, Some(snapshot_mb * MB));
         limits.plan(&sample, &settings, &mut plan);
         assert!(!plan.gives_up_snapshot, "{snapshot_mb}");
@@ -260,15 +265,15 @@ fn a_link_of_the_bus_may_use_the_room_that_the_keys_leave() {
     let settings = Settings::from_values(&ParamValues::default());
     let link_limit = |key_mb: u64, bus_mb: u64| {
         let (used_bytes, bus_bytes) = ((key_mb + bus_mb) * MB, bus_mb * MB);
-        let sample = Sample {
+        let sample = MemorySample {
             machine_bytes: 1000 * MB,
             used_bytes,
             resident_bytes: used_bytes,
             bus_bytes,
             at_limit: MemoryLimitAction::Evict,
-            ..Sample::default()
+            ..MemorySample::default()
         };
-        let Decision::Plan(plan) = Policy::new(&sample).decide(&sample, &settings) else {
+        let MemoryDecision::Plan(plan) = MemoryPolicy::new(&sample).decide(&sample, &settings) else {
             panic!("there is no waste")
         };
         plan.link_limit_bytes.map(|bytes| bytes / MB)

@@ -5,7 +5,7 @@
 //! be disconnected.
 
 use super::ceiling::{OVERFULL_PERCENT, percent_of};
-use super::{CgroupLimit, Plan, Sample};
+use super::{CgroupLimit, MemoryPlan, MemorySample};
 use config::Settings;
 
 /// The percentage of the limit that is always available to each kind of work.
@@ -25,7 +25,7 @@ const MAX_WAIT_MS: i64 = 2000;
 const MAX_WAIT_FOR_TOOL_MS: i64 = 800;
 
 #[derive(Default)]
-pub(super) struct WorkLimits {
+pub(super) struct WorkMemoryLimiter {
     /// When the current stall began. During a stall, the snapshot is over its limit and no writes get through.
     stalled_since_ms: Option<i64>,
     /// The size to which the snapshot must shrink before paused writes resume. Memory that the snapshot frees may stay
@@ -34,8 +34,8 @@ pub(super) struct WorkLimits {
     awaited_bytes: Option<u64>,
 }
 
-impl WorkLimits {
-    pub(super) fn plan(&mut self, sample: &Sample, settings: &Settings, plan: &mut Plan) {
+impl WorkMemoryLimiter {
+    pub(super) fn plan(&mut self, sample: &MemorySample, settings: &Settings, plan: &mut MemoryPlan) {
         let lag_room =
             sample.limits.iter().map(|&limit| room_bytes(sample, limit, sample.work_bytes())).min();
         // Allow at least half of the current lag, so that only the slowest replicas are disconnected.
@@ -76,7 +76,7 @@ impl WorkLimits {
 }
 
 /// Returns how much memory one kind of work may use under `limit`, given that it currently uses `own_bytes`.
-fn room_bytes(sample: &Sample, limit: CgroupLimit, own_bytes: u64) -> u64 {
+fn room_bytes(sample: &MemorySample, limit: CgroupLimit, own_bytes: u64) -> u64 {
     let other_bytes = limit.foreign_bytes + sample.resident_bytes.saturating_sub(own_bytes);
     let left_bytes = percent_of(limit.bytes, OVERFULL_PERCENT).saturating_sub(other_bytes);
     left_bytes.max(percent_of(limit.bytes, MIN_ROOM_PERCENT))

@@ -1,11 +1,14 @@
 //! CLIENT TRACKING BCAST. Each thread collects the keys changed by a batch of commands, and then sends each client one
 //! invalidation message per matching prefix.
 
-use super::{Tracking, array};
+use super::{ClientTracking, array};
 use keyspace::types::counted;
 use os::work_memory::{MemoryCharge, QUEUED};
 use parking_lot::{Mutex, RwLock};
-use session::{Invalidation, Mail, Mailboxes, Receipt, Receipts, Session, TrackingOptions};
+use session::{
+    InvalidationMessage, InvalidationReceipt, InvalidationReceipts, IoThreadMessage, Mailboxes, Session,
+    TrackingOptions,
+};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
@@ -26,7 +29,7 @@ thread_local! {
 
 /// Batches a background thread's BCAST invalidations, and sends them when dropped.
 pub struct BroadcastBatch<'a> {
-    tracking: &'a Tracking,
+    tracking: &'a ClientTracking,
     mailboxes: &'a Mailboxes,
 }
 
@@ -50,7 +53,7 @@ struct PendingBroadcast {
     /// Maps each changed key to the ID of the client that changed it, for NOLOOP. `None` if the server or several
     /// clients changed the key.
     keys: BTreeMap<Arc<[u8]>, Option<u64>>,
-    receipts: Vec<Arc<Receipt>>,
+    receipts: Vec<Arc<InvalidationReceipt>>,
     charge: MemoryCharge,
 }
 
@@ -122,7 +125,7 @@ impl BroadcastTracker {
         mailboxes: &Mailboxes,
         keys: &mut Vec<(Arc<[u8]>, bool)>,
         writer: Option<u64>,
-        receipt: Option<Arc<Receipt>>,
+        receipt: Option<Arc<InvalidationReceipt>>,
     ) {
         if keys.is_empty() {
             return;
@@ -148,12 +151,12 @@ impl BroadcastTracker {
         }
         drop(collected);
         if is_first && thread != BACKGROUND_INDEX {
-            mailboxes.post(thread, Mail::Broadcast);
+            mailboxes.post(thread, IoThreadMessage::Broadcast);
         }
     }
 }
 
-impl Tracking {
+impl ClientTracking {
     /// Batches this background thread's BCAST invalidations until the result is dropped, then sends one message per
     /// prefix.
     pub fn begin_broadcast_batch<'a>(&'a self, mailboxes: &'a Mailboxes) -> BroadcastBatch<'a> {
@@ -175,7 +178,7 @@ impl Tracking {
         if keys.is_empty() {
             return;
         }
-        let receipts: Receipts = Some(receipts.into());
+        let receipts: InvalidationReceipts = Some(receipts.into());
         for (prefix, listeners) in self.broadcasts.prefixes.read().iter() {
             let from_prefix = keys.range::<[u8], _>((Included(&**prefix), Unbounded));
             let changed = from_prefix.take_while(|(key, _)| key.starts_with(prefix));
@@ -188,7 +191,7 @@ impl Tracking {
                     Some(all.clone())
                 };
                 if let Some(invalidation) = invalidation {
-                    mailboxes.post(thread, Mail::Invalidate { client, invalidation });
+                    mailboxes.post(thread, IoThreadMessage::Invalidate { client, invalidation });
                 }
             }
         }
@@ -196,8 +199,11 @@ impl Tracking {
 }
 
 /// Builds an invalidation message for `keys`. Returns `None` if there are no keys.
-fn message<'a>(keys: impl Iterator<Item = &'a Arc<[u8]>>, receipts: &Receipts) -> Option<Invalidation> {
+fn message<'a>(
+    keys: impl Iterator<Item = &'a Arc<[u8]>>,
+    receipts: &InvalidationReceipts,
+) -> Option<InvalidationMessage> {
     let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
     let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;
-    Some(Invalidation::new(Some(encoded), Some(Arc::new(keys)), receipts.clone()))
+    Some(InvalidationMessage::new(Some(encoded), Some(Arc::new(keys)), receipts.clone()))
 }

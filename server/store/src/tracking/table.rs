@@ -1,7 +1,7 @@
 //! The tracking table: records which keys clients have read, enforces `tracking-table-max-keys`, and prunes clients
 //! that have stopped tracking.
 
-use super::{Invalidations, Tracking};
+use super::{ClientTracking, PendingInvalidations};
 use command_table::DbSlot;
 use keyspace::side::TrackingClients;
 use keyspace::{Db, Keyspace, SlotGuard};
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
-use threads::SoleAccess;
+use threads::SoleAccessProof;
 
 /// How many extra keys each command untracks, on top of one for each key that it added. This shrinks the table
 /// gradually after `tracking-table-max-keys` is lowered.
@@ -27,7 +27,7 @@ const PRUNED_ITEMS: usize = 2000;
 
 /// Counts and cursors for the tracked keys. The keys themselves are stored per slot, in `SideTables`.
 #[derive(Default)]
-pub(super) struct KeyTable {
+pub(super) struct TrackingTable {
     keys: AtomicUsize,
     /// The number of (key, client) pairs.
     items: AtomicUsize,
@@ -43,7 +43,7 @@ pub(super) struct KeyTable {
     pruning: Mutex<Option<(DbSlot, u64)>>,
 }
 
-impl KeyTable {
+impl TrackingTable {
     #[inline]
     pub(super) fn keys(&self) -> usize {
         self.keys.load(Relaxed)
@@ -93,8 +93,8 @@ impl KeyTable {
 
     /// Trims the table toward `max_keys`: removes any growth since the last check, plus up to `extra_keys` of the
     /// earlier excess.
-    fn trim(&self, keyspace: &Keyspace, max_keys: usize, extra_keys: usize) -> Invalidations {
-        let mut changes = Invalidations::default();
+    fn trim(&self, keyspace: &Keyspace, max_keys: usize, extra_keys: usize) -> PendingInvalidations {
+        let mut changes = PendingInvalidations::default();
         let wanted_keys = match max_keys {
             0 => usize::MAX,
             _ => max_keys.max(self.checked_keys.load(Relaxed).saturating_sub(extra_keys)),
@@ -111,7 +111,7 @@ impl KeyTable {
 
     /// Cycles through the slots, untracking one random key from each, until `wanted_keys` remain.
     #[cold]
-    fn remove_down_to(&self, keyspace: &Keyspace, wanted_keys: usize, changes: &mut Invalidations) {
+    fn remove_down_to(&self, keyspace: &Keyspace, wanted_keys: usize, changes: &mut PendingInvalidations) {
         let mut place = *self.trimmed.lock();
         let mut rng = fastrand::Rng::with_seed(clock::now_micros() as u64);
         // Give up after wrapping around twice without progress: all remaining slots are locked.
@@ -135,7 +135,7 @@ fn try_lock(keyspace: &Keyspace, (db, slot): DbSlot) -> Option<SlotGuard<'_>> {
     keyspace.db(db)?.try_lock(slot)
 }
 
-impl Tracking {
+impl ClientTracking {
     /// Remembers that a client has read `key`.
     pub fn remember(&self, slot: &mut SlotGuard<'_>, key: &[u8], session: &Session) {
         if !session.tracking().is_some_and(|options| options.remembers()) {
@@ -149,7 +149,7 @@ impl Tracking {
     }
 
     /// Forgets all tracked keys of a database.
-    pub(crate) fn forget_all(&self, _: &SoleAccess<'_>, db: &Db) {
+    pub(crate) fn forget_all(&self, _: &SoleAccessProof<'_>, db: &Db) {
         let of_db = (db.index(), Slot::FIRST)..=(db.index(), Slot::LAST);
         let places: Vec<DbSlot> = self.table.places.lock().range(of_db).copied().collect();
         for (_, slot) in places {
@@ -159,11 +159,11 @@ impl Tracking {
 
     /// Enforces `tracking-table-max-keys` after a command that may have added keys. Returns invalidations for the keys
     /// that are no longer tracked.
-    pub fn trim(&self, keyspace: &Keyspace, max_keys: usize) -> Invalidations {
+    pub fn trim(&self, keyspace: &Keyspace, max_keys: usize) -> PendingInvalidations {
         self.table.trim(keyspace, max_keys, COMMAND_EXTRA_KEYS)
     }
 
-    /// Whether [`Tracking::tidy`] has something to do.
+    /// Whether [`ClientTracking::tidy`] has something to do.
     pub fn needs_tidying(&self, max_keys: usize) -> bool {
         let table = &self.table;
         max_keys > 0 && table.keys() > max_keys
@@ -173,7 +173,7 @@ impl Tracking {
 
     /// Spends up to `budget` pruning clients that have stopped tracking, then trims the table toward `max_keys`.
     /// Returns invalidations for the trimmed keys.
-    pub fn tidy(&self, keyspace: &Keyspace, max_keys: usize, budget: Duration) -> Invalidations {
+    pub fn tidy(&self, keyspace: &Keyspace, max_keys: usize, budget: Duration) -> PendingInvalidations {
         let started = clock::monotonic();
         while self.prune(keyspace) && started.elapsed() < budget {}
         self.table.trim(keyspace, max_keys, BACKGROUND_KEYS)

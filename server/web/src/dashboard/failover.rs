@@ -1,9 +1,9 @@
 //! Starts a manual failover. The dashboard observes the result through its regular polling.
 
 use super::error::Error;
-use super::pollers::{CommandKind, Poller};
+use super::pollers::{NodePoller, OneOffCommandKind};
 use serde::Deserialize;
-use survey::Role;
+use survey::NodeRole;
 
 /// The addresses of the nodes that the user confirmed for the failover.
 #[derive(Deserialize)]
@@ -14,24 +14,27 @@ pub(super) struct FailoverRequest {
 }
 
 /// Starts the failover. Fails if the nodes' roles have changed since the user saw them.
-pub(super) async fn start(poller: &Poller, failover: FailoverRequest) -> Result<(), Error> {
-    let overview = poller.overview(survey::Request::default()).await?;
-    let is = |node: &survey::Node, role, address: &String| node.role == role && node.address == *address;
-    let has_master =
-        |shard: &&survey::Shard| shard.nodes.iter().any(|node| is(node, Role::Master, &failover.master));
+pub(super) async fn start(poller: &NodePoller, failover: FailoverRequest) -> Result<(), Error> {
+    let overview = poller.overview(survey::DetailSelection::default()).await?;
+    let is =
+        |node: &survey::NodeOverview, role, address: &String| node.role == role && node.address == *address;
+    let has_master = |shard: &&survey::ShardOverview| {
+        shard.nodes.iter().any(|node| is(node, NodeRole::Master, &failover.master))
+    };
     let shard = overview.shards.iter().find(has_master).ok_or(Error::RolesChanged)?;
     if let Some(name) = &shard.name {
         return poller
             .call(
-                CommandKind::Failover,
+                OneOffCommandKind::Failover,
                 poller.seed().clone(),
                 &["SENTINEL", "FAILOVER", name, "COORDINATED"],
             )
             .await
             .map(drop);
     }
-    let replica =
-        failover.replica.and_then(|named| shard.nodes.iter().find(|node| is(node, Role::Replica, &named)));
+    let replica = failover
+        .replica
+        .and_then(|named| shard.nodes.iter().find(|node| is(node, NodeRole::Replica, &named)));
     let address = replica.ok_or(Error::RolesChanged)?.target.clone().ok_or(Error::UnknownNode)?;
-    poller.call(CommandKind::Failover, address, &["CLUSTER", "FAILOVER"]).await.map(drop)
+    poller.call(OneOffCommandKind::Failover, address, &["CLUSTER", "FAILOVER"]).await.map(drop)
 }

@@ -1,7 +1,7 @@
 //! Fetches a node's recent metric samples with INFO HISTORY.
 
 use super::error::Error;
-use super::pollers::{CommandKind, Poller};
+use super::pollers::{NodePoller, OneOffCommandKind};
 use stats::READINGS_MAX;
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ const FIELDS_MAX: usize = 32;
 type SampleFields = BTreeMap<String, f64>;
 
 /// Returns the samples of the node at address `named`, oldest first. Redis and Valkey nodes have none.
-pub(super) async fn fetch(poller: &Poller, named: &str) -> Result<Vec<SampleFields>, Error> {
-    let overview = poller.overview(survey::Request::default()).await?;
+pub(super) async fn fetch(poller: &NodePoller, named: &str) -> Result<Vec<SampleFields>, Error> {
+    let overview = poller.overview(survey::DetailSelection::default()).await?;
     let node = overview.servers().find(|node| node.address == named).ok_or(Error::UnknownNode)?;
     let address = node.target.clone().ok_or(Error::UnknownNode)?;
-    Ok(parse(&poller.call(CommandKind::History, address, &["INFO", "history"]).await?.text()))
+    Ok(parse(&poller.call(OneOffCommandKind::History, address, &["INFO", "history"]).await?.text()))
 }
 
 /// Parses lines such as `sample0:age_ms=5000,keys=7`.

@@ -29,11 +29,11 @@ use hyper::{Method, StatusCode};
 use node::Server;
 use os::clock;
 use parking_lot::Mutex;
-use pollers::{Poller, PollerRegistry};
+use pollers::{NodePoller, PollerRegistry};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use sessions::{Cookie, Login, Sessions};
+use sessions::{LoginCredentials, SessionCookie, SessionStore};
 use std::sync::Arc;
 use std::time::Duration;
 use transport::ClientAuth;
@@ -42,8 +42,8 @@ const TRACK_KEYS: &[&str] = &["hotkeys", "start"];
 
 pub(crate) struct Dashboard {
     server: Arc<Server>,
-    cookie: Cookie,
-    sessions: Mutex<Sessions>,
+    cookie: SessionCookie,
+    sessions: Mutex<SessionStore>,
     pollers: Mutex<PollerRegistry>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Dashboard {
 struct DashboardUser {
     user: Arc<User>,
     /// The credentials, or `None` for anonymous access as a passwordless default user.
-    login: Option<Login>,
+    login: Option<LoginCredentials>,
 }
 
 #[derive(Deserialize)]
@@ -62,7 +62,7 @@ struct LoginForm {
 
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-enum MemoryAction {
+enum MemoryScanAction {
     Sample,
     Full,
     Stop,
@@ -73,7 +73,7 @@ impl Dashboard {
     ///
     /// Requires: called from within the `http` thread's tokio runtime.
     pub(crate) fn start(server: Arc<Server>) -> Arc<Dashboard> {
-        let cookie = Cookie::of_process(&server.run_id);
+        let cookie = SessionCookie::of_process(&server.run_id);
         let dashboard =
             Arc::new(Dashboard { server, cookie, sessions: Mutex::default(), pollers: Mutex::default() });
         tokio::spawn(dashboard.clone().cron());
@@ -81,7 +81,7 @@ impl Dashboard {
     }
 
     async fn cron(self: Arc<Self>) {
-        let mut recorder = recorder::Recorder::default();
+        let mut recorder = recorder::LoadSampleRecorder::default();
         loop {
             let now_ms = clock::steady_ms();
             recorder.record(&self.server, now_ms);
@@ -101,7 +101,8 @@ impl Dashboard {
         access::check_host(&self.server.settings(), request)?;
         let Some(path) = request.path().strip_prefix("/api/") else { return assets::get(request) };
         origin::check_sender(request, &self.server.settings())?;
-        let details = survey::Request { node: named_node(request), ..survey::Request::default() };
+        let details =
+            survey::DetailSelection { node: named_node(request), ..survey::DetailSelection::default() };
         match (&request.method, path) {
             (&Method::POST, "login") => self.log_in(request).await,
             (&Method::POST, "logout") => Ok(self.log_out(request)),
@@ -110,19 +111,19 @@ impl Dashboard {
             (&Method::GET, "account") => self.account(request),
             (&Method::GET, "overview") => self.overview(request, details).await,
             (&Method::GET, "slowlog") => {
-                self.overview(request, survey::Request { slow_log: true, ..details }).await
+                self.overview(request, survey::DetailSelection { slow_log: true, ..details }).await
             }
             (&Method::GET, "clients") => {
-                self.overview(request, survey::Request { clients: true, ..details }).await
+                self.overview(request, survey::DetailSelection { clients: true, ..details }).await
             }
             (&Method::GET, "commands") => {
-                self.overview(request, survey::Request { commands: true, ..details }).await
+                self.overview(request, survey::DetailSelection { commands: true, ..details }).await
             }
             (&Method::GET, "slots") => {
-                self.overview(request, survey::Request { hot_slots: true, ..details }).await
+                self.overview(request, survey::DetailSelection { hot_slots: true, ..details }).await
             }
             (&Method::GET, "keys") => {
-                self.overview(request, survey::Request { hot_keys: true, ..details }).await
+                self.overview(request, survey::DetailSelection { hot_keys: true, ..details }).await
             }
             (&Method::GET, "history") => self.history(request).await,
             (&Method::GET | &Method::POST, "memory") => self.memory(request).await,
@@ -138,7 +139,7 @@ impl Dashboard {
         }
         let mut sessions = self.sessions.lock();
         self.cookie.secrets(request).for_each(|secret| sessions.end(&secret));
-        let secret = sessions.begin(Login { user, password }, clock::steady_ms());
+        let secret = sessions.begin(LoginCredentials { user, password }, clock::steady_ms());
         let mut response = json(StatusCode::OK, &json!({ "key": secret.key }));
         response.headers_mut().insert(SET_COOKIE, self.cookie.set(&secret, origin::is_https(request)));
         Ok(response)
@@ -152,7 +153,7 @@ impl Dashboard {
     }
 
     /// Returns the login's user, unless that user was deleted or disabled, or no longer has this password.
-    fn user_of(&self, login: &Login) -> Option<Arc<User>> {
+    fn user_of(&self, login: &LoginCredentials) -> Option<Arc<User>> {
         let user =
             self.server.acl.authenticate(login.user.as_bytes(), &PasswordHash::of(login.password.as_bytes()));
         user.filter(|user| !self.evades_certificates(user))
@@ -199,7 +200,7 @@ impl Dashboard {
         request: &Request,
         visitor: DashboardUser,
         commands: &[&[&str]],
-    ) -> Result<Arc<Poller>, Error> {
+    ) -> Result<Arc<NodePoller>, Error> {
         if let Some(denied) = commands.iter().find(|words| !access::is_allowed(&visitor.user, words)) {
             return Err(AccessError::NoPermission(denied.join(" ").to_uppercase()).into());
         }
@@ -213,7 +214,7 @@ impl Dashboard {
         self.pollers.lock().of(poller_config, clock::steady_ms())
     }
 
-    async fn overview(&self, request: &Request, details: survey::Request) -> Result<Response, Error> {
+    async fn overview(&self, request: &Request, details: survey::DetailSelection) -> Result<Response, Error> {
         let mut commands: Vec<&[&str]> = vec![&["info"]];
         commands.extend(details.slow_log.then_some(&["slowlog", "get"][..]));
         commands.extend(details.clients.then_some(&["client", "list"][..]));
@@ -234,11 +235,11 @@ impl Dashboard {
     async fn memory(&self, request: &Request) -> Result<Response, Error> {
         let poller = self.poller(request, self.visitor(request)?, &[&["info"]])?;
         if request.method == Method::POST {
-            let action: MemoryAction = body_of(request)?;
+            let action: MemoryScanAction = body_of(request)?;
             match action {
-                MemoryAction::Sample => poller.measure_memory(false).await?,
-                MemoryAction::Full => poller.measure_memory(true).await?,
-                MemoryAction::Stop => poller.measurement.lock().stop(),
+                MemoryScanAction::Sample => poller.measure_memory(false).await?,
+                MemoryScanAction::Full => poller.measure_memory(true).await?,
+                MemoryScanAction::Stop => poller.measurement.lock().stop(),
             }
         }
         let measurement = poller.measurement.lock();

@@ -2,21 +2,21 @@
 //! add no load.
 //!
 //! Waiting for a node occupies a thread in the runtime's blocking pool. A poller uses at most three: one for its
-//! `Survey`, which discovers and polls all nodes, and one for each `CommandKind`. Surveys also share a bounded set of
+//! `DeploymentSurvey`, which discovers and polls all nodes, and one for each `OneOffCommandKind`. Surveys also share a bounded set of
 //! additional threads.
 
 use super::error::Error;
-use super::sessions::Login;
-use super::usage::Measurement;
+use super::sessions::LoginCredentials;
+use super::usage::MemoryMeasurement;
 use crate::access;
-use acl::{Rules, User};
-use client::{Address, Auth, Client, SocketOptions, Timeouts, Tls, Value};
+use acl::{AclRules, User};
+use client::{Address, Client, ConnectConfig, SocketOptions, Timeouts, TlsClientConfig, Value};
 use config::Settings;
-use os::{Tls as NodeTls, clock};
+use os::{ReloadableTlsContext, clock};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use survey::{Overview, Survey};
+use survey::{DeploymentOverview, DeploymentSurvey};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use transport::rustls::ClientConfig;
@@ -41,7 +41,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct PollerConfig {
     user: Box<[u8]>,
     password: Option<String>,
-    rules: Arc<Rules>,
+    rules: Arc<AclRules>,
     may_see_p99: bool,
     may_see_setup: bool,
     /// The address of this node's client port, where node discovery starts. Any address in `bind` works.
@@ -55,10 +55,10 @@ impl PollerConfig {
     /// client port, because both ports bind the same addresses.
     pub(super) fn new(
         settings: &Settings,
-        tls: &NodeTls,
+        tls: &ReloadableTlsContext,
         ip: IpAddr,
         user: &User,
-        login: Option<Login>,
+        login: Option<LoginCredentials>,
     ) -> Result<PollerConfig, Error> {
         // The poller uses one transport for all nodes. Choose TLS if the nodes use it among themselves, because the
         // ports that they announce are then TLS ports.
@@ -81,8 +81,8 @@ impl PollerConfig {
     }
 
     /// Extends `details` with the data that every poll requests, subject to the user's permissions.
-    fn complete(&self, details: survey::Request) -> survey::Request {
-        survey::Request { p99: self.may_see_p99, setup: self.may_see_setup, ..details }
+    fn complete(&self, details: survey::DetailSelection) -> survey::DetailSelection {
+        survey::DetailSelection { p99: self.may_see_p99, setup: self.may_see_setup, ..details }
     }
 
     fn has_login_of(&self, other: &PollerConfig) -> bool {
@@ -95,30 +95,30 @@ impl PollerConfig {
             && (self.seed.port, &self.bind, tls(self)) == (other.seed.port, &other.bind, tls(other))
     }
 
-    fn auth(&self) -> Auth {
+    fn auth(&self) -> ConnectConfig {
         // Over TLS, send AUTH even without a password. The poller presents this node's certificate, so
         // `tls-auth-clients-user` could otherwise log it in as the user named there, rather than as the dashboard user.
         let needs_auth = self.password.is_some() || self.tls.is_some();
-        Auth {
+        ConnectConfig {
             user: needs_auth.then(|| self.user.to_vec()),
             password: self.password.clone().map(String::into_bytes),
             socket: SocketOptions {
-                tls: self.tls.clone().map(Tls::from),
+                tls: self.tls.clone().map(TlsClientConfig::from),
                 reply_limit: Some(survey::REPLY_LIMIT),
                 ..SocketOptions::default()
             },
-            ..Auth::default()
+            ..ConnectConfig::default()
         }
     }
 }
 
 /// The pollers and their last use times, least recently used first.
 #[derive(Default)]
-pub(super) struct PollerRegistry(Vec<(Arc<Poller>, i64)>);
+pub(super) struct PollerRegistry(Vec<(Arc<NodePoller>, i64)>);
 
 impl PollerRegistry {
     /// Returns the poller for these credentials and settings, creating it if necessary.
-    pub(super) fn of(&mut self, poller_config: PollerConfig, now_ms: i64) -> Result<Arc<Poller>, Error> {
+    pub(super) fn of(&mut self, poller_config: PollerConfig, now_ms: i64) -> Result<Arc<NodePoller>, Error> {
         let at = self.0.iter().position(|(poller, _)| poller.poller_config.has_login_of(&poller_config));
         let old = at
             .map(|at| self.0.remove(at).0)
@@ -130,7 +130,7 @@ impl PollerRegistry {
         } else if own.len() == POLLERS_PER_USER_MAX || self.0.len() == POLLERS_MAX {
             return Err(Error::TooManyLogins);
         }
-        let poller = old.unwrap_or_else(|| Arc::new(Poller::new(poller_config)));
+        let poller = old.unwrap_or_else(|| Arc::new(NodePoller::new(poller_config)));
         self.0.push((poller.clone(), now_ms));
         Ok(poller)
     }
@@ -141,42 +141,42 @@ impl PollerRegistry {
 }
 
 /// One login's connections to the nodes, and its cached poll results.
-pub(super) struct Poller {
+pub(super) struct NodePoller {
     poller_config: PollerConfig,
     polls: Arc<Mutex<PollCache>>,
-    /// One lock per [`CommandKind`], held while a command of that kind runs.
+    /// One lock per [`OneOffCommandKind`], held while a command of that kind runs.
     turns: [Arc<Mutex<()>>; 2],
-    pub measurement: parking_lot::Mutex<Measurement>,
+    pub measurement: parking_lot::Mutex<MemoryMeasurement>,
 }
 
 /// The kind of a one-off command sent outside a poll. Each kind has its own lock, so a failover never waits for a slow
 /// history request.
 #[derive(Clone, Copy)]
-pub(super) enum CommandKind {
+pub(super) enum OneOffCommandKind {
     History,
     Failover,
 }
 
 struct PollCache {
-    survey: Survey,
+    survey: DeploymentSurvey,
     /// The last result of each kind of request.
     last: Vec<CachedPoll>,
 }
 
 struct CachedPoll {
-    details: survey::Request,
+    details: survey::DetailSelection,
     began_ms: i64,
-    overview: Arc<Overview>,
+    overview: Arc<DeploymentOverview>,
 }
 
-impl Poller {
-    fn new(poller_config: PollerConfig) -> Poller {
-        let mut survey = Survey::new(poller_config.seed.clone(), poller_config.auth());
+impl NodePoller {
+    fn new(poller_config: PollerConfig) -> NodePoller {
+        let mut survey = DeploymentSurvey::new(poller_config.seed.clone(), poller_config.auth());
         if poller_config.password.is_some() {
             survey = survey.without_login_at_replicas();
         }
         let polls = PollCache { survey, last: Vec::new() };
-        Poller {
+        NodePoller {
             poller_config,
             polls: Arc::new(Mutex::new(polls)),
             turns: Default::default(),
@@ -189,7 +189,10 @@ impl Poller {
     }
 
     /// Polls the nodes, or returns a recent cached result.
-    pub(super) async fn overview(&self, details: survey::Request) -> Result<Arc<Overview>, Error> {
+    pub(super) async fn overview(
+        &self,
+        details: survey::DetailSelection,
+    ) -> Result<Arc<DeploymentOverview>, Error> {
         let details = self.poller_config.complete(details);
         let mut polls = self.polls.clone().lock_owned().await;
         let now_ms = clock::steady_ms();
@@ -201,10 +204,13 @@ impl Poller {
 
     /// Starts hot key tracking on all servers, or only on `node`.
     pub(super) async fn track_keys(&self, node: Option<String>) -> Result<(), Error> {
-        let details =
-            self.poller_config.complete(survey::Request { hot_keys: true, node, ..Default::default() });
+        let details = self.poller_config.complete(survey::DetailSelection {
+            hot_keys: true,
+            node,
+            ..Default::default()
+        });
         // Poll first, so that the survey has discovered the nodes.
-        self.overview(survey::Request::default()).await?;
+        self.overview(survey::DetailSelection::default()).await?;
         let mut polls = self.polls.clone().lock_owned().await;
         let start = move || {
             polls.survey.start_key_tracking();
@@ -215,7 +221,7 @@ impl Poller {
 
     /// Starts measuring memory usage, for all keys if `is_full`, and otherwise for a sample.
     pub(super) async fn measure_memory(&self, is_full: bool) -> Result<(), Error> {
-        let overview = self.overview(survey::Request::default()).await?;
+        let overview = self.overview(survey::DetailSelection::default()).await?;
         self.measurement.lock().start(overview, self.poller_config.auth(), is_full);
         Ok(())
     }
@@ -225,7 +231,7 @@ impl Poller {
     /// Requires: `address` is this node's own, or was discovered by a poll.
     pub(super) async fn call(
         &self,
-        purpose: CommandKind,
+        purpose: OneOffCommandKind,
         address: Address,
         words: &[&str],
     ) -> Result<Value, Error> {
@@ -243,7 +249,7 @@ impl Poller {
 }
 
 impl PollCache {
-    fn poll(&mut self, details: survey::Request, now_ms: i64) -> Arc<Overview> {
+    fn poll(&mut self, details: survey::DetailSelection, now_ms: i64) -> Arc<DeploymentOverview> {
         let overview = Arc::new(self.survey.poll(&details, POLL_TIMEOUT));
         self.last.retain(|poll| now_ms - poll.began_ms < FRESH_MS && poll.details != details);
         self.last.push(CachedPoll { details, began_ms: now_ms, overview: overview.clone() });
@@ -255,12 +261,12 @@ impl PollCache {
 mod tests {
     use super::*;
 
-    fn rules() -> Arc<Rules> {
+    fn rules() -> Arc<AclRules> {
         commands::register();
-        Arc::new(Rules::of_default())
+        Arc::new(AclRules::of_default())
     }
 
-    fn poller_config(user: &str, password: &str, rules: &Arc<Rules>) -> PollerConfig {
+    fn poller_config(user: &str, password: &str, rules: &Arc<AclRules>) -> PollerConfig {
         let (user, password) = (user.as_bytes().into(), Some(password.to_owned()));
         PollerConfig {
             user,

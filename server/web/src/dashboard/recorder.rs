@@ -12,12 +12,12 @@ use survey::{MONITORING_COMMANDS, REDIRECTS};
 type LatencyHistogram = BTreeMap<u64, u64>;
 
 #[derive(Default)]
-pub(super) struct Recorder {
+pub(super) struct LoadSampleRecorder {
     /// The histogram at the previous sample.
     calls: Option<LatencyHistogram>,
 }
 
-impl Recorder {
+impl LoadSampleRecorder {
     /// Records a sample if the HTTP port is open. It reads only counters, so it never delays a command.
     pub(super) fn record(&mut self, server: &Server, now_ms: i64) {
         let stats = &server.stats;

@@ -14,86 +14,86 @@ const IDLE_MS_MAX: i64 = 8 * 3_600_000;
 const SECRET_DIGITS: usize = 32;
 
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Login {
+pub(super) struct LoginCredentials {
     pub user: String,
     pub password: String,
 }
 
 /// A session's two-part secret. `token` is stored in a cookie, which scripts cannot read, but which browsers send to
 /// every port on the host. `key` is kept by the page and sent in a header, so other servers on the host never see it.
-pub(super) struct Secret {
+pub(super) struct SessionSecret {
     token: String,
     pub key: String,
 }
 
-impl Secret {
+impl SessionSecret {
     /// Hashes the secret. Secrets are compared by hash to prevent timing attacks.
     fn hash(&self) -> String {
         PasswordHash::of(format!("{} {}", self.token, self.key).as_bytes()).text()
     }
 }
 
-struct Session {
+struct DashboardSession {
     secret_hash: String,
-    login: Login,
+    login: LoginCredentials,
     used_ms: i64,
 }
 
 /// The sessions, least recently used first.
 #[derive(Default)]
-pub(super) struct Sessions(Vec<Session>);
+pub(super) struct SessionStore(Vec<DashboardSession>);
 
-impl Sessions {
-    pub(super) fn begin(&mut self, login: Login, now_ms: i64) -> Secret {
+impl SessionStore {
+    pub(super) fn begin(&mut self, login: LoginCredentials, now_ms: i64) -> SessionSecret {
         let own: Vec<usize> = (0..self.0.len()).filter(|&at| self.0[at].login.user == login.user).collect();
         if own.len() == SESSIONS_PER_USER_MAX {
             self.0.remove(own[0]);
         } else if self.0.len() == SESSIONS_MAX {
             self.0.remove(0);
         }
-        let secret = Secret { token: random::hex(SECRET_DIGITS), key: random::hex(SECRET_DIGITS) };
-        self.0.push(Session { secret_hash: secret.hash(), login, used_ms: now_ms });
+        let secret = SessionSecret { token: random::hex(SECRET_DIGITS), key: random::hex(SECRET_DIGITS) };
+        self.0.push(DashboardSession { secret_hash: secret.hash(), login, used_ms: now_ms });
         secret
     }
 
     /// Returns a session's credentials, and marks the session as recently used.
-    pub(super) fn find(&mut self, secret: &Secret, now_ms: i64) -> Option<Login> {
+    pub(super) fn find(&mut self, secret: &SessionSecret, now_ms: i64) -> Option<LoginCredentials> {
         let session = self.take(secret)?;
         let login = session.login.clone();
-        self.0.push(Session { used_ms: now_ms, ..session });
+        self.0.push(DashboardSession { used_ms: now_ms, ..session });
         Some(login)
     }
 
-    pub(super) fn end(&mut self, secret: &Secret) {
+    pub(super) fn end(&mut self, secret: &SessionSecret) {
         self.take(secret);
     }
 
-    fn take(&mut self, secret: &Secret) -> Option<Session> {
+    fn take(&mut self, secret: &SessionSecret) -> Option<DashboardSession> {
         let hash = secret.hash();
         self.0.iter().position(|session| session.secret_hash == hash).map(|at| self.0.remove(at))
     }
 
     /// Ends sessions that have been idle for too long or whose credentials are no longer valid.
-    pub(super) fn retain(&mut self, now_ms: i64, is_valid: impl Fn(&Login) -> bool) {
+    pub(super) fn retain(&mut self, now_ms: i64, is_valid: impl Fn(&LoginCredentials) -> bool) {
         self.0.retain(|session| now_ms - session.used_ms < IDLE_MS_MAX && is_valid(&session.login));
     }
 }
 
 /// This process's session cookie. It has no `Path` attribute, so the browser scopes it to the directory of the login
 /// URL, including any reverse proxy prefix.
-pub(super) struct Cookie {
+pub(super) struct SessionCookie {
     name: String,
 }
 
-impl Cookie {
+impl SessionCookie {
     /// Derives the cookie name from the run ID, because nodes on one host need distinct cookie names. The port would
     /// not be unique: containerized nodes may all listen on the same one.
-    pub(super) fn of_process(run_id: &str) -> Cookie {
-        Cookie { name: format!("balas-{}", &PasswordHash::of(run_id.as_bytes()).text()[..8]) }
+    pub(super) fn of_process(run_id: &str) -> SessionCookie {
+        SessionCookie { name: format!("balas-{}", &PasswordHash::of(run_id.as_bytes()).text()[..8]) }
     }
 
     /// Returns the candidate secrets in a request. A browser can send several cookies with the same name.
-    pub(super) fn secrets(&self, request: &Request) -> impl Iterator<Item = Secret> {
+    pub(super) fn secrets(&self, request: &Request) -> impl Iterator<Item = SessionSecret> {
         const COOKIES_MAX: usize = 4;
         let key = request.header(KEY_HEADER).unwrap_or_default();
         // Parse as bytes, because other servers' cookies may not be valid UTF-8.
@@ -104,10 +104,10 @@ impl Cookie {
             .flat_map(|line| line.as_bytes().split(|&b| b == b';'));
         let own = pairs
             .filter_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(&self.name)?.strip_prefix('='));
-        own.take(COOKIES_MAX).map(move |token| Secret { token: token.to_owned(), key: key.to_owned() })
+        own.take(COOKIES_MAX).map(move |token| SessionSecret { token: token.to_owned(), key: key.to_owned() })
     }
 
-    pub(super) fn set(&self, secret: &Secret, is_https: bool) -> HeaderValue {
+    pub(super) fn set(&self, secret: &SessionSecret, is_https: bool) -> HeaderValue {
         self.header(&secret.token, if is_https { "; Secure" } else { "" })
     }
 
@@ -125,13 +125,13 @@ impl Cookie {
 mod tests {
     use super::*;
 
-    fn begin(sessions: &mut Sessions, user: &str) -> Secret {
-        sessions.begin(Login { user: user.to_owned(), password: String::new() }, 0)
+    fn begin(sessions: &mut SessionStore, user: &str) -> SessionSecret {
+        sessions.begin(LoginCredentials { user: user.to_owned(), password: String::new() }, 0)
     }
 
     #[test]
     fn the_logins_of_one_user_end_only_its_own_sessions() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionStore::default();
         let [other, used, unused] = ["ada", "bob", "bob"].map(|user| begin(&mut sessions, user));
         for _ in 0..SESSIONS_MAX {
             begin(&mut sessions, "bob");
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn the_number_of_sessions_is_limited() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionStore::default();
         for user in 0..2 * SESSIONS_MAX {
             begin(&mut sessions, &user.to_string());
         }
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn an_idle_session_ends() {
-        let mut sessions = Sessions::default();
+        let mut sessions = SessionStore::default();
         let [used, idle] = ["ada", "bob"].map(|user| begin(&mut sessions, user));
         sessions.find(&used, 1);
         sessions.retain(IDLE_MS_MAX, |_| true);

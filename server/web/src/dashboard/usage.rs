@@ -1,12 +1,12 @@
 //! Measures memory usage by key on a background thread. The dashboard polls for progress and the result.
 
-use client::Auth;
+use client::ConnectConfig;
 use os::{clock, memory};
 use parking_lot::Mutex;
 use serde::Serialize;
 use std::sync::{Arc, Weak};
-use survey::Overview;
-use survey::usage::{self, Options, Report};
+use survey::DeploymentOverview;
+use survey::usage::{self, MemoryReport, SamplingOptions};
 
 /// The state of a measurement.
 ///
@@ -15,7 +15,7 @@ use survey::usage::{self, Options, Report};
 /// ```
 #[derive(Default, Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub(super) enum State {
+pub(super) enum MeasurementState {
     #[default]
     Idle,
     /// `progress` goes from 0 to 1.
@@ -24,7 +24,7 @@ pub(super) enum State {
     },
     Done {
         unix_ms: i64,
-        report: Box<Report>,
+        report: Box<MemoryReport>,
     },
     Failed {
         reason: String,
@@ -33,22 +33,24 @@ pub(super) enum State {
 
 /// A login's most recent measurement. Dropping this cancels it.
 #[derive(Default)]
-pub(super) struct Measurement {
-    pub state: Arc<Mutex<State>>,
+pub(super) struct MemoryMeasurement {
+    pub state: Arc<Mutex<MeasurementState>>,
     /// Counts the running threads, each of which holds a clone.
     threads: Arc<()>,
 }
 
-impl Measurement {
+impl MemoryMeasurement {
     /// Starts a measurement, unless one is already running.
-    pub(super) fn start(&mut self, overview: Arc<Overview>, auth: Auth, is_full: bool) {
+    pub(super) fn start(&mut self, overview: Arc<DeploymentOverview>, auth: ConnectConfig, is_full: bool) {
         let mut state = self.state.lock();
-        if matches!(*state, State::Running { .. }) {
+        if matches!(*state, MeasurementState::Running { .. }) {
             return;
         }
         // Limit the number of threads: those of canceled measurements may still be waiting for a slow node.
         if Arc::strong_count(&self.threads) > 2 {
-            *state = State::Failed { reason: "earlier measurements are still waiting for a node".into() };
+            *state = MeasurementState::Failed {
+                reason: "earlier measurements are still waiting for a node".into(),
+            };
             return;
         }
         let shared = Arc::downgrade(&self.state);
@@ -61,8 +63,8 @@ impl Measurement {
             let _ = publish(&shared, outcome);
         });
         *state = match spawned {
-            Ok(_) => State::Running { progress: 0.0 },
-            Err(error) => State::Failed { reason: error.to_string() },
+            Ok(_) => MeasurementState::Running { progress: 0.0 },
+            Err(error) => MeasurementState::Failed { reason: error.to_string() },
         };
     }
 
@@ -71,19 +73,29 @@ impl Measurement {
     }
 }
 
-fn measure(overview: &Overview, auth: &Auth, is_full: bool, shared: &Weak<Mutex<State>>) -> State {
-    let options = if is_full { Options { samples: None, ..Options::default() } } else { Options::default() };
+fn measure(
+    overview: &DeploymentOverview,
+    auth: &ConnectConfig,
+    is_full: bool,
+    shared: &Weak<Mutex<MeasurementState>>,
+) -> MeasurementState {
+    let options = if is_full {
+        SamplingOptions { samples: None, ..SamplingOptions::default() }
+    } else {
+        SamplingOptions::default()
+    };
     let all_keys = overview.totals.keys.max(1) as f64;
-    let mut progress =
-        |keys: u64| publish(shared, State::Running { progress: (keys as f64 / all_keys).min(1.0) });
+    let mut progress = |keys: u64| {
+        publish(shared, MeasurementState::Running { progress: (keys as f64 / all_keys).min(1.0) })
+    };
     match usage::measure(overview, auth, &options, &mut progress) {
-        Ok(report) => State::Done { unix_ms: clock::now_ms(), report: Box::new(report) },
-        Err(error) => State::Failed { reason: error.to_string() },
+        Ok(report) => MeasurementState::Done { unix_ms: clock::now_ms(), report: Box::new(report) },
+        Err(error) => MeasurementState::Failed { reason: error.to_string() },
     }
 }
 
 /// Updates the shared state. Fails if the measurement has been canceled.
-fn publish(shared: &Weak<Mutex<State>>, state: State) -> Result<(), survey::Error> {
+fn publish(shared: &Weak<Mutex<MeasurementState>>, state: MeasurementState) -> Result<(), survey::Error> {
     let shared = shared.upgrade().ok_or(survey::Error::Interrupted)?;
     *shared.lock() = state;
     Ok(())

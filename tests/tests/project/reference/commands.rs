@@ -3,7 +3,7 @@
 use super::entries::{self, Entry};
 use super::{code_list, notation};
 use crate::project::docs::anchor;
-use command_table::{Command, CommandTable, Flags, Group, ProcessMode};
+use command_table::{Command, CommandGroup, CommandTable, Flags, ProcessMode};
 use protocol::Module;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -41,60 +41,66 @@ Start with the [search guide](../../tasks/search.md). Other pages cover [index b
 `VECTOR HNSW 6 TYPE FLOAT32 DIM 384 DISTANCE_METRIC COSINE`.";
 
 /// Returns the title of a group, the name of its file, and its introduction.
-fn page_of(group: Group) -> (&'static str, &'static str, &'static str) {
+fn page_of(group: CommandGroup) -> (&'static str, &'static str, &'static str) {
     let (title, about) = match group {
-        Group::Bitmap => (
+        CommandGroup::Bitmap => (
             "Bitmap",
             "A bitmap is a [string](string.md) whose bits are addressed individually. Offset 0 is the most significant bit of the first byte.",
         ),
-        Group::Cluster => (
+        CommandGroup::Cluster => (
             "Cluster",
             "The [cluster](../../tasks/cluster.md) and [resharding](../../tasks/resharding.md) tools send most of these commands for you.",
         ),
-        Group::Connection => {
+        CommandGroup::Connection => {
             ("Connection", "See also [clients](../../start/clients.md) and their [limits](../limits.md).")
         }
-        Group::Generic => (
+        CommandGroup::Generic => (
             "Key",
             "These commands are not specific to one data type. SCAN also has a\n\
              [USAGE option](../../internals/memory-usage.md#scan-with-usage) for `balas memory`.",
         ),
-        Group::Geo => ("Geo", "Positions are stored in a [sorted set](sorted-set.md)."),
-        Group::Hash => ("Hash", "A hash maps fields to values. Each field can have its own time to live."),
-        Group::Hyperloglog => ("HyperLogLog", "A HyperLogLog estimates the number of distinct elements."),
-        Group::List => (
+        CommandGroup::Geo => ("Geo", "Positions are stored in a [sorted set](sorted-set.md)."),
+        CommandGroup::Hash => {
+            ("Hash", "A hash maps fields to values. Each field can have its own time to live.")
+        }
+        CommandGroup::Hyperloglog => {
+            ("HyperLogLog", "A HyperLogLog estimates the number of distinct elements.")
+        }
+        CommandGroup::List => (
             "List",
             "A list is an ordered sequence of strings. Its head is the left end, and its tail is the right end.",
         ),
-        Group::Pubsub => (
+        CommandGroup::Pubsub => (
             "Pub/Sub",
             "In a cluster, messages on a regular channel reach all nodes, while those on a shard channel stay within one shard.",
         ),
-        Group::Scripting => (
+        CommandGroup::Scripting => (
             "Scripting",
             "Scripts and functions are written in Lua. Some can [run in parallel](../configuration.md#io-threads).",
         ),
-        Group::Sentinel => (
+        CommandGroup::Sentinel => (
             "Sentinel",
             "These commands are available only on a [Sentinel](../../tasks/sentinel.md). For its settings, see the [Sentinel directives](../directives.md#sentinel).",
         ),
-        Group::Server => (
+        CommandGroup::Server => (
             "Server",
             "See also [directives](../directives.md), [ACL rules](../acl.md) and [monitoring](../../tasks/monitoring.md).",
         ),
-        Group::Set => ("Set", "A set is an unordered collection of unique strings."),
-        Group::SortedSet => ("Sorted set", "A sorted set orders its members by their scores."),
-        Group::Stream => ("Stream", "A stream is a log of entries, which consumer groups can share."),
-        Group::String => ("String", "A string holds arbitrary bytes or a number."),
-        Group::Transactions => ("Transaction", "A transaction runs several commands as one atomic step."),
-        Group::Module(Module::Bloom) => {
+        CommandGroup::Set => ("Set", "A set is an unordered collection of unique strings."),
+        CommandGroup::SortedSet => ("Sorted set", "A sorted set orders its members by their scores."),
+        CommandGroup::Stream => ("Stream", "A stream is a log of entries, which consumer groups can share."),
+        CommandGroup::String => ("String", "A string holds arbitrary bytes or a number."),
+        CommandGroup::Transactions => {
+            ("Transaction", "A transaction runs several commands as one atomic step.")
+        }
+        CommandGroup::Module(Module::Bloom) => {
             return (
                 "Bloom filter",
                 "bloom",
                 "See also [Bloom filters in Balas](../types.md#bloom-filters).",
             );
         }
-        Group::Module(Module::Json) => {
+        CommandGroup::Module(Module::Json) => {
             return (
                 "JSON",
                 "json",
@@ -103,7 +109,7 @@ fn page_of(group: Group) -> (&'static str, &'static str, &'static str) {
  See also [JSON in Balas](../types.md#json).",
             );
         }
-        Group::Module(Module::Search) => return ("Search", "search", ABOUT_SEARCH),
+        CommandGroup::Module(Module::Search) => return ("Search", "search", ABOUT_SEARCH),
     };
     (title, group.into_str(), about)
 }

@@ -1,7 +1,7 @@
 //! The page of the directives of a server and of a Sentinel.
 
 use super::code_list;
-use config::{Compatibility, Directive, Effect, Identity, Param, ParamKind};
+use config::{Directive, DirectiveSupport, Identity, Param, ParamCompatibility, ParamKind};
 use std::collections::BTreeMap;
 
 pub(super) fn page() -> String {
@@ -63,25 +63,25 @@ These are accepted only with their defaults, because ignoring them would lose da
 | directive | instead |
 |---|---|
 {refused}",
-        own = links(&all, Compatibility::Balas),
-        changed = links(&all, Compatibility::Changed),
-        sections = String::from_iter(all.iter().filter(|one| one.effect == Effect::Applied).map(section)),
+        own = links(&all, ParamCompatibility::Balas),
+        changed = links(&all, ParamCompatibility::Changed),
+        sections = String::from_iter(all.iter().filter(|one| one.effect == DirectiveSupport::Applied).map(section)),
         per_master = sentinel_table(sentinel::MasterOptions::directives()),
         global = sentinel_table(sentinel::GlobalOptions::directives()),
-        with_warning = rows_by_reason(&all, Effect::IgnoredWithWarning),
-        harmless = rows_by_reason(&all, Effect::Ignored),
-        refused = rows_by_reason(&all, Effect::Refused),
+        with_warning = rows_by_reason(&all, DirectiveSupport::IgnoredWithWarning),
+        harmless = rows_by_reason(&all, DirectiveSupport::Ignored),
+        refused = rows_by_reason(&all, DirectiveSupport::Refused),
     )
 }
 
-fn links(all: &[Directive], relation: Compatibility) -> String {
+fn links(all: &[Directive], relation: ParamCompatibility) -> String {
     let chosen = all.iter().filter(|directive| directive.param.relation == relation);
     Vec::from_iter(chosen.map(|directive| format!("[`{0}`](#{0})", directive.param.name))).join(",\n")
 }
 
 fn section(Directive { param, description, .. }: &Directive) -> String {
     let mut text = format!("\n### {}\n\n{description}", param.name);
-    if param.relation == Compatibility::Balas {
+    if param.relation == ParamCompatibility::Balas {
         text += " Only in Balas.";
     }
     let [usual, in_valkey] = [Identity::Redis, Identity::Valkey].map(|identity| default(param, identity));
@@ -135,7 +135,7 @@ fn size(bytes: i64) -> String {
     format!("{}{unit}", bytes / factor)
 }
 
-fn rows_by_reason(all: &[Directive], effect: Effect) -> String {
+fn rows_by_reason(all: &[Directive], effect: DirectiveSupport) -> String {
     let mut names = BTreeMap::<_, Vec<_>>::new();
     for Directive { param, description, .. } in all.iter().filter(|directive| directive.effect == effect) {
         names.entry(description).or_default().extend([param.name].into_iter().chain(param.alias));
@@ -143,7 +143,7 @@ fn rows_by_reason(all: &[Directive], effect: Effect) -> String {
     names.into_iter().map(|(reason, names)| format!("| {} | {reason} |\n", code_list(names))).collect()
 }
 
-fn sentinel_table(directives: impl Iterator<Item = sentinel::Directive>) -> String {
+fn sentinel_table(directives: impl Iterator<Item = sentinel::DirectiveDoc>) -> String {
     let rows = directives
         .map(|row| format!("| `{}` | {} | {} |\n", row.name, code_list(row.default), row.description));
     format!("| directive | default | meaning |\n|---|---|---|\n{}", String::from_iter(rows))

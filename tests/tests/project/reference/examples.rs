@@ -11,7 +11,7 @@ use balas_tests::resp::Value;
 use balas_tests::sentinel;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
-use command_table::{Command, Group};
+use command_table::{Command, CommandGroup};
 use commands::arguments_of;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,8 +107,8 @@ enum Role {
 fn run_examples(role: Role, server: &Server, mut placeholders: Placeholders) {
     let (commands, mut entries, mut failures) = (all(), entries::load(), Vec::new());
     entries.retain(|name, _| match commands[name].spec.group {
-        Group::Sentinel => role == Role::Sentinel,
-        group if group == Group::Cluster || ALSO_IN_CLUSTER.contains(&name.as_str()) => {
+        CommandGroup::Sentinel => role == Role::Sentinel,
+        group if group == CommandGroup::Cluster || ALSO_IN_CLUSTER.contains(&name.as_str()) => {
             role == Role::ClusterNode
         }
         _ => role == Role::Standalone,

@@ -3,7 +3,7 @@
 use super::code_list;
 use balas_tests::calls::Stage;
 use balas_tests::http;
-use commands::{InfoExposure, Metric, MetricGroup, MetricKind, Metrics, PrometheusExposure};
+use commands::{InfoExposure, MetricDescriptor, MetricGroup, MetricKind, Metrics, PrometheusExposure};
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -34,7 +34,7 @@ struct Scope {
     is_outside_info: bool,
 }
 
-fn collect(definitions: &[Metric], mut scope: Scope, metrics: &mut Vec<PageEntry>) {
+fn collect(definitions: &[MetricDescriptor], mut scope: Scope, metrics: &mut Vec<PageEntry>) {
     for definition in definitions {
         let is_outside_info = scope.is_outside_info || definition.role.info == InfoExposure::Absent;
         if let InfoExposure::Line { prefix } = definition.role.info {

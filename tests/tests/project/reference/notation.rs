@@ -1,6 +1,6 @@
 //! Writes the syntax of a command for people, in lines that fit the page.
 
-use commands::{Argument, ArgumentKind, arguments_of};
+use commands::{ArgumentDoc, ArgumentKind, arguments_of};
 
 const WIDTH: usize = 80;
 /// Up to this length, a repeated part is written twice, as in `key [key ...]`.
@@ -29,7 +29,7 @@ impl Part {
         Part::Word(if text.is_empty() { "\"\"" } else { text }.into())
     }
 
-    fn of(argument: &Argument) -> Part {
+    fn of(argument: &ArgumentDoc) -> Part {
         let mut token = argument.token.map(Part::word);
         let mut part = match &argument.kind {
             ArgumentKind::Plain("pure-token") => token.take().expect("a token"),

@@ -3,7 +3,7 @@
 use super::commands::all;
 use crate::project::docs::{read, root};
 use balas_tests::calls::{Stage, sections};
-use commands::{Argument, ArgumentKind, arguments_of};
+use commands::{ArgumentDoc, ArgumentKind, arguments_of};
 use std::collections::BTreeSet;
 
 /// Calls with the options that `tests/data/calls.txt` lacks, and that no stock server of the tests documents.
@@ -56,7 +56,7 @@ const NO_OPTIONS: [&str; 3] = ["GEOSHAPE", "TERM", "WITHSCHEMA"];
 type Positions = BTreeSet<usize>;
 
 /// Returns where the arguments can end if they begin at one of the positions. Adjacent options can have any order.
-fn ends_of_all(arguments: &[Argument], words: &[&str], mut at: Positions) -> Positions {
+fn ends_of_all(arguments: &[ArgumentDoc], words: &[&str], mut at: Positions) -> Positions {
     for group in arguments.chunk_by(|a, b| a.is_optional && b.is_optional) {
         for _ in group {
             let next = group.iter().flat_map(|argument| ends(argument, words, &at)).collect();
@@ -66,7 +66,7 @@ fn ends_of_all(arguments: &[Argument], words: &[&str], mut at: Positions) -> Pos
     at
 }
 
-fn ends(argument: &Argument, words: &[&str], starts: &Positions) -> Positions {
+fn ends(argument: &ArgumentDoc, words: &[&str], starts: &Positions) -> Positions {
     let step = |starts: &Positions, fits: &dyn Fn(&str) -> bool| -> Positions {
         starts.iter().filter(|&&at| words.get(at).is_some_and(|word| fits(word))).map(|at| at + 1).collect()
     };
@@ -89,8 +89,8 @@ fn ends(argument: &Argument, words: &[&str], starts: &Positions) -> Positions {
     found
 }
 
-fn fewest_words(arguments: &[Argument]) -> usize {
-    let of_value = |argument: &Argument| match &argument.kind {
+fn fewest_words(arguments: &[ArgumentDoc]) -> usize {
+    let of_value = |argument: &ArgumentDoc| match &argument.kind {
         ArgumentKind::Plain(kind) => usize::from(*kind != "pure-token"),
         ArgumentKind::Block(inner) => fewest_words(inner),
         ArgumentKind::OneOf(inner) => inner.chunks(1).map(fewest_words).min().expect("a choice"),
@@ -99,7 +99,7 @@ fn fewest_words(arguments: &[Argument]) -> usize {
     required.map(|argument| usize::from(argument.token.is_some()) + of_value(argument)).sum()
 }
 
-pub(super) fn add_tokens(arguments: &[Argument], tokens: &mut BTreeSet<&str>) {
+pub(super) fn add_tokens(arguments: &[ArgumentDoc], tokens: &mut BTreeSet<&str>) {
     for argument in arguments {
         tokens.extend(argument.token);
         if let ArgumentKind::Block(inner) | ArgumentKind::OneOf(inner) = &argument.kind {

@@ -2,7 +2,7 @@
 
 use super::DEFAULT_DIR;
 use clap::Args;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::connection::PasswordArgs;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ pub(crate) struct AnnounceArgs {
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub password: PasswordArgs,
 }

@@ -1,8 +1,8 @@
 //! The arguments of `balas change …`.
 
-use super::SeedLocation;
+use super::SeedAddressArgs;
 use clap::{Args, Subcommand};
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::connection::SentinelLoginArgs;
 use std::path::PathBuf;
 
@@ -16,7 +16,7 @@ pub(crate) enum ChangeCommand {
         #[arg(allow_negative_numbers = true)]
         value: String,
         #[command(flatten)]
-        target: ChangeTarget,
+        target: ChangeTargetArgs,
     },
     /// Creates a user on all nodes, or replaces its rules
     SetUser {
@@ -29,14 +29,14 @@ pub(crate) enum ChangeCommand {
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
         #[command(flatten)]
-        target: ChangeTarget,
+        target: ChangeTargetArgs,
     },
     /// Deletes a user on all nodes and disconnects its clients
     DeleteUser {
         /// The username
         name: String,
         #[command(flatten)]
-        target: ChangeTarget,
+        target: ChangeTargetArgs,
     },
     /// Creates a role on all nodes, or replaces its rules
     SetRole {
@@ -46,14 +46,14 @@ pub(crate) enum ChangeCommand {
         #[arg(allow_hyphen_values = true)]
         rules: String,
         #[command(flatten)]
-        target: ChangeTarget,
+        target: ChangeTargetArgs,
     },
     /// Deletes a role on all nodes, unless it is assigned to a user
     DeleteRole {
         /// The role name
         name: String,
         #[command(flatten)]
-        target: ChangeTarget,
+        target: ChangeTargetArgs,
     },
     /// Adds a new password to a user and switches connections between nodes to it
     AddPassword(PasswordRotationArgs),
@@ -64,15 +64,15 @@ pub(crate) enum ChangeCommand {
         /// The library's source file
         file: PathBuf,
         #[command(flatten)]
-        target: ChangeTarget,
+        target: ChangeTargetArgs,
     },
     /// Saves the current users and directives to each node's config files
     #[command(mut_arg("no_save", |arg| arg.hide(true)))]
-    Save(ChangeTarget),
+    Save(ChangeTargetArgs),
 }
 
 impl ChangeCommand {
-    pub(crate) fn target(&mut self) -> &mut ChangeTarget {
+    pub(crate) fn target(&mut self) -> &mut ChangeTargetArgs {
         match self {
             Self::Set { target, .. }
             | Self::SetUser { target, .. }
@@ -95,11 +95,11 @@ pub(crate) struct PasswordRotationArgs {
     #[arg(long, value_name = "FILE", default_value = "-")]
     pub password_file: PathBuf,
     #[command(flatten)]
-    pub target: ChangeTarget,
+    pub target: ChangeTargetArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct ChangeTarget {
+pub(crate) struct ChangeTargetArgs {
     /// Set from `place` when the arguments are parsed.
     #[arg(skip)]
     pub node: client::Address,
@@ -113,9 +113,9 @@ pub(crate) struct ChangeTarget {
     #[arg(long)]
     pub no_save: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
-    pub place: SeedLocation,
+    pub place: SeedAddressArgs,
     #[command(flatten)]
     pub login: SentinelLoginArgs,
 }

@@ -1,6 +1,6 @@
 //! The arguments of `balas cluster control`.
 
-use super::local::TempDeploymentOptions;
+use super::local::TempDeploymentArgs;
 use clap::Args;
 use config::test_clock::OFFSET_MAX_MS;
 use survey::clock::unix_ms;
@@ -17,7 +17,7 @@ pub(crate) struct ControlArgs {
     #[arg(long = "start-time", value_name = "SECONDS", value_parser = start_time_ms)]
     pub start_time_ms: Option<i64>,
     #[command(flatten)]
-    pub nodes: TempDeploymentOptions,
+    pub nodes: TempDeploymentArgs,
 }
 
 fn start_time_ms(text: &str) -> Result<i64, &'static str> {

@@ -1,9 +1,9 @@
 //! The arguments of the commands that start and stop nodes on this machine.
 
 use clap::Args;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::connection::PasswordArgs;
-use local::options::{Options, StartCommand, Topology};
+use local::options::{DeploymentOptions, StartCommand, TopologyKind};
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 // Options shared by all commands that create nodes. This is not a doc comment, because clap would use one as the help
 // text of those commands.
 #[derive(Args)]
-pub(crate) struct NodeOptions {
+pub(crate) struct LocalNodeArgs {
     /// The first of the servers' consecutive ports, or 0 for free ports [default: for 'up', 7000 for a cluster and 6379 otherwise;
     /// for other commands, 0]
     #[arg(short, long)]
@@ -43,9 +43,9 @@ pub(crate) struct NodeOptions {
     program: ServerProgramArgs,
 }
 
-impl NodeOptions {
-    fn options(&self) -> Options {
-        Options {
+impl LocalNodeArgs {
+    fn options(&self) -> DeploymentOptions {
+        DeploymentOptions {
             port: self.port,
             config: self.config.clone(),
             set: self.set.clone(),
@@ -54,7 +54,7 @@ impl NodeOptions {
             tls: self.tls,
             password: self.password.given().map(str::to_owned),
             server: self.program.server.clone(),
-            ..Options::default()
+            ..DeploymentOptions::default()
         }
     }
 }
@@ -66,7 +66,7 @@ fn directive(text: &str) -> Result<String, &'static str> {
 }
 
 #[derive(Args)]
-pub(crate) struct ClusterOptions {
+pub(crate) struct LocalClusterArgs {
     /// Number of masters. Automatic failover requires 3 [default: as many as the nodes allow]
     #[arg(long, value_name = "N")]
     shards: Option<u16>,
@@ -89,20 +89,29 @@ pub(crate) struct ClusterOptions {
     #[arg(long, value_name = "HOST")]
     announce: Option<String>,
     #[command(flatten)]
-    setup: NodeOptions,
+    setup: LocalNodeArgs,
 }
 
-impl ClusterOptions {
-    pub(crate) fn options(&self) -> Options {
-        let ClusterOptions { nodes, shards, replicas, sync, min_sync_replicas, .. } = *self;
-        let shape = if self.standalone { Topology::Server } else { Topology::Cluster };
+impl LocalClusterArgs {
+    pub(crate) fn options(&self) -> DeploymentOptions {
+        let LocalClusterArgs { nodes, shards, replicas, sync, min_sync_replicas, .. } = *self;
+        let shape = if self.standalone { TopologyKind::Server } else { TopologyKind::Cluster };
         let announce = self.announce.clone();
-        Options { shape, nodes, shards, replicas, sync, min_sync_replicas, announce, ..self.setup.options() }
+        DeploymentOptions {
+            shape,
+            nodes,
+            shards,
+            replicas,
+            sync,
+            min_sync_replicas,
+            announce,
+            ..self.setup.options()
+        }
     }
 }
 
 #[derive(Args)]
-pub(crate) struct TempDeploymentOptions {
+pub(crate) struct TempDeploymentArgs {
     /// Start a master with replicas and this many Sentinels instead of a cluster
     #[arg(long, value_name = "N", conflicts_with_all = ["nodes", "shards", "standalone", "sync", "announce"])]
     sentinels: Option<u16>,
@@ -110,14 +119,20 @@ pub(crate) struct TempDeploymentOptions {
     #[arg(long, value_name = "PORT", requires = "sentinels")]
     sentinel_port: Option<u16>,
     #[command(flatten)]
-    cluster: ClusterOptions,
+    cluster: LocalClusterArgs,
 }
 
-impl TempDeploymentOptions {
-    pub(crate) fn options(&self, starter: StartCommand) -> Options {
+impl TempDeploymentArgs {
+    pub(crate) fn options(&self, starter: StartCommand) -> DeploymentOptions {
         let options = self.cluster.options();
-        let shape = if self.sentinels.is_some() { Topology::SentinelGroup } else { options.shape };
-        Options { starter, shape, sentinels: self.sentinels, sentinel_port: self.sentinel_port, ..options }
+        let shape = if self.sentinels.is_some() { TopologyKind::SentinelGroup } else { options.shape };
+        DeploymentOptions {
+            starter,
+            shape,
+            sentinels: self.sentinels,
+            sentinel_port: self.sentinel_port,
+            ..options
+        }
     }
 }
 
@@ -133,9 +148,9 @@ pub(crate) struct UpArgs {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
-    pub cluster: ClusterOptions,
+    pub cluster: LocalClusterArgs,
 }
 
 #[derive(Args)]
@@ -146,7 +161,7 @@ pub(crate) struct UpArgs {
 )]
 pub(crate) struct RunArgs {
     #[command(flatten)]
-    pub nodes: TempDeploymentOptions,
+    pub nodes: TempDeploymentArgs,
     /// The command and its arguments
     #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
@@ -161,7 +176,7 @@ pub(crate) struct DownArgs {
     #[arg(long)]
     pub remove: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
 }
 
 #[derive(Args)]
@@ -176,7 +191,7 @@ pub(crate) struct FailoverTestArgs {
     #[arg(long, default_value = DEFAULT_DIR)]
     pub dir: PathBuf,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub password: PasswordArgs,
     #[command(flatten)]
@@ -211,20 +226,20 @@ pub(crate) struct SentinelUpArgs {
     #[arg(long, conflicts_with = "dry_run")]
     pub json: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
-    setup: NodeOptions,
+    setup: LocalNodeArgs,
     /// Run this Sentinel program instead of Balas, passing it the path to a sentinel.conf
     #[arg(long, value_name = "PATH", hide = true)]
     pub sentinel: Option<PathBuf>,
 }
 
 impl SentinelUpArgs {
-    pub(crate) fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> DeploymentOptions {
         let SentinelUpArgs { replicas, sentinels, sentinel_port, .. } = *self;
-        let shape = Topology::SentinelGroup;
+        let shape = TopologyKind::SentinelGroup;
         let sentinel = self.sentinel.clone();
-        Options { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }
+        DeploymentOptions { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }
     }
 }
 
@@ -237,5 +252,5 @@ pub(crate) struct SentinelDownArgs {
     #[arg(long)]
     pub remove: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
 }

@@ -3,7 +3,7 @@
 use backup::args::StorageArgs;
 use clap::Args;
 use client::Address;
-use common::connection::SeedOptions;
+use common::connection::SeedFlagArgs;
 use common::connection::SentinelLoginArgs;
 use std::path::PathBuf;
 use survey::usage::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS};
@@ -43,7 +43,7 @@ pub(crate) struct MemoryArgs {
     #[command(flatten)]
     pub storage: StorageArgs,
     #[command(flatten)]
-    pub place: SeedOptions,
+    pub place: SeedFlagArgs,
     #[command(flatten)]
     pub login: SentinelLoginArgs,
 }

@@ -3,7 +3,7 @@
 use super::SeedArgs;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Address;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::connection::member_address;
 
 #[derive(Subcommand)]
@@ -39,7 +39,7 @@ pub(crate) struct AddNodeArgs {
     #[arg(long)]
     pub keep_settings: bool,
     #[command(flatten)]
-    pub change: ResizeOptions,
+    pub change: CommonResizeArgs,
 }
 
 #[derive(Args)]
@@ -47,7 +47,7 @@ pub(crate) struct RemoveNodeArgs {
     /// The node to remove (HOST:PORT or node ID prefix). By default, its address is also used to find the cluster
     pub node: String,
     #[command(flatten)]
-    pub change: ResizeOptions,
+    pub change: CommonResizeArgs,
 }
 
 #[derive(Args)]
@@ -65,7 +65,7 @@ pub(crate) struct RebalanceArgs {
     #[arg(long, conflicts_with_all = ["weight", "by", "measure_for", "key_by_key"])]
     pub roles: bool,
     #[command(flatten)]
-    pub change: ResizeOptions,
+    pub change: CommonResizeArgs,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -84,13 +84,13 @@ pub(crate) struct FixArgs {
     #[arg(long)]
     pub abandon_unreachable: bool,
     #[command(flatten)]
-    pub change: ResizeOptions,
+    pub change: CommonResizeArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct ResizeOptions {
+pub(crate) struct CommonResizeArgs {
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     /// Move slots key by key, even between nodes that can migrate them atomically
     #[arg(long)]
     pub key_by_key: bool,

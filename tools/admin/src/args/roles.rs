@@ -2,7 +2,7 @@
 
 use super::SeedArgs;
 use clap::Args;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 
 #[derive(Args)]
 pub(crate) struct FailoverArgs {
@@ -13,7 +13,7 @@ pub(crate) struct FailoverArgs {
     #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub seed: SeedArgs,
 }
@@ -27,7 +27,7 @@ pub(crate) struct RecoverArgs {
     #[arg(long, value_name = "NODE", conflicts_with = "promote")]
     pub data_from: Option<String>,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub seed: SeedArgs,
 }
@@ -53,7 +53,7 @@ pub(crate) struct RestartArgs {
     #[arg(long)]
     pub allow_changes: bool,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub seed: SeedArgs,
 }

@@ -1,10 +1,10 @@
 //! The arguments of `balas sentinel …`.
 
 use super::local::{SentinelDownArgs, SentinelUpArgs};
-use super::{SeedLocation, SentinelLoginArgs};
+use super::{SeedAddressArgs, SentinelLoginArgs};
 use clap::{Args, Subcommand};
 use client::Address;
-use common::approval::ConfirmOptions;
+use common::approval::ConfirmArgs;
 use common::connection::member_address;
 
 #[derive(Subcommand)]
@@ -36,7 +36,7 @@ pub(crate) struct SentinelSeedArgs {
     #[arg(skip)]
     pub sentinel: Address,
     #[command(flatten)]
-    pub place: SeedLocation,
+    pub place: SeedAddressArgs,
     #[command(flatten)]
     pub login: SentinelLoginArgs,
 }
@@ -56,7 +56,7 @@ pub(crate) struct SentinelFailoverArgs {
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub seed: SentinelSeedArgs,
 }
@@ -70,7 +70,7 @@ pub(crate) struct SentinelRecoverArgs {
     #[arg(long, value_name = "NAME")]
     pub master: Option<String>,
     #[command(flatten)]
-    pub consent: ConfirmOptions,
+    pub consent: ConfirmArgs,
     #[command(flatten)]
     pub seed: SentinelSeedArgs,
 }

@@ -1,6 +1,6 @@
 //! The arguments of `balas top`. They are defined here because this crate generates the help and shell completions.
 
-use super::SeedLocation;
+use super::SeedAddressArgs;
 use clap::{Args, ValueEnum};
 use client::Address;
 use common::connection::SentinelLoginArgs;
@@ -16,7 +16,7 @@ pub struct TopArgs {
     pub interval: Duration,
     /// The initial view
     #[arg(long, value_enum, default_value_t)]
-    pub view: View,
+    pub view: TopView,
     /// Print one table and exit. This is the default if the output is not a terminal
     #[arg(long)]
     pub once: bool,
@@ -24,13 +24,13 @@ pub struct TopArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
-    pub place: SeedLocation,
+    pub place: SeedAddressArgs,
     #[command(flatten)]
     pub login: SentinelLoginArgs,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, ValueEnum)]
-pub enum View {
+pub enum TopView {
     #[default]
     Nodes,
     Commands,

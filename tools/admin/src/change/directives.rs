@@ -1,12 +1,12 @@
 //! `change set`: sets a directive.
 
-use super::nodes::{Node, TargetNodes};
-use super::stages::{Stage, Step};
+use super::nodes::{TargetNode, TargetNodes};
+use super::stages::{ChangeStage, NodeChangeStep};
 use super::{users, write_rejection};
 use crate::program::suggest;
 use backup::usable_bytes;
-use client::{Info, field, printable};
-use common::approval::{AffectedData, Loss};
+use client::{InfoReply, field, printable};
+use common::approval::{AffectedData, DataLoss};
 use common::print_line;
 use protocol::number::parse_bytes;
 use std::cell::RefCell;
@@ -15,13 +15,13 @@ use std::rc::Rc;
 use survey::setup::rules::Credentials;
 use survey::setup::{SetupCategory, command};
 use survey::table::bytes;
-use survey::{Error, Role};
+use survey::{Error, NodeRole};
 
 /// The smallest accepted `maxmemory` in bytes, roughly what an empty node uses. A lower value suggests that the user
 /// forgot the unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;
 
-pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<ChangeStage, Error> {
     let name = match name {
         "primaryauth" => "masterauth",
         "primaryuser" => "masteruser",
@@ -48,11 +48,11 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<S
             Some(old) => format!("- {}\n    + {}", printable(old), printable(value)),
         };
         match shortage(node, name, &String::from_utf8_lossy(value))? {
-            Some(MemoryShortage::Evicts(loss)) => losses.push(loss),
-            Some(MemoryShortage::RefusesWrites) => {
+            Some(MaxmemoryEffect::Evicts(loss)) => losses.push(loss),
+            Some(MaxmemoryEffect::RefusesWrites) => {
                 text += "\n    Warning: memory usage exceeds maxmemory, so writes will fail."
             }
-            Some(MemoryShortage::NeedsPlainSize(needed)) => {
+            Some(MaxmemoryEffect::NeedsPlainSize(needed)) => {
                 let needed = bytes(needed);
                 text += &format!(
                     "\n    Warning: after a restart or a full sync, the keys need {needed}, more than maxmemory."
@@ -64,7 +64,7 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<S
             text += &format!("\n    {warning}");
         }
         let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
-        let mut step = Step::new(at, text, vec![set(value)]);
+        let mut step = NodeChangeStep::new(at, text, vec![set(value)]);
         step.undo = old.as_deref().map(set);
         let name = name.to_owned();
         let seen = seen.clone();
@@ -84,20 +84,20 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<S
             "'{name}' is not a runtime directive. Nothing has changed.{advice}"
         )));
     }
-    let mut stage = Stage::new(format!("Set {name}"), &[SetupCategory::Directive], Some(name), steps);
+    let mut stage = ChangeStage::new(format!("Set {name}"), &[SetupCategory::Directive], Some(name), steps);
     stage.losses = losses;
     Ok(stage)
 }
 
 /// What a master does if it uses more than its `maxmemory` after the change.
-enum MemoryShortage {
-    Evicts(Loss),
+enum MaxmemoryEffect {
+    Evicts(DataLoss),
     RefusesWrites,
     /// The keys will exceed the limit once they are reloaded without compression. Also applies to replicas.
     NeedsPlainSize(u64),
 }
 
-fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<MemoryShortage>, Error> {
+fn shortage(node: &mut TargetNode, name: &str, value: &str) -> Result<Option<MaxmemoryEffect>, Error> {
     let info = node.client.info()?;
     let (limit, policy) = match name {
         "maxmemory" => (limit_bytes(value, &info)?, info.text("maxmemory_policy")),
@@ -106,11 +106,11 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<MemorySho
             let saved = info.number("compression_saved_bytes").filter(|saved| *saved > 0);
             let needed = saved.map(|saved| saved.saturating_add(info.counted_bytes()));
             let limit = info.number("maxmemory").filter(|limit| *limit > 0).unwrap_or(u64::MAX);
-            return Ok(needed.filter(|needed| *needed > limit).map(MemoryShortage::NeedsPlainSize));
+            return Ok(needed.filter(|needed| *needed > limit).map(MaxmemoryEffect::NeedsPlainSize));
         }
         _ => return Ok(None),
     };
-    if node.role != Role::Master
+    if node.role != NodeRole::Master
         || info.keys() == 0
         || matches!(limit, None | Some(0))
         || limit >= info.number("used_memory")
@@ -118,13 +118,13 @@ fn shortage(node: &mut Node, name: &str, value: &str) -> Result<Option<MemorySho
         return Ok(None);
     }
     if policy.eq_ignore_ascii_case("noeviction") {
-        return Ok(Some(MemoryShortage::RefusesWrites));
+        return Ok(Some(MaxmemoryEffect::RefusesWrites));
     }
-    Ok(Some(MemoryShortage::Evicts(Loss::deletion(&node.address, AffectedData::Evicted, None))))
+    Ok(Some(MaxmemoryEffect::Evicts(DataLoss::deletion(&node.address, AffectedData::Evicted, None))))
 }
 
 /// Converts a `maxmemory` value to bytes. Returns `None` for an invalid value, which the node will reject.
-fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
+fn limit_bytes(value: &str, info: &InfoReply) -> Result<Option<u64>, Error> {
     let limit = match value.strip_suffix('%') {
         Some(percent) => {
             percent.parse().ok().and_then(|percent| (usable_bytes(info) / 100).checked_mul(percent))
@@ -143,7 +143,7 @@ fn limit_bytes(value: &str, info: &Info) -> Result<Option<u64>, Error> {
     }
 }
 
-pub(super) fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error> {
+pub(super) fn read(node: &mut TargetNode, name: &str) -> Result<Option<Vec<u8>>, Error> {
     Ok(field(&node.client.request(&["CONFIG", "GET", name])?, name)
         .and_then(|value| value.bytes())
         .map(Vec::from))
@@ -151,7 +151,7 @@ pub(super) fn read(node: &mut Node, name: &str) -> Result<Option<Vec<u8>>, Error
 
 /// Whether the AOF is disabled or fully written. If `appendonly yes` were saved to the configuration file before the
 /// AOF is complete, a restart could lose the node's keys.
-fn has_complete_aof(node: &mut Node) -> Result<bool, Error> {
+fn has_complete_aof(node: &mut TargetNode) -> Result<bool, Error> {
     let info = node.client.info()?;
     let is_writing =
         ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].iter().any(|job| info.text(job) == "1");
@@ -180,7 +180,7 @@ fn require_links_survive(nodes: &TargetNodes, name: &str, value: &[u8]) -> Resul
             "masteruser" => Credentials { name: value.to_vec(), hash: old.hash.clone() },
             _ => return Ok(()),
         };
-        let breaks = |other: &Node| other.setup.refuses(&new) && !other.setup.refuses(old);
+        let breaks = |other: &TargetNode| other.setup.refuses(&new) && !other.setup.refuses(old);
         if let Some((_, other)) = nodes.chosen().find(|(position, other)| *position != at && breaks(other)) {
             return Err(Error::refused(
                 &other.address,

@@ -1,25 +1,26 @@
 //! `change load-library`: loads a function library on the masters, and waits for their replicas.
 
 use super::nodes::TargetNodes;
-use super::stages::{Stage, Step};
-use common::approval::{AffectedData, Loss, LossKind};
+use super::stages::{ChangeStage, NodeChangeStep};
+use common::approval::{AffectedData, DataLoss, LossKind};
 use std::cell::Cell;
 use std::rc::Rc;
 use survey::setup::{NodeSetup, SetupCategory, command, digest, rules};
-use survey::{Error, Role};
+use survey::{Error, NodeRole};
 
-pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<Stage, Error> {
+pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<ChangeStage, Error> {
     let name = name_of(code)
         .ok_or_else(|| Error::Usage("a library must start with the line '#!lua name=NAME'".into()))?;
-    let mut stage = Stage::new(format!("Load {}", SetupCategory::Library.naming(&[name])), &[], None, []);
+    let mut stage =
+        ChangeStage::new(format!("Load {}", SetupCategory::Library.naming(&[name])), &[], None, []);
     let (masters, replicas): (Vec<_>, Vec<_>) =
-        nodes.chosen().partition(|(_, node)| node.role == Role::Master);
+        nodes.chosen().partition(|(_, node)| node.role == NodeRole::Master);
     // The steps run on the masters first, so this count is nonzero exactly while a master is being checked. A master
     // must list the library right after FUNCTION LOAD, whereas a replica is polled until it has replicated the library.
     let masters_left = Rc::new(Cell::new(masters.len()));
     let digest = digest(code);
     for (at, node) in masters.into_iter().chain(replicas) {
-        let is_master = node.role == Role::Master;
+        let is_master = node.role == NodeRole::Master;
         let old = node.setup.get(SetupCategory::Library, name);
         let text = match old {
             None => "the library is new",
@@ -28,7 +29,7 @@ pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<Stage, Error> {
         };
         if is_master && old.is_some_and(|old| old != digest) {
             let data = AffectedData::Library(name.to_vec());
-            stage.losses.push(Loss {
+            stage.losses.push(DataLoss {
                 node: node.address.clone(),
                 effect: LossKind::Overwrite,
                 data,
@@ -39,7 +40,7 @@ pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<Stage, Error> {
         let name = name.to_vec();
         let digest = digest.clone();
         let masters_left = masters_left.clone();
-        stage.steps.push(Step::new(at, text.to_owned(), load).until(move |node| {
+        stage.steps.push(NodeChangeStep::new(at, text.to_owned(), load).until(move |node| {
             let has_library =
                 NodeSetup::of(&mut node.client)?.get(SetupCategory::Library, &name) == Some(&digest);
             if !has_library && masters_left.get() > 0 {

@@ -20,7 +20,7 @@ mod libraries;
 use crate::args::change::ChangeCommand;
 use config::text_file;
 use nodes::TargetNodes;
-use stages::{Stage, Step};
+use stages::{ChangeStage, NodeChangeStep};
 use std::path::Path;
 use survey::setup::SetupCategory;
 use survey::{Error, prompt};
@@ -79,12 +79,12 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
     stages::run(nodes, &stages, command.target(), &logins)
 }
 
-fn save(nodes: &TargetNodes) -> Stage {
+fn save(nodes: &TargetNodes) -> ChangeStage {
     let steps = nodes.chosen().map(|(at, node)| {
         let unsaved = node.setup.unsaved(None).map(|names| format!("save, including changes to {names}"));
-        Step::new(at, unsaved.unwrap_or_else(|| "save".to_owned()), Vec::new())
+        NodeChangeStep::new(at, unsaved.unwrap_or_else(|| "save".to_owned()), Vec::new())
     });
-    Stage::new(
+    ChangeStage::new(
         "Save the users and directives".to_owned(),
         &[SetupCategory::User, SetupCategory::Directive],
         None,

@@ -1,17 +1,17 @@
 //! Finds and connects to the nodes that a change applies to.
 
-use crate::args::change::ChangeTarget;
-use client::{Address, Auth, Client, ServerRole, attribute};
+use crate::args::change::ChangeTargetArgs;
+use client::{Address, Client, ConnectConfig, ServerRole, attribute};
 use common::parallel::in_parallel;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::setup::rules::DEFAULT_USER;
 use survey::setup::{NodeSetup, SetupCategory};
-use survey::{Error, Kind, Logins, Overview, Role, Survey};
+use survey::{DeploymentCredentials, DeploymentKind, DeploymentOverview, DeploymentSurvey, Error, NodeRole};
 
-pub(super) struct Node {
+pub(super) struct TargetNode {
     pub address: Address,
-    pub role: Role,
-    pub auth: Auth,
+    pub role: NodeRole,
+    pub auth: ConnectConfig,
     pub client: Client,
     run_id: String,
     pub is_in_cluster: bool,
@@ -19,37 +19,40 @@ pub(super) struct Node {
     pub setup: NodeSetup,
 }
 
-impl Node {
+impl TargetNode {
     /// Connects to a node. If a Sentinel rejects the Sentinel password, retries with the server password, because an
     /// earlier run may already have set that password on the Sentinel.
-    fn connect(found: &survey::Node, logins: &Logins) -> Result<Node, Error> {
+    fn connect(found: &survey::NodeOverview, logins: &DeploymentCredentials) -> Result<TargetNode, Error> {
         let reason = found.reason.as_deref().unwrap_or("its address is unknown");
-        let address = found.target.clone().filter(|_| found.state != survey::State::NoAnswer);
+        let address = found.target.clone().filter(|_| found.state != survey::NodeState::NoAnswer);
         let address = address.ok_or_else(|| Error::Unhealthy(format!("{}: {reason}", found.address)))?;
-        let open = |auth: Auth| Client::open(&address, &auth).map(|client| (client, auth));
+        let open = |auth: ConnectConfig| Client::open(&address, &auth).map(|client| (client, auth));
         let (mut client, auth) = match found.role {
-            Role::Sentinel => open(logins.sentinels.clone()).or_else(|error| match error.cause.code() {
-                "WRONGPASS" => {
-                    open(Auth { password: logins.servers.password.clone(), ..logins.sentinels.clone() })
-                }
-                _ => Err(error),
-            })?,
+            NodeRole::Sentinel => {
+                open(logins.sentinels.clone()).or_else(|error| match error.cause.code() {
+                    "WRONGPASS" => open(ConnectConfig {
+                        password: logins.servers.password.clone(),
+                        ..logins.sentinels.clone()
+                    }),
+                    _ => Err(error),
+                })?
+            }
             _ => open(logins.servers.clone())?,
         };
         let info = client.info()?;
         let setup = NodeSetup::of(&mut client)?;
         let role = match info.role() {
-            Some(ServerRole::Master) => Role::Master,
-            Some(ServerRole::Replica) => Role::Replica,
+            Some(ServerRole::Master) => NodeRole::Master,
+            Some(ServerRole::Replica) => NodeRole::Replica,
             None => found.role,
         };
         let run_id = info.text("run_id").to_owned();
         let is_in_cluster = info.is_in_cluster();
-        Ok(Node { address, role, auth, client, run_id, is_in_cluster, setup })
+        Ok(TargetNode { address, role, auth, client, run_id, is_in_cluster, setup })
     }
 
     pub(super) fn is_sentinel(&self) -> bool {
-        self.role == Role::Sentinel
+        self.role == NodeRole::Sentinel
     }
 
     pub(super) fn user(&self, name: &str) -> Option<&[u8]> {
@@ -78,7 +81,7 @@ pub(super) fn sentinel_users(server: &mut Client) -> Result<BTreeMap<String, Str
 
 pub(super) struct TargetNodes {
     /// The reachable nodes.
-    pub all: Vec<Node>,
+    pub all: Vec<TargetNode>,
     /// For each unreachable node, the error and whether the node is a Sentinel.
     pub absent: Vec<(Error, bool)>,
     /// Whether the change applies to the Sentinels instead of the servers.
@@ -90,20 +93,24 @@ pub(super) struct TargetNodes {
 }
 
 impl TargetNodes {
-    pub(super) fn find(target: &ChangeTarget, logins: &Logins) -> Result<TargetNodes, Error> {
+    pub(super) fn find(
+        target: &ChangeTargetArgs,
+        logins: &DeploymentCredentials,
+    ) -> Result<TargetNodes, Error> {
         let first = complete_survey(&Client::resolve_seed(&target.node, &logins.servers)?, logins)?;
         let servers = match first.kind {
-            Kind::Sentinel if target.sentinels => Vec::new(),
-            Kind::Sentinel => monitored(&first, target.master.as_ref(), logins)?,
+            DeploymentKind::Sentinel if target.sentinels => Vec::new(),
+            DeploymentKind::Sentinel => monitored(&first, target.master.as_ref(), logins)?,
             _ if target.sentinels || target.master.is_some() => {
                 return Err(Error::refused(&target.node, "is not a Sentinel"));
             }
             _ => first.servers().cloned().collect(),
         };
-        let is_changed = |node: &survey::Node| servers.iter().any(|server| server.target == node.target);
+        let is_changed =
+            |node: &survey::NodeOverview| servers.iter().any(|server| server.target == node.target);
         let shards = first.shards.iter().filter(|shard| shard.nodes.iter().any(is_changed));
         let masters = Vec::from_iter(shards.filter_map(|shard| shard.name.clone()));
-        let has_other_masters = first.kind == Kind::Sentinel && masters.len() < first.shards.len();
+        let has_other_masters = first.kind == DeploymentKind::Sentinel && masters.len() < first.shards.len();
         if has_other_masters && target.master.is_none() && !target.sentinels {
             return Err(Error::refused(&target.node, "monitors several masters: choose one with --master"));
         }
@@ -111,21 +118,26 @@ impl TargetNodes {
         let mut absent = Vec::new();
         let mut run_ids = BTreeSet::new();
         let found = servers.iter().chain(&first.sentinels);
-        for (role, node) in in_parallel(found, |found| Ok((found.role, Node::connect(found, logins))))? {
+        for (role, node) in in_parallel(found, |found| Ok((found.role, TargetNode::connect(found, logins))))?
+        {
             match node {
                 // Deduplicate by run ID, because Sentinels and masters can know the same server under different
                 // addresses.
                 Ok(node) => all.extend(run_ids.insert(node.run_id.clone()).then_some(node)),
-                Err(error) => absent.push((error, role == Role::Sentinel)),
+                Err(error) => absent.push((error, role == NodeRole::Sentinel)),
             }
         }
         // Change replicas first, so that a harmful change is noticed before it reaches a master.
-        all.sort_by_key(|node| (node.role != Role::Replica, node.is_sentinel(), node.address.clone()));
+        all.sort_by_key(|node| (node.role != NodeRole::Replica, node.is_sentinel(), node.address.clone()));
         Ok(TargetNodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
     }
 
     /// Fails if a node that needs the change has joined or restarted since the nodes were found.
-    pub(super) fn require_no_newcomer(&self, target: &ChangeTarget, logins: &Logins) -> Result<(), Error> {
+    pub(super) fn require_no_newcomer(
+        &self,
+        target: &ChangeTargetArgs,
+        logins: &DeploymentCredentials,
+    ) -> Result<(), Error> {
         // Ignore a discovery failure: it is no evidence of a new node, and every known node has confirmed its step.
         let Ok(now) = TargetNodes::find(target, logins) else { return Ok(()) };
         match now.chosen().find(|(_, node)| self.all.iter().all(|known| known.run_id != node.run_id)) {
@@ -138,11 +150,11 @@ impl TargetNodes {
     }
 
     /// Returns the nodes to change (either the servers or the Sentinels), with their indexes in `all`.
-    pub(super) fn chosen(&self) -> impl Iterator<Item = (usize, &Node)> {
+    pub(super) fn chosen(&self) -> impl Iterator<Item = (usize, &TargetNode)> {
         self.all.iter().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
     }
 
-    pub(super) fn chosen_mut(&mut self) -> impl Iterator<Item = (usize, &mut Node)> {
+    pub(super) fn chosen_mut(&mut self) -> impl Iterator<Item = (usize, &mut TargetNode)> {
         self.all.iter_mut().enumerate().filter(|(_, node)| node.is_sentinel() == self.is_for_sentinels)
     }
 
@@ -154,8 +166,8 @@ impl TargetNodes {
     /// Fails unless every node to change reports its ACL users and the credentials that it uses to connect to other
     /// nodes.
     pub(super) fn require_users(&self) -> Result<(), Error> {
-        let tells = |node: &Node, topic| node.setup.topics.contains_key(&topic);
-        let is_silent = |node: &Node| {
+        let tells = |node: &TargetNode, topic| node.setup.topics.contains_key(&topic);
+        let is_silent = |node: &TargetNode| {
             !tells(node, SetupCategory::User) || !node.is_sentinel() && !tells(node, SetupCategory::Directive)
         };
         match self.chosen().find(|(_, node)| is_silent(node)) {
@@ -165,8 +177,8 @@ impl TargetNodes {
     }
 }
 
-fn complete_survey(seed: &Address, logins: &Logins) -> Result<Overview, Error> {
-    match Survey::of_any(seed, logins)? {
+fn complete_survey(seed: &Address, logins: &DeploymentCredentials) -> Result<DeploymentOverview, Error> {
+    match DeploymentSurvey::of_any(seed, logins)? {
         (overview, None) => Ok(overview),
         (_, Some(doubt)) => Err(Error::Unhealthy(doubt.text)),
     }
@@ -174,17 +186,19 @@ fn complete_survey(seed: &Address, logins: &Logins) -> Result<Overview, Error> {
 
 /// Returns a Sentinel-monitored master and its replicas, or the whole cluster if the master belongs to one.
 fn monitored(
-    sentinels: &Overview,
+    sentinels: &DeploymentOverview,
     name: Option<&String>,
-    logins: &Logins,
-) -> Result<Vec<survey::Node>, Error> {
+    logins: &DeploymentCredentials,
+) -> Result<Vec<survey::NodeOverview>, Error> {
     let shard = sentinels.shards.iter().find(|shard| name.is_none() || shard.name.as_ref() == name);
     let mut known =
         shard.ok_or_else(|| Error::Usage("the Sentinels monitor no such master".into()))?.nodes.clone();
     let answering = known.iter().find(|node| node.version.is_some()).and_then(|node| node.target.as_ref());
     let Some(seed) = answering else { return Ok(known) };
     // Also ask the servers, because Sentinels take a few seconds to discover a new replica.
-    let own = complete_survey(seed, &Logins::same(&logins.servers))?;
-    known.retain(|node| own.kind != Kind::Cluster && own.servers().all(|other| other.target != node.target));
+    let own = complete_survey(seed, &DeploymentCredentials::same(&logins.servers))?;
+    known.retain(|node| {
+        own.kind != DeploymentKind::Cluster && own.servers().all(|other| other.target != node.target)
+    });
     Ok(own.servers().cloned().chain(known).collect())
 }

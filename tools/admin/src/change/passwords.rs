@@ -6,25 +6,25 @@
 //! ```
 
 use super::directives;
-use super::nodes::{Node, TargetNodes, sentinel_users};
-use super::stages::{Stage, Step, TIMEOUT_MS};
-use client::{Auth, Client, Info};
+use super::nodes::{TargetNode, TargetNodes, sentinel_users};
+use super::stages::{ChangeStage, NodeChangeStep, TIMEOUT_MS};
+use client::{Client, ConnectConfig, InfoReply};
 use survey::clock::wait_for;
 use survey::sentinel::{address_of, has_flag};
 use survey::setup::rules::{self, DEFAULT_USER};
-use survey::setup::{Command, SetupCategory, command};
-use survey::{Error, Interrupt};
+use survey::setup::{CommandArgv, SetupCategory, command};
+use survey::{Error, InterruptCounter};
 
 /// Sets `password` in `auth` if `auth` logs in as user `name`. Sending a password is harmless on nodes that require
 /// none. A TLS connection without credentials is left unchanged, because its client certificate may identify the user.
-pub(super) fn log_in_with(auth: &mut Auth, name: &[u8], password: &[u8]) {
+pub(super) fn log_in_with(auth: &mut ConnectConfig, name: &[u8], password: &[u8]) {
     let may_use_certificate = auth.command().is_none() && auth.socket.tls.is_some();
     if !may_use_certificate && auth.user.as_deref().unwrap_or(DEFAULT_USER) == name {
         auth.password = Some(password.to_vec());
     }
 }
 
-pub(super) fn add(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+pub(super) fn add(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Result<Vec<ChangeStage>, Error> {
     let rule = rules::password_rule(password);
     let holders = holders(nodes, name)?;
     let mut stage = stage_of("Add the new password to", nodes, name, &holders);
@@ -35,7 +35,8 @@ pub(super) fn add(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Resul
             return Err(Error::refused(&nodes.all[at].address, reason));
         }
         let text = if rules::has(old, &rule) { "no difference" } else { "the old passwords stay valid" };
-        let step = Step::new(at, text.to_owned(), vec![command(&[&"ACL", &"SETUSER", &name, &rule])]);
+        let step =
+            NodeChangeStep::new(at, text.to_owned(), vec![command(&[&"ACL", &"SETUSER", &name, &rule])]);
         let name = name.as_bytes().to_vec();
         let rule = rule.clone();
         stage.steps.push(step.until_setup(move |setup| {
@@ -45,7 +46,7 @@ pub(super) fn add(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Resul
     Ok([stage].into_iter().chain(switch_links(nodes, name, password, &holders)?).collect())
 }
 
-pub(super) fn keep(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Result<Vec<Stage>, Error> {
+pub(super) fn keep(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Result<Vec<ChangeStage>, Error> {
     if let (None, Some((error, _))) = (nodes.chosen().next(), nodes.absent.first()) {
         return Err(Error::Unhealthy(format!(
             "{error}. If the nodes do not have the new password, run 'change add-password' first"
@@ -75,7 +76,7 @@ pub(super) fn keep(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Resu
         }
         let name = name.as_bytes().to_vec();
         let rule = rule.clone();
-        stage.steps.push(Step::new(at, text, commands).until_setup(move |setup| {
+        stage.steps.push(NodeChangeStep::new(at, text, commands).until_setup(move |setup| {
             setup.get(SetupCategory::User, &name).is_some_and(|new| rules::passwords(new) == [&rule])
         }));
     }
@@ -94,8 +95,8 @@ pub(super) fn keep(nodes: &mut TargetNodes, name: &str, password: &[u8]) -> Resu
     Ok(links.into_iter().chain([stage]).chain(again).collect())
 }
 
-fn stage_of(action: &str, nodes: &TargetNodes, name: &str, holders: &[usize]) -> Stage {
-    let mut stage = Stage::new(
+fn stage_of(action: &str, nodes: &TargetNodes, name: &str, holders: &[usize]) -> ChangeStage {
+    let mut stage = ChangeStage::new(
         format!("{action} {}", SetupCategory::User.naming(&[name])),
         &[SetupCategory::User],
         Some(name),
@@ -116,7 +117,7 @@ fn holders(nodes: &TargetNodes, name: &str) -> Result<Vec<usize>, Error> {
         *rule != b"nopass"
             && nodes.chosen().any(|(_, node)| node.user(name).is_some_and(|own| rules::has(own, rule)))
     };
-    let is_holder = |node: &Node| {
+    let is_holder = |node: &TargetNode| {
         node.is_sentinel() == nodes.is_for_sentinels
             || !nodes.has_other_masters
                 && rules::passwords(node.user(name).unwrap_or_default()).iter().any(is_shared)
@@ -131,10 +132,10 @@ fn switch_links(
     name: &str,
     password: &[u8],
     holders: &[usize],
-) -> Result<Option<Stage>, Error> {
+) -> Result<Option<ChangeStage>, Error> {
     require_known_sentinels(nodes, name)?;
     let title = "Switch connections between nodes to the new password".to_owned();
-    let mut stage = Stage::new(title, &[SetupCategory::Directive], Some("masterauth"), []);
+    let mut stage = ChangeStage::new(title, &[SetupCategory::Directive], Some("masterauth"), []);
     for at in 0..nodes.all.len() {
         let node = &nodes.all[at];
         // Set `masterauth` even on a master that has none, provided that it has peers: it may become a replica later.
@@ -150,7 +151,7 @@ fn switch_links(
         } else if is_caller {
             let set = command(&[&"CONFIG", &"SET", &"masterauth", &password]);
             let password = password.to_vec();
-            let step = Step::new(at, "masterauth".to_owned(), vec![set]);
+            let step = NodeChangeStep::new(at, "masterauth".to_owned(), vec![set]);
             stage.steps.push(
                 step.until(move |node| Ok(directives::read(node, "masterauth")?.as_ref() == Some(&password))),
             );
@@ -179,8 +180,8 @@ fn sentinel_step(
     name: &str,
     password: &[u8],
     is_caller: bool,
-) -> Result<Option<Step>, Error> {
-    let (mut masters, mut changes) = (Vec::new(), Vec::<(String, Command)>::new());
+) -> Result<Option<NodeChangeStep>, Error> {
+    let (mut masters, mut changes) = (Vec::new(), Vec::<(String, CommandArgv)>::new());
     // `user_for_master` connects to a server, so skip it if any server is unreachable. The incomplete step is never
     // applied, because an unreachable server makes the command fail before this stage.
     let has_all_servers = nodes.absent.iter().all(|(_, is_sentinel)| *is_sentinel);
@@ -199,7 +200,7 @@ fn sentinel_step(
     }
     let (texts, commands): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
     // Wait for this Sentinel to reconnect before changing the next one, so that failover remains possible.
-    let step = Step::new(at, texts.join(", "), commands).until(move |node| {
+    let step = NodeChangeStep::new(at, texts.join(", "), commands).until(move |node| {
         let entries = entries(node)?;
         let mut changed =
             entries.iter().filter(|entry| masters.iter().any(|name| name == entry.text("name")));
@@ -208,8 +209,8 @@ fn sentinel_step(
     Ok((!texts.is_empty()).then_some(step))
 }
 
-fn entries(sentinel: &mut Node) -> Result<Vec<Info>, Error> {
-    Ok(sentinel.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(Info::from_pairs).collect())
+fn entries(sentinel: &mut TargetNode) -> Result<Vec<InfoReply>, Error> {
+    Ok(sentinel.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(InfoReply::from_pairs).collect())
 }
 
 /// Returns the username that a Sentinel uses for `master`, or `None` if it does not monitor that master.
@@ -223,7 +224,7 @@ fn user_for_master(nodes: &mut TargetNodes, sentinel: usize, master: &str) -> Re
     let mut server = Client::open(&address_of(&entry), &auth)?;
     let condition =
         format!("{} to log in to {master}. If its password is wrong, use SENTINEL SET", sentinel.address);
-    wait_for(&condition, TIMEOUT_MS, &Interrupt::default(), || {
+    wait_for(&condition, TIMEOUT_MS, &InterruptCounter::default(), || {
         Ok(sentinel_users(&mut server)?
             .into_iter()
             .find(|(start, _)| id.starts_with(start))

@@ -1,8 +1,8 @@
 //! `change set-role` and `change delete-role`. Like `change set-user`, they refuse changes that would lock out this
 //! tool or break connections between nodes.
 
-use super::nodes::{Node, TargetNodes};
-use super::stages::{Stage, Step};
+use super::nodes::{TargetNode, TargetNodes};
+use super::stages::{ChangeStage, NodeChangeStep};
 use super::users::{self, DependentClient};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
@@ -11,7 +11,7 @@ use survey::setup::{SetupCategory, command, rules};
 /// The categories to save after a role change. Roles are saved together with the users.
 const SAVED: &[SetupCategory] = &[SetupCategory::Role, SetupCategory::User];
 
-pub(super) fn set(nodes: &mut TargetNodes, name: &str, wanted: &str) -> Result<Stage, Error> {
+pub(super) fn set(nodes: &mut TargetNodes, name: &str, wanted: &str) -> Result<ChangeStage, Error> {
     nodes.require_users()?;
     if name.is_empty() {
         return Err(Error::Usage("a role name must be a single word".into()));
@@ -32,13 +32,13 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, wanted: &str) -> Result<S
             Some(old) => format!("- {}\n    + {}", client::printable(old), client::printable(&new)),
         };
         let name = name.as_bytes().to_vec();
-        let step = Step::new(at, text, vec![rules::replace_role(&name, wanted.as_bytes())]);
+        let step = NodeChangeStep::new(at, text, vec![rules::replace_role(&name, wanted.as_bytes())]);
         steps.push(step.until_setup(move |setup| setup.get(SetupCategory::Role, &name) == Some(&new)));
     }
-    Ok(Stage::new(format!("Set {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
+    Ok(ChangeStage::new(format!("Set {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
 }
 
-pub(super) fn delete(nodes: &TargetNodes, name: &str) -> Result<Stage, Error> {
+pub(super) fn delete(nodes: &TargetNodes, name: &str) -> Result<ChangeStage, Error> {
     nodes.require_users()?;
     let mut steps = Vec::new();
     for (at, node) in nodes.chosen() {
@@ -51,19 +51,19 @@ pub(super) fn delete(nodes: &TargetNodes, name: &str) -> Result<Stage, Error> {
         let step = match node.setup.get(SetupCategory::Role, name.as_bytes()) {
             Some(old) => {
                 let text = format!("- {}", client::printable(old));
-                Step::new(at, text, vec![command(&[&"ACL", &"DELROLE", &name])])
+                NodeChangeStep::new(at, text, vec![command(&[&"ACL", &"DELROLE", &name])])
             }
             // Send nothing, because the node may not support ACL DELROLE.
-            None => Step::new(at, "no such role".to_owned(), Vec::new()),
+            None => NodeChangeStep::new(at, "no such role".to_owned(), Vec::new()),
         };
         let name = name.as_bytes().to_vec();
         steps.push(step.until_setup(move |setup| setup.get(SetupCategory::Role, &name).is_none()));
     }
-    Ok(Stage::new(format!("Delete {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
+    Ok(ChangeStage::new(format!("Delete {}", SetupCategory::Role.naming(&[name])), SAVED, Some(name), steps))
 }
 
 /// Returns the users that have `role`.
-fn members(node: &Node, role: &str) -> Vec<String> {
+fn members(node: &TargetNode, role: &str) -> Vec<String> {
     let users = node.setup.topics.get(&SetupCategory::User).into_iter().flatten();
     users
         .filter(|(_, rules)| rules::roles(rules).any(|name| name == role.as_bytes()))
@@ -82,7 +82,7 @@ struct TrialRole<'a> {
 
 impl<'a> TrialRole<'a> {
     /// Picks the temporary name. Fails unless the node accepts ACL DELROLE, which is needed to clean up.
-    fn new(node: &mut Node, role: &'a str, wanted: &'a [u8]) -> Result<TrialRole<'a>, Error> {
+    fn new(node: &mut TargetNode, role: &'a str, wanted: &'a [u8]) -> Result<TrialRole<'a>, Error> {
         let temporary = format!("{}-{role}", users::trial_name());
         match node.client.request(&["ACL", "DELROLE", &temporary]) {
             Ok(_) => Ok(TrialRole { role, wanted, temporary }),
@@ -94,7 +94,7 @@ impl<'a> TrialRole<'a> {
     }
 
     /// Returns the new rules as the node's ACL LIST will show them.
-    fn listed_rules(&self, node: &mut Node) -> Result<Vec<u8>, Error> {
+    fn listed_rules(&self, node: &mut TargetNode) -> Result<Vec<u8>, Error> {
         let temporary = self.temporary.as_bytes();
         let commands = [
             rules::replace_role(temporary, self.wanted),
@@ -108,7 +108,7 @@ impl<'a> TrialRole<'a> {
     /// Fails if `user` would lose a permission that `dependants` need. Tests this on a disabled copy of the user.
     fn require_permissions(
         &self,
-        node: &mut Node,
+        node: &mut TargetNode,
         user: &str,
         dependants: &[&DependentClient],
     ) -> Result<(), Error> {

@@ -1,70 +1,73 @@
 //! Applies a change as a sequence of stages, each with one step per affected node. A stage begins only after all nodes
 //! have applied and saved the previous stage.
 
-use super::nodes::{Node, TargetNodes};
-use crate::args::change::ChangeTarget;
+use super::nodes::{TargetNode, TargetNodes};
+use crate::args::change::ChangeTargetArgs;
 use client::Client;
-use common::approval::{Loss, LossPermit, Plan};
+use common::approval::{AllowedDataLoss, ChangePlan, DataLoss};
 use common::print_line;
 use std::collections::BTreeSet;
 use survey::clock::wait_for;
 use survey::setup::differences::grouped;
-use survey::setup::{Command, NodeSetup, SetupCategory, command, include_warning, without_arguments};
+use survey::setup::{CommandArgv, NodeSetup, SetupCategory, command, include_warning, without_arguments};
 use survey::table::plural;
-use survey::{Error, Interrupt, Logins, prompt};
+use survey::{DeploymentCredentials, Error, InterruptCounter, prompt};
 
 /// How long to wait for a change to take effect, for example for a library to reach a replica.
 pub(super) const TIMEOUT_MS: u64 = 30_000;
 
-type CompletionCheck = Box<dyn Fn(&mut Node) -> Result<bool, Error>>;
+type CompletionCheck = Box<dyn Fn(&mut TargetNode) -> Result<bool, Error>>;
 
 /// What one node does in a stage.
-pub(super) struct Step {
+pub(super) struct NodeChangeStep {
     node: usize,
     /// A description of the change, shown in the plan. It contains no secrets.
     text: String,
-    commands: Vec<Command>,
+    commands: Vec<CommandArgv>,
     is_done: CompletionCheck,
     /// The rollback command, sent if the node refuses new connections after the change.
-    pub undo: Option<Command>,
+    pub undo: Option<CommandArgv>,
 }
 
-impl Step {
-    pub(super) fn new(node: usize, text: String, commands: Vec<Command>) -> Step {
-        Step { node, text, commands, is_done: Box::new(|_| Ok(true)), undo: None }
+impl NodeChangeStep {
+    pub(super) fn new(node: usize, text: String, commands: Vec<CommandArgv>) -> NodeChangeStep {
+        NodeChangeStep { node, text, commands, is_done: Box::new(|_| Ok(true)), undo: None }
     }
 
     /// Sets the check that confirms the change on the node. The check is polled until it returns true.
-    pub(super) fn until(self, is_done: impl Fn(&mut Node) -> Result<bool, Error> + 'static) -> Step {
-        Step { is_done: Box::new(is_done), ..self }
+    pub(super) fn until(
+        self,
+        is_done: impl Fn(&mut TargetNode) -> Result<bool, Error> + 'static,
+    ) -> NodeChangeStep {
+        NodeChangeStep { is_done: Box::new(is_done), ..self }
     }
 
-    pub(super) fn until_setup(self, is_done: impl Fn(&NodeSetup) -> bool + 'static) -> Step {
+    pub(super) fn until_setup(self, is_done: impl Fn(&NodeSetup) -> bool + 'static) -> NodeChangeStep {
         self.until(move |node| Ok(is_done(&NodeSetup::of(&mut node.client)?)))
     }
 }
 
-pub(super) struct Stage {
+pub(super) struct ChangeStage {
     title: String,
     pub saves: &'static [SetupCategory],
     /// The user or directive to check for unsaved changes after saving, or `None` to check all of them.
     name: Option<String>,
-    pub steps: Vec<Step>,
-    pub losses: Vec<Loss>,
+    pub steps: Vec<NodeChangeStep>,
+    pub losses: Vec<DataLoss>,
     /// Whether an unreachable Sentinel makes this stage incomplete.
     pub needs_sentinels: bool,
 }
 
-impl Stage {
+impl ChangeStage {
     pub(super) fn new(
         title: String,
         saves: &'static [SetupCategory],
         name: Option<&str>,
-        steps: impl IntoIterator<Item = Step>,
-    ) -> Stage {
+        steps: impl IntoIterator<Item = NodeChangeStep>,
+    ) -> ChangeStage {
         let name = name.map(str::to_owned);
         let steps = steps.into_iter().collect();
-        Stage { title, saves, name, steps, losses: Vec::new(), needs_sentinels: false }
+        ChangeStage { title, saves, name, steps, losses: Vec::new(), needs_sentinels: false }
     }
 
     fn absent<'a>(&self, nodes: &'a TargetNodes) -> Vec<&'a Error> {
@@ -88,11 +91,11 @@ enum StepFailure {
 
 pub(super) fn run(
     nodes: &mut TargetNodes,
-    stages: &[Stage],
-    target: &ChangeTarget,
-    logins: &Logins,
+    stages: &[ChangeStage],
+    target: &ChangeTargetArgs,
+    logins: &DeploymentCredentials,
 ) -> Result<(), Error> {
-    let mut plan = Plan::default();
+    let mut plan = ChangePlan::default();
     for stage in stages {
         plan.steps.push(format!("{}:", stage.title));
         let texts = grouped(stage.steps.iter().map(|step| (&step.text, &nodes.all[step.node].address)));
@@ -109,12 +112,12 @@ pub(super) fn run(
     if !at_risk.is_empty() && !target.no_save {
         plan.steps.push(include_warning(&Vec::from_iter(at_risk).join(" ")));
     }
-    let permit = LossPermit::of(&plan.losses);
+    let permit = AllowedDataLoss::of(&plan.losses);
     let question = prompt::is_interactive().then_some("Continue?");
     if plan.approve_asking(question, &permit, target.consent)?.is_none() {
         return Ok(());
     }
-    let interrupt = Interrupt::catch_signals()?;
+    let interrupt = InterruptCounter::catch_signals()?;
     for (at, stage) in stages.iter().enumerate() {
         run_stage(nodes, stage, !target.no_save, &interrupt).inspect_err(|_| {
             stages[at + 1..].iter().for_each(|stage| print_line!("{}: not started.", stage.title));
@@ -137,9 +140,9 @@ fn reason_of(error: &Error) -> String {
 
 fn run_stage(
     nodes: &mut TargetNodes,
-    stage: &Stage,
+    stage: &ChangeStage,
     saves: bool,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     let mut failures =
         Vec::from_iter(stage.absent(nodes).iter().map(|error| format!("not reached: {error}")));
@@ -201,7 +204,11 @@ fn run_stage(
     )))
 }
 
-fn apply(node: &mut Node, step: &Step, interrupt: &Interrupt) -> Result<(), StepFailure> {
+fn apply(
+    node: &mut TargetNode,
+    step: &NodeChangeStep,
+    interrupt: &InterruptCounter,
+) -> Result<(), StepFailure> {
     for command in &step.commands {
         match node.client.request(command).map_err(Error::from) {
             Ok(_) => {}
@@ -223,7 +230,7 @@ fn apply(node: &mut Node, step: &Step, interrupt: &Interrupt) -> Result<(), Step
     })
 }
 
-fn save(node: &mut Node, stage: &Stage) -> Result<(), Error> {
+fn save(node: &mut TargetNode, stage: &ChangeStage) -> Result<(), Error> {
     let mut commands = node.setup.save_commands(stage.saves);
     if commands.is_empty() {
         return Ok(());

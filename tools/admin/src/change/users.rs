@@ -1,13 +1,13 @@
 //! `change set-user` and `change delete-user`. Both refuse changes that would lock out this tool or break connections
 //! between nodes.
 
-use super::nodes::{Node, TargetNodes, sentinel_users};
-use super::stages::{Stage, Step};
+use super::nodes::{TargetNode, TargetNodes, sentinel_users};
+use super::stages::{ChangeStage, NodeChangeStep};
 use client::{ClientError, Value};
 use protocol::reply::write_command;
 use survey::Error;
 use survey::setup::rules::{self, Credentials, DEFAULT_USER};
-use survey::setup::{Command, SetupCategory, command, differences, without_arguments};
+use survey::setup::{CommandArgv, SetupCategory, command, differences, without_arguments};
 
 /// A client that logs in as the ACL user being changed: this tool, a Sentinel or another node. After the change, the
 /// client must still be able to authenticate and run its commands.
@@ -33,7 +33,12 @@ const SENTINEL_COMMANDS: &[&str] = &[
     "SUBSCRIBE __sentinel__:hello", "PUBLISH __sentinel__:hello a",
 ];
 
-pub(super) fn set(nodes: &mut TargetNodes, name: &str, given: &str, password: &[u8]) -> Result<Stage, Error> {
+pub(super) fn set(
+    nodes: &mut TargetNodes,
+    name: &str,
+    given: &str,
+    password: &[u8],
+) -> Result<ChangeStage, Error> {
     nodes.require_users()?;
     if name.is_empty() || name.contains(char::is_whitespace) {
         return Err(Error::Usage("a username must be a single word".into()));
@@ -57,10 +62,10 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, given: &str, password: &[
             }
         };
         let name = name.as_bytes().to_vec();
-        let step = Step::new(at, text, vec![rules::replace_user(&name, &wanted)]);
+        let step = NodeChangeStep::new(at, text, vec![rules::replace_user(&name, &wanted)]);
         steps.push(step.until_setup(move |setup| setup.get(SetupCategory::User, &name) == Some(&new)));
     }
-    Ok(Stage::new(
+    Ok(ChangeStage::new(
         format!("Set {}", SetupCategory::User.naming(&[name])),
         &[SetupCategory::User],
         Some(name),
@@ -68,7 +73,7 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, given: &str, password: &[
     ))
 }
 
-pub(super) fn delete(nodes: &mut TargetNodes, name: &str) -> Result<Stage, Error> {
+pub(super) fn delete(nodes: &mut TargetNodes, name: &str) -> Result<ChangeStage, Error> {
     nodes.require_users()?;
     let links = links(nodes, name);
     let mut steps = Vec::new();
@@ -78,11 +83,11 @@ pub(super) fn delete(nodes: &mut TargetNodes, name: &str) -> Result<Stage, Error
         }
         let text =
             node.user(name).map_or("no such user".to_owned(), |old| format!("- {}", rules::shown(old)));
-        let step = Step::new(at, text, vec![command(&[&"ACL", &"DELUSER", &name])]);
+        let step = NodeChangeStep::new(at, text, vec![command(&[&"ACL", &"DELUSER", &name])]);
         let name = name.to_owned();
         steps.push(step.until_setup(move |setup| setup.get(SetupCategory::User, name.as_bytes()).is_none()));
     }
-    Ok(Stage::new(
+    Ok(ChangeStage::new(
         format!("Delete {}", SetupCategory::User.naming(&[name])),
         &[SetupCategory::User],
         Some(name),
@@ -128,7 +133,7 @@ pub(super) fn links(nodes: &TargetNodes, name: &str) -> Vec<DependentClient> {
 }
 
 /// Fails if switching to the new `masteruser` would lose a permission that connections between nodes need.
-pub(super) fn require_permissions_of_link(node: &mut Node, masteruser: &[u8]) -> Result<(), Error> {
+pub(super) fn require_permissions_of_link(node: &mut TargetNode, masteruser: &[u8]) -> Result<(), Error> {
     let Some(old) = node.setup.link.clone() else { return Ok(()) };
     let commands = if node.is_in_cluster { CLUSTER_LINK_COMMANDS } else { LINK_COMMANDS };
     let links = DependentClient { who: "the links".to_owned(), login: None, commands };
@@ -138,7 +143,7 @@ pub(super) fn require_permissions_of_link(node: &mut Node, masteruser: &[u8]) ->
 }
 
 /// Builds ACL DRYRUN commands that test each command of `dependants` against the old and the new user.
-pub(super) fn dry_runs(dependants: &[&DependentClient], users: [&[u8]; 2]) -> Vec<Command> {
+pub(super) fn dry_runs(dependants: &[&DependentClient], users: [&[u8]; 2]) -> Vec<CommandArgv> {
     let dry_run = |user: &[u8], line: &str| {
         [command(&[&"ACL", &"DRYRUN", &user]), line.split(' ').map(Vec::from).collect()].concat()
     };
@@ -151,7 +156,7 @@ pub(super) fn dry_runs(dependants: &[&DependentClient], users: [&[u8]; 2]) -> Ve
 
 /// Fails if the new user is denied a command that the old user may run. `verdicts` are the replies to [`dry_runs`].
 pub(super) fn require_permissions(
-    node: &Node,
+    node: &TargetNode,
     dependants: &[&DependentClient],
     verdicts: &[Value],
 ) -> Result<(), Error> {
@@ -166,7 +171,7 @@ pub(super) fn require_permissions(
 }
 
 /// Returns the clients (this tool and the Sentinels) that are connected to the node as user `name`.
-pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<DependentClient>, Error> {
+pub(super) fn clients(node: &mut TargetNode, name: &str) -> Result<Vec<DependentClient>, Error> {
     let mut found = Vec::new();
     if node.client.request(&["ACL", "WHOAMI"])?.text() == name {
         let has_certificate = node.auth.command().is_none() && name.as_bytes() != DEFAULT_USER;
@@ -184,13 +189,13 @@ pub(super) fn clients(node: &mut Node, name: &str) -> Result<Vec<DependentClient
     Ok(found)
 }
 
-fn lockout(node: &Node, dependant: &DependentClient, action: &str) -> Error {
+fn lockout(node: &TargetNode, dependant: &DependentClient, action: &str) -> Error {
     Error::refused(&node.address, format!("would not let {} {action}. Nothing has changed", dependant.who))
 }
 
 /// Tests the rules on a temporary, disabled user. Returns them as ACL LIST will show them.
 fn try_rules(
-    node: &mut Node,
+    node: &mut TargetNode,
     name: &str,
     wanted: &[u8],
     dependants: &[&DependentClient],
@@ -224,7 +229,11 @@ pub(super) fn trial_name() -> String {
 }
 
 /// Sends `commands`, the first of which sets the rules `wanted`. Fails if the rules are invalid or a command is denied.
-pub(super) fn send_trial(node: &mut Node, commands: &[Command], wanted: &[u8]) -> Result<Vec<Value>, Error> {
+pub(super) fn send_trial(
+    node: &mut TargetNode,
+    commands: &[CommandArgv],
+    wanted: &[u8],
+) -> Result<Vec<Value>, Error> {
     let replies = send_pipelined(node, commands)?;
     let denial = replies.iter().filter_map(Value::error).find(|text| text.starts_with("NOPERM"));
     if let Some(text) = replies[0].error().or(denial) {
@@ -250,7 +259,7 @@ impl DependentClient {
 
 /// Sends all commands before reading any reply. The last commands often delete a temporary user or role, and must run
 /// even if this process is killed.
-fn send_pipelined(node: &mut Node, commands: &[Command]) -> Result<Vec<Value>, Error> {
+fn send_pipelined(node: &mut TargetNode, commands: &[CommandArgv]) -> Result<Vec<Value>, Error> {
     let mut bytes = Vec::new();
     commands.iter().for_each(|command| write_command(&mut bytes, command.iter().map(Vec::as_slice)));
     Ok(node.client.pipeline(&bytes, commands.len()).map_err(|error| error.at(&node.address))?)

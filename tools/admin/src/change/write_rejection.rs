@@ -1,15 +1,15 @@
 //! Predicts whether a directive change will make a node reject writes. `maxmemory` is checked in the `directives`
 //! module instead, because lowering it can also evict keys.
 
-use super::nodes::Node;
-use client::{Info, attribute};
+use super::nodes::TargetNode;
+use client::{InfoReply, attribute};
 use common::progress::counted;
 use survey::setup::SetupCategory;
-use survey::{Error, InSyncStatus, Role, SyncReplicationInfo};
+use survey::{Error, InSyncStatus, NodeRole, SyncReplicationInfo};
 
 /// A view of a node's configuration with one directive overridden.
 struct ProposedConfig<'a> {
-    node: &'a Node,
+    node: &'a TargetNode,
     name: &'a str,
     value: &'a str,
 }
@@ -30,8 +30,8 @@ impl ProposedConfig<'_> {
 }
 
 /// Returns a warning for the plan if this value would make the node refuse writes.
-pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option<String>, Error> {
-    if node.role != Role::Master {
+pub(super) fn warning(node: &mut TargetNode, name: &str, value: &str) -> Result<Option<String>, Error> {
+    if node.role != NodeRole::Master {
         return Ok(None);
     }
     let name = &name.replace("min-slaves-", "min-replicas-");
@@ -69,7 +69,7 @@ pub(super) fn warning(node: &mut Node, name: &str, value: &str) -> Result<Option
     Ok(reason.map(|reason| format!("Warning: {reason}, so writes will fail.")))
 }
 
-fn few_good_replicas(changed: &ProposedConfig<'_>, info: &Info) -> Option<String> {
+fn few_good_replicas(changed: &ProposedConfig<'_>, info: &InfoReply) -> Option<String> {
     let needed = changed.number("min-replicas-to-write");
     let lag_max_s = changed.number("min-replicas-max-lag");
     let is_good = |line: &str| {
@@ -80,7 +80,7 @@ fn few_good_replicas(changed: &ProposedConfig<'_>, info: &Info) -> Option<String
     (lag_max_s > 0 && good < needed).then(|| shortage(good, needed, "min-replicas-to-write"))
 }
 
-fn few_members(changed: &ProposedConfig<'_>, info: &Info) -> Option<String> {
+fn few_members(changed: &ProposedConfig<'_>, info: &InfoReply) -> Option<String> {
     let in_sync = SyncReplicationInfo::of(info);
     let needed = changed.number("min-sync-replicas");
     let members = match in_sync.status {

@@ -1,11 +1,11 @@
 //! Checks which features a single node uses.
 
 use super::{keys, replication, to_cluster};
-use client::{Client, ClientError, Info, Value, attribute};
+use client::{Client, ClientError, InfoReply, Value, attribute};
 use protocol::{Module, UnsupportedType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use survey::{Logins, Node, Role};
+use survey::{DeploymentCredentials, NodeOverview, NodeRole};
 
 /// The server versions that Balas has been tested with.
 const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =
@@ -18,19 +18,19 @@ const BUNDLED_MODULES: [&str; 4] = ["json", "lua", "timeseries", "vectorset"];
 const INTERNAL_COMMANDS: [&str; 4] = ["_ft.", "ft.internal_update", "search.", "timeseries."];
 
 /// Returns the errors and warnings that Balas would report at startup, given the directives and ACL LIST lines.
-type ConfigCheck = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
+type ConfigCheckFn = fn(&BTreeMap<String, String>, &[String]) -> (Vec<String>, Vec<String>);
 
 /// Checks implemented by the server crates. They are passed as callbacks because the tools cannot depend on those
 /// crates.
 #[derive(Clone, Copy)]
-pub struct ServerChecks {
+pub struct CompatibilityCallbacks {
     /// Whether Balas has a command, such as `get` or `config|get`.
     pub has_command: fn(&str) -> bool,
     /// Whether a command can take several keys, which in a cluster must all hash to the same slot.
     pub needs_one_slot: fn(&str) -> bool,
     /// Whether a user may run the replication commands, given the user's ACL LIST line and the full ACL LIST output.
     pub may_replicate: fn(&str, &[String]) -> bool,
-    pub review: ConfigCheck,
+    pub review: ConfigCheckFn,
 }
 
 /// The severity of a finding, ordered from most to least severe.
@@ -52,14 +52,19 @@ impl Severity {
 }
 
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct MoveCheckReport {
     pub findings: BTreeSet<(Severity, String)>,
     pub is_in_cluster: bool,
     pub has_sentinels: bool,
 }
 
-pub(super) fn inspect(node: &Node, logins: &Logins, abilities: ServerChecks, to_cluster: bool) -> Report {
-    let mut report = Report::default();
+pub(super) fn inspect(
+    node: &NodeOverview,
+    logins: &DeploymentCredentials,
+    abilities: CompatibilityCallbacks,
+    to_cluster: bool,
+) -> MoveCheckReport {
+    let mut report = MoveCheckReport::default();
     if let Some(version) = node.version.as_ref().filter(|version| is_untested(version)) {
         report.add(Severity::Note, format!("Balas has not been tested with {version}: try a replica first"));
     }
@@ -70,10 +75,10 @@ pub(super) fn inspect(node: &Node, logins: &Logins, abilities: ServerChecks, to_
         );
         return report;
     };
-    let is_sentinel = node.role == Role::Sentinel;
+    let is_sentinel = node.role == NodeRole::Sentinel;
     let client = Client::connect(address, if is_sentinel { &logins.sentinels } else { &logins.servers });
     let result = client.and_then(|client| {
-        let mut inspector = Inspector { client, abilities, report: &mut report };
+        let mut inspector = SourceServerInspector { client, abilities, report: &mut report };
         if is_sentinel { inspector.sentinel() } else { inspector.server(node.role, to_cluster) }
     });
     if let Err(error) = result {
@@ -83,7 +88,7 @@ pub(super) fn inspect(node: &Node, logins: &Logins, abilities: ServerChecks, to_
 }
 
 /// Returns the commands that have succeeded since the statistics were reset, in lower case.
-pub(super) fn used_commands(info: &Info) -> impl Iterator<Item = String> {
+pub(super) fn used_commands(info: &InfoReply) -> impl Iterator<Item = String> {
     info.prefixed("cmdstat_").filter_map(|(name, metrics)| {
         let count = |field| attribute(metrics, ',', field).and_then(|n| n.parse().ok()).unwrap_or(0u64);
         (count("calls") > count("failed_calls")).then(|| name.to_ascii_lowercase())
@@ -98,21 +103,21 @@ fn is_untested(version: &str) -> bool {
     })
 }
 
-impl Report {
+impl MoveCheckReport {
     pub(super) fn add(&mut self, weight: Severity, text: impl Into<String>) {
         self.findings.insert((weight, text.into()));
     }
 }
 
-struct Inspector<'a> {
+struct SourceServerInspector<'a> {
     client: Client,
-    abilities: ServerChecks,
-    report: &'a mut Report,
+    abilities: CompatibilityCallbacks,
+    report: &'a mut MoveCheckReport,
 }
 
 type CheckResult<T = ()> = Result<T, ClientError>;
 
-impl Inspector<'_> {
+impl SourceServerInspector<'_> {
     /// Records an error reply as a finding and returns `None`, so that the other checks can continue.
     fn unless_refused<T>(&mut self, what: &str, result: CheckResult<T>) -> CheckResult<Option<T>> {
         let Err(ClientError::Reply(text)) = result else { return result.map(Some) };
@@ -135,7 +140,8 @@ impl Inspector<'_> {
     }
 
     fn sentinel(&mut self) -> CheckResult {
-        let options = Info::from_pairs(&self.ask(&["SENTINEL", "CONFIG", "GET", "tls-verify-hostnames"])?);
+        let options =
+            InfoReply::from_pairs(&self.ask(&["SENTINEL", "CONFIG", "GET", "tls-verify-hostnames"])?);
         if options.text("tls-verify-hostnames") == "yes" {
             self.report.add(
                 Severity::Note,
@@ -145,8 +151,8 @@ impl Inspector<'_> {
         Ok(())
     }
 
-    fn server(&mut self, role: Role, to_cluster: bool) -> CheckResult {
-        let info = Info::parse(&self.ask(&["INFO", "all"])?.text());
+    fn server(&mut self, role: NodeRole, to_cluster: bool) -> CheckResult {
+        let info = InfoReply::parse(&self.ask(&["INFO", "all"])?.text());
         self.report.is_in_cluster = info.is_in_cluster();
         self.report.has_sentinels =
             !self.optional_list(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?.is_empty();
@@ -165,7 +171,7 @@ impl Inspector<'_> {
                 run 'balas check-config --load-data' on that machine, then BGREWRITEAOF if that fails";
             self.report.add(Severity::Note, text);
         }
-        if role != Role::Master {
+        if role != NodeRole::Master {
             return Ok(());
         }
         replication::inspect(&mut self.client, &acl_lines, &masteruser, self.abilities, self.report)?;
@@ -173,7 +179,7 @@ impl Inspector<'_> {
         self.keys(&info, &commands)
     }
 
-    fn commands(&mut self, info: &Info) {
+    fn commands(&mut self, info: &InfoReply) {
         for name in used_commands(info) {
             let is_internal = INTERNAL_COMMANDS.iter().any(|start| name.starts_with(start));
             if !is_internal && !(self.abilities.has_command)(&name) {
@@ -184,7 +190,7 @@ impl Inspector<'_> {
     }
 
     fn modules(&mut self) -> CheckResult {
-        for module in self.ask(&["MODULE", "LIST"])?.items().iter().map(Info::from_pairs) {
+        for module in self.ask(&["MODULE", "LIST"])?.items().iter().map(InfoReply::from_pairs) {
             let name = module.text("name");
             match Module::named(name.as_bytes()) {
                 Some(Module::Search) => {
@@ -222,7 +228,7 @@ impl Inspector<'_> {
         Ok((acl_lines, masteruser.unwrap_or_default()))
     }
 
-    fn keys(&mut self, info: &Info, commands: &[String]) -> CheckResult {
+    fn keys(&mut self, info: &InfoReply, commands: &[String]) -> CheckResult {
         // Every data type has its own commands, so no scan is needed if Balas supports all of the server's commands.
         if !commands.is_empty() && commands.iter().all(|name| (self.abilities.has_command)(name)) {
             return Ok(());

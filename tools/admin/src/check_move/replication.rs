@@ -1,6 +1,6 @@
 //! Finds out whether a master accepts a replica, without starting a sync.
 
-use super::inspect::{Report, ServerChecks, Severity};
+use super::inspect::{CompatibilityCallbacks, MoveCheckReport, Severity};
 use client::{Client, ClientError};
 
 const CONSEQUENCE: &str = "which live migration and 'balas backup' require. Migrate the data with an RDB file or 'balas backup --scan' instead";
@@ -11,8 +11,8 @@ pub(super) fn inspect(
     client: &mut Client,
     acl_lines: &[String],
     masteruser: &str,
-    abilities: ServerChecks,
-    report: &mut Report,
+    abilities: CompatibilityCallbacks,
+    report: &mut MoveCheckReport,
 ) -> Result<(), ClientError> {
     for command in ["PSYNC", "REPLCONF"] {
         // Probe without arguments, so that neither command has any effect. An arity error proves that the command

@@ -1,7 +1,7 @@
 //! `--to-cluster`: finds features in use that behave differently in a cluster.
 
-use super::inspect::{Report, ServerChecks, Severity, used_commands};
-use client::{Client, ClientError, Info, attribute};
+use super::inspect::{CompatibilityCallbacks, MoveCheckReport, Severity, used_commands};
+use client::{Client, ClientError, InfoReply, attribute};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::table::plural;
 
@@ -19,8 +19,8 @@ const SMALL_REPLY_BYTES: u64 = 1 << 20;
 /// empty, such as a job queue.
 pub(super) fn inspect_clients(
     client: &mut Client,
-    info: &Info,
-    report: &mut Report,
+    info: &InfoReply,
+    report: &mut MoveCheckReport,
 ) -> Result<(), ClientError> {
     let unchecked = |reason| format!("clients may use databases other than 0: CLIENT LIST {reason}");
     let reply_bytes = info.number("connected_clients").unwrap_or(0).saturating_mul(CLIENT_LINE_BYTES);
@@ -51,7 +51,7 @@ pub(super) fn inspect_clients(
 }
 
 /// Reports the databases and commands in use that a cluster restricts. `info` is the reply to `INFO all`.
-pub(super) fn inspect(info: &Info, abilities: ServerChecks, report: &mut Report) {
+pub(super) fn inspect(info: &InfoReply, abilities: CompatibilityCallbacks, report: &mut MoveCheckReport) {
     for (db, keys) in info.databases().filter(|&(db, keys)| db > 0 && keys > 0) {
         let text = format!("database {db} has {}, but {ONLY_DATABASE_0}", plural(keys, "key"));
         report.add(Severity::Blocker, text);

@@ -2,19 +2,20 @@
 
 use backup::usable_bytes;
 use client::{Address, Value};
-use common::approval::Approval;
+use common::approval::PlanApproval;
 use common::print_line;
-use operations::cluster::{Cluster, Member};
+use operations::cluster::{ConnectedCluster, ConnectedNode};
 use survey::Error;
 use survey::setup::alignment::{self, MissingSetting};
 use survey::setup::rules::Credentials;
 use survey::setup::{
-    Command, NodeSetup, SetupCategory, bytes_of, command, differences, include_warning, rules,
+    CommandArgv, NodeSetup, SetupCategory, bytes_of, command, differences, include_warning, rules,
     without_arguments,
 };
 
-fn setups(cluster: &mut Cluster) -> Result<Vec<(Address, NodeSetup)>, Error> {
-    let read = |member: &mut Member| Ok((member.node.address.clone(), NodeSetup::of(&mut member.client)?));
+fn setups(cluster: &mut ConnectedCluster) -> Result<Vec<(Address, NodeSetup)>, Error> {
+    let read =
+        |member: &mut ConnectedNode| Ok((member.node.address.clone(), NodeSetup::of(&mut member.client)?));
     cluster.members.iter_mut().map(read).collect()
 }
 
@@ -24,7 +25,7 @@ pub(super) struct SettingsCopyPlan {
     /// The lines of the plan.
     pub steps: Vec<String>,
     changes: Vec<SettingChange>,
-    saves: Vec<Command>,
+    saves: Vec<CommandArgv>,
 }
 
 struct SettingChange {
@@ -33,7 +34,7 @@ struct SettingChange {
     /// The value before the change.
     old: Option<Vec<u8>>,
     wanted: Vec<u8>,
-    command: Command,
+    command: CommandArgv,
 }
 
 /// The name of the [`SettingChange`] that sets `masteruser` and `masterauth`.
@@ -48,10 +49,10 @@ impl SettingsCopyPlan {
     /// Plans to copy the settings that most nodes share to the member at index `new`, unless `keeps_own` is set. Adds a
     /// warning for each setting that is not copied.
     ///
-    /// No node is changed. However, the directives to copy are recorded in [`Member::planned`], so that slot moves are
+    /// No node is changed. However, the directives to copy are recorded in [`ConnectedNode::planned`], so that slot moves are
     /// planned with the node's future settings, such as its `maxmemory`.
     pub(super) fn plan(
-        cluster: &mut Cluster,
+        cluster: &mut ConnectedCluster,
         new: usize,
         keeps_own: bool,
     ) -> Result<SettingsCopyPlan, Error> {
@@ -109,7 +110,7 @@ impl SettingsCopyPlan {
 
     /// Applies and saves the changes in one pipeline, so that an interruption cannot leave them unsaved. Then verifies
     /// them.
-    pub(super) fn apply(&self, member: &mut Member, _: &Approval) -> Result<(), Error> {
+    pub(super) fn apply(&self, member: &mut ConnectedNode, _: &PlanApproval) -> Result<(), Error> {
         member.planned.clear();
         if self.changes.is_empty() {
             return Ok(());
@@ -152,8 +153,8 @@ impl SettingChange {
     }
 }
 
-/// Records the directive values that the node will receive in [`Member::planned`].
-fn note_directives(member: &mut Member, gaps: &[MissingSetting<'_>]) -> Result<(), Error> {
+/// Records the directive values that the node will receive in [`ConnectedNode::planned`].
+fn note_directives(member: &mut ConnectedNode, gaps: &[MissingSetting<'_>]) -> Result<(), Error> {
     for gap in gaps.iter().filter(|gap| gap.topic == SetupCategory::Directive) {
         let mut value = String::from_utf8_lossy(gap.wanted).into_owned();
         if let (b"maxmemory", Some(Ok(percent))) = (gap.name, value.strip_suffix('%').map(str::parse::<u64>))
@@ -185,7 +186,7 @@ const ADVICE: &str =
     "Run 'balas change save' first. If the files already contain the intended settings, pass --allow-changes";
 
 /// Fails if one of the nodes with these IDs reports changes that a restart would lose.
-pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(), Error> {
+pub(super) fn require_saved(cluster: &mut ConnectedCluster, ids: &[String]) -> Result<(), Error> {
     let all = setups(cluster)?;
     let chosen = ids.iter().filter_map(|id| cluster.find(id)).map(|member| (&all[member].0, &all[member].1));
     let texts =
@@ -194,7 +195,7 @@ pub(super) fn require_saved(cluster: &mut Cluster, ids: &[String]) -> Result<(),
 }
 
 /// If a restarted member has lost settings that it had `before`, restores them and returns an error.
-pub(super) fn require_kept(member: &mut Member, before: &NodeSetup) -> Result<(), Error> {
+pub(super) fn require_kept(member: &mut ConnectedNode, before: &NodeSetup) -> Result<(), Error> {
     let address = member.node.address.clone();
     let after = NodeSetup::of(&mut member.client)?;
     let mut gaps = alignment::gaps(&after, &[(&address, before)]);

@@ -2,24 +2,24 @@
 //! Testcontainers assigns.
 //!
 //! The nodes keep using their internal addresses to reach each other, as do tools that later connect through the
-//! deployment directory. See [`Auth::wants_internal_addresses`].
+//! deployment directory. See [`ConnectConfig::wants_internal_addresses`].
 
 use crate::args::announce::{AnnounceArgs, PortMapping};
-use client::Auth;
-use common::approval::{LossPermit, Plan};
+use client::ConnectConfig;
+use common::approval::{AllowedDataLoss, ChangePlan};
 use common::print_line;
-use local::dir::{DeploymentDir, DeploymentKind, Role};
-use operations::cluster::Member;
+use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole};
+use operations::cluster::ConnectedNode;
 use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use survey::clock::wait_for;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
-pub(super) fn run(args: &AnnounceArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &AnnounceArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let dir = DeploymentDir::open(&args.dir, DeploymentKind::Cluster)?;
     let host = args.client_host.as_str();
-    if dir.nodes[0].role != Role::ClusterNode {
+    if dir.nodes[0].role != LocalNodeRole::ClusterNode {
         return Err(Error::Usage(
             "a standalone server sends no redirects, so it needs no port mapping".into(),
         ));
@@ -28,11 +28,13 @@ pub(super) fn run(args: &AnnounceArgs, interrupt: &Interrupt) -> Result<(), Erro
     let auth = dir.auth()?;
     // Ask the nodes for their announced addresses rather than their internal ones, so that the check below sees what an
     // application would.
-    let auth = Auth { password: args.password.or(auth.password), wants_internal_addresses: false, ..auth };
-    let members = dir.nodes.iter().map(|node| Member::connect_checked(&node.address(), &auth));
+    let auth =
+        ConnectConfig { password: args.password.or(auth.password), wants_internal_addresses: false, ..auth };
+    let members = dir.nodes.iter().map(|node| ConnectedNode::connect_checked(&node.address(), &auth));
     let mut members = members.collect::<Result<Vec<_>, _>>()?;
     let steps = ports.iter().map(|(port, mapped)| format!("Announce port {port} as {host}:{mapped}."));
-    let Some(_) = Plan::of_steps(steps).approve_briefly(&LossPermit::default(), args.consent)? else {
+    let Some(_) = ChangePlan::of_steps(steps).approve_briefly(&AllowedDataLoss::default(), args.consent)?
+    else {
         return Ok(());
     };
 
@@ -79,7 +81,7 @@ pub(super) fn run(args: &AnnounceArgs, interrupt: &Interrupt) -> Result<(), Erro
 }
 
 /// Sets directives, and saves them so that they survive a restart of the node.
-fn set(member: &mut Member, pairs: &[&str]) -> Result<(), Error> {
+fn set(member: &mut ConnectedNode, pairs: &[&str]) -> Result<(), Error> {
     member.request(&[&["CONFIG", "SET"], pairs].concat())?;
     member.request(&["CONFIG", "REWRITE"]).map(drop)
 }

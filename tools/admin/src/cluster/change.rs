@@ -1,26 +1,26 @@
 //! The workflow shared by commands that change a cluster: wait until it is stable, finish any interrupted operation,
 //! show the plan, and run it with a progress bar.
 
-use super::progress::Bar;
+use super::progress::ReshardProgressBar;
 use crate::args::SeedArgs;
-use crate::args::resize::ResizeOptions;
+use crate::args::resize::CommonResizeArgs;
 use client::Address;
-use client::topology::{Node, SlotRange};
-use common::approval::{AffectedData, Approval, ConfirmOptions, Loss, LossPermit, Plan};
+use client::topology::{ClusterNode, SlotRange};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, PlanApproval};
 use common::print_line;
-use operations::cluster::{Cluster, require_one_node};
-use operations::event::Event;
+use operations::cluster::{ConnectedCluster, require_one_node};
+use operations::event::OperationEvent;
 use operations::job::{self, SlotAssignment};
-use operations::keys::{self, KeyOptions};
-use operations::plan::repair::Repair;
-use operations::plan::transfers::Transfer;
+use operations::keys::{self, KeyMigrationOptions};
+use operations::plan::repair::SlotRepairPlan;
+use operations::plan::transfers::SlotTransfer;
 use operations::slot_mover::SlotMover;
 use operations::{losses, repairer, steady, target_memory};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
 use survey::clock::Stopwatch;
 use survey::table::plural;
-use survey::{Error, Interrupt, interrupt_message, prompt};
+use survey::{Error, InterruptCounter, interrupt_message, prompt};
 
 /// The maximum number of slot ranges shown per line of a plan.
 const RANGES_SHOWN: usize = 4;
@@ -34,42 +34,42 @@ const REPEAT_MS: u64 = 5000;
 const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as shown above.";
 
 /// Slots, grouped by the repair that they need.
-type SlotsByRepair = BTreeMap<Repair, Vec<u16>>;
+type SlotsByRepair = BTreeMap<SlotRepairPlan, Vec<u16>>;
 
 pub(super) struct ClusterOperation<'a> {
-    pub cluster: Cluster,
+    pub cluster: ConnectedCluster,
     /// The steps and data losses awaiting the user's approval.
-    pub plan: Plan,
-    pub consent: ConfirmOptions,
+    pub plan: ChangePlan,
+    pub consent: ConfirmArgs,
     /// The ID of a node that is being removed. Migrations to it are undone instead of finished.
     pub leaving: Option<String>,
-    pub interrupt: &'a Interrupt,
-    options: KeyOptions,
+    pub interrupt: &'a InterruptCounter,
+    options: KeyMigrationOptions,
     has_finished_earlier_run: bool,
 }
 
 impl<'a> ClusterOperation<'a> {
     pub(super) fn connect(
-        args: &ResizeOptions,
-        interrupt: &'a Interrupt,
+        args: &CommonResizeArgs,
+        interrupt: &'a InterruptCounter,
     ) -> Result<ClusterOperation<'a>, Error> {
-        let options = KeyOptions { is_forced: args.key_by_key, ..KeyOptions::default() };
+        let options = KeyMigrationOptions { is_forced: args.key_by_key, ..KeyMigrationOptions::default() };
         Ok(ClusterOperation { options, ..ClusterOperation::at(&args.seed, args.consent, interrupt)? })
     }
 
     pub(super) fn at(
         seed: &SeedArgs,
-        consent: ConfirmOptions,
-        interrupt: &'a Interrupt,
+        consent: ConfirmArgs,
+        interrupt: &'a InterruptCounter,
     ) -> Result<ClusterOperation<'a>, Error> {
-        let cluster = Cluster::enter(&seed.node, &seed.login.auth()?)?;
+        let cluster = ConnectedCluster::enter(&seed.node, &seed.login.auth()?)?;
         Ok(ClusterOperation {
             cluster,
-            plan: Plan::default(),
+            plan: ChangePlan::default(),
             consent,
             leaving: None,
             interrupt,
-            options: KeyOptions::default(),
+            options: KeyMigrationOptions::default(),
             has_finished_earlier_run: false,
         })
     }
@@ -98,12 +98,15 @@ impl<'a> ClusterOperation<'a> {
     /// still decline that plan.
     pub(super) fn finish_earlier_run(
         &mut self,
-        work: impl FnOnce(&mut Self, &Approval) -> Result<(), Error>,
+        work: impl FnOnce(&mut Self, &PlanApproval) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let question = prompt::is_interactive()
             .then_some("This completes an earlier operation and must be done first. Continue?");
-        let approval =
-            std::mem::take(&mut self.plan).approve_asking(question, &LossPermit::default(), self.consent);
+        let approval = std::mem::take(&mut self.plan).approve_asking(
+            question,
+            &AllowedDataLoss::default(),
+            self.consent,
+        );
         let Some(approval) = approval.map_err(|error| self.declined(error))? else { return Ok(()) };
         self.has_finished_earlier_run = true;
         work(self, &approval)?;
@@ -121,20 +124,23 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Prints the plan and gets approval for it. Returns `None` for a dry run.
-    pub(super) fn approve(&mut self, permit: &LossPermit) -> Result<Option<Approval>, Error> {
+    pub(super) fn approve(&mut self, permit: &AllowedDataLoss) -> Result<Option<PlanApproval>, Error> {
         std::mem::take(&mut self.plan).approve(permit, self.consent).map_err(|error| self.declined(error))
     }
 
     /// Polls `obstacle`, which returns a reason to keep waiting, until it returns `None`. Prints the reason if the wait
     /// exceeds `QUIET_MS`.
-    pub(super) fn wait(&mut self, obstacle: fn(&mut Cluster) -> Option<String>) -> Result<(), Error> {
+    pub(super) fn wait(
+        &mut self,
+        obstacle: fn(&mut ConnectedCluster) -> Option<String>,
+    ) -> Result<(), Error> {
         self.wait_at_most(steady::TIMEOUT_MS, obstacle)
     }
 
     pub(super) fn wait_at_most(
         &mut self,
         timeout_ms: u64,
-        mut obstacle: impl FnMut(&mut Cluster) -> Option<String>,
+        mut obstacle: impl FnMut(&mut ConnectedCluster) -> Option<String>,
     ) -> Result<(), Error> {
         let watch = Stopwatch::start();
         let mut due_ms = QUIET_MS;
@@ -158,7 +164,7 @@ impl<'a> ClusterOperation<'a> {
             for &node in repair.gather_from.iter().chain(&repair.finish_to) {
                 let member = &mut self.cluster.members[node];
                 if let keys @ 1.. = keys::count(member, slots)?.into_iter().fold(0, u64::saturating_add) {
-                    self.plan.losses.push(Loss::deletion(
+                    self.plan.losses.push(DataLoss::deletion(
                         &member.node.address,
                         AffectedData::Duplicates,
                         Some(keys),
@@ -171,7 +177,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Repairs the slots in `repairs`, replanning from the cluster's current state.
-    pub(super) fn repair(&mut self, repairs: &SlotsByRepair, approval: &Approval) -> Result<(), Error> {
+    pub(super) fn repair(&mut self, repairs: &SlotsByRepair, approval: &PlanApproval) -> Result<(), Error> {
         if repairs.is_empty() {
             return Ok(());
         }
@@ -193,7 +199,7 @@ impl<'a> ClusterOperation<'a> {
         }
     }
 
-    fn add_steps(&mut self, plan: &Repair, slots: &[u16]) {
+    fn add_steps(&mut self, plan: &SlotRepairPlan, slots: &[u16]) {
         let (address, slots) = (|member: usize| &self.cluster.node(member).address, slots_text(slots));
         let owner = address(plan.owner);
         if plan.is_new_owner {
@@ -227,7 +233,7 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Adds transfers between `masters` to the plan.
-    pub(super) fn plan_transfers(&mut self, masters: &[usize], plan: &[Transfer]) -> Result<(), Error> {
+    pub(super) fn plan_transfers(&mut self, masters: &[usize], plan: &[SlotTransfer]) -> Result<(), Error> {
         for transfer in plan {
             let [was_synchronous, is_synchronous] = [transfer.source, transfer.target]
                 .map(|master| self.cluster.members[masters[master]].is_synchronous());
@@ -252,14 +258,14 @@ impl<'a> ClusterOperation<'a> {
     pub(super) fn transfer(
         &mut self,
         masters: &[usize],
-        plan: &[Transfer],
-        approval: &Approval,
+        plan: &[SlotTransfer],
+        approval: &PlanApproval,
     ) -> Result<(), Error> {
         let goals = plan.iter().map(|transfer| SlotAssignment::of(&self.cluster, masters, transfer));
         self.reach(&Vec::from_iter(goals), approval)
     }
 
-    pub(super) fn reach(&mut self, goals: &[SlotAssignment], approval: &Approval) -> Result<(), Error> {
+    pub(super) fn reach(&mut self, goals: &[SlotAssignment], approval: &PlanApproval) -> Result<(), Error> {
         if goals.is_empty() {
             return Ok(());
         }
@@ -282,11 +288,11 @@ impl<'a> ClusterOperation<'a> {
     fn with_progress(
         &mut self,
         slots: usize,
-        approval: &Approval,
-        work: impl FnOnce(&mut Cluster, &mut SlotMover<'_>) -> Result<(), Error>,
+        approval: &PlanApproval,
+        work: impl FnOnce(&mut ConnectedCluster, &mut SlotMover<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut bar = Bar::new(slots as u64);
-        let observer = &mut |event: Event<'_>| bar.observe(event);
+        let mut bar = ReshardProgressBar::new(slots as u64);
+        let observer = &mut |event: OperationEvent<'_>| bar.observe(event);
         let result = work(
             &mut self.cluster,
             &mut SlotMover { approval, options: self.options, interrupt: self.interrupt, observer },
@@ -303,13 +309,13 @@ impl<'a> ClusterOperation<'a> {
     }
 
     /// Looks up a node by address, hostname, local port or ID prefix.
-    pub(super) fn lookup(&self, name: &str) -> Result<Option<&Node>, Error> {
+    pub(super) fn lookup(&self, name: &str) -> Result<Option<&ClusterNode>, Error> {
         let cluster = &self.cluster;
         let Ok(address) = name.parse::<Address>() else {
             let prefix = name.to_ascii_lowercase();
             let short = common::connection::member_address(name).ok();
             let is_named =
-                |node: &&Node| node.id.starts_with(&prefix) || short.as_ref() == Some(&node.address);
+                |node: &&ClusterNode| node.id.starts_with(&prefix) || short.as_ref() == Some(&node.address);
             return match cluster.nodes().filter(is_named).collect::<Vec<_>>()[..] {
                 [] => Ok(None),
                 [node] if !name.is_empty() => Ok(Some(node)),
@@ -324,17 +330,22 @@ impl<'a> ClusterOperation<'a> {
         }
         let ips: Vec<String> =
             address.resolve(None).iter().flatten().map(|found| found.ip().to_string()).collect();
-        let is_host =
-            |node: &Node| ips.contains(&node.address.host) || node.hostname.as_ref() == Some(&address.host);
+        let is_host = |node: &ClusterNode| {
+            ips.contains(&node.address.host) || node.hostname.as_ref() == Some(&address.host)
+        };
         Ok(cluster.nodes().find(|node| node.address.port == address.port && is_host(node)))
     }
 
-    pub(super) fn require(&self, name: &str) -> Result<&Node, Error> {
+    pub(super) fn require(&self, name: &str) -> Result<&ClusterNode, Error> {
         self.lookup(name)?.ok_or_else(|| Error::Usage(format!("the cluster has no node '{name}'")))
     }
 }
 
-fn find_repairs(cluster: &mut Cluster, slots: &[u16], leaving: Option<&str>) -> Result<SlotsByRepair, Error> {
+fn find_repairs(
+    cluster: &mut ConnectedCluster,
+    slots: &[u16],
+    leaving: Option<&str>,
+) -> Result<SlotsByRepair, Error> {
     let leaving = leaving.and_then(|id| cluster.find(id));
     let mut plans = SlotsByRepair::new();
     for (mut plan, slots) in repairer::plan(cluster, slots)? {

@@ -1,24 +1,24 @@
 //! `check`: reports whether all slots are covered, all nodes agree, and clients are served.
 
-use super::report::Report;
+use super::report::ClusterReport;
 use crate::args::InspectArgs;
-use client::topology::Node;
-use client::{Address, Auth};
+use client::topology::ClusterNode;
+use client::{Address, ConnectConfig};
 use common::print_line;
 use common::problems;
 use protocol::SLOT_COUNT;
 use survey::clock::{POLL_MS, wait_until_solved};
 use survey::rules::cluster as rules;
 use survey::table::plural;
-use survey::{Error, Interrupt, Migration, Scope, Survey, by_text, table};
+use survey::{DeploymentSurvey, Error, InterruptCounter, PollScope, RunningMigration, by_text, table};
 
-pub(super) fn survey(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
-    Survey::of_cluster(seed, auth, Scope::Cluster)
+pub(super) fn survey(seed: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
+    DeploymentSurvey::of_cluster(seed, auth, PollScope::Cluster)
 }
 
 /// Polls all nodes of the cluster, twice if that is needed to compute error and eviction rates. Also polls again if
 /// problems appear during a migration, because nodes briefly disagree when a migration finishes.
-pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, Error> {
+pub(super) fn survey_for_report(seed: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
     let mut survey = survey(seed, auth)?;
     if survey.needs_rates() {
         survey = survey.again()?;
@@ -33,17 +33,17 @@ pub(super) fn survey_for_report(seed: &Address, auth: &Auth) -> Result<Survey, E
 /// require them to accept writes.
 pub(super) fn wait_healthy(
     addresses: &[Address],
-    auth: &Auth,
+    auth: &ConnectConfig,
     timeout_ms: u64,
-    interrupt: &Interrupt,
-) -> Result<Survey, Error> {
+    interrupt: &InterruptCounter,
+) -> Result<DeploymentSurvey, Error> {
     wait_until_solved("the cluster to be healthy", timeout_ms, POLL_MS, interrupt, || {
         healthy(addresses, auth)
     })
 }
 
 /// Returns the state of the cluster if it is healthy, or else its first problem.
-fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
+fn healthy(addresses: &[Address], auth: &ConnectConfig) -> Result<DeploymentSurvey, String> {
     let survey = survey(&addresses[0], auth).map_err(|error| error.to_string())?;
     let have = survey.view().members().count();
     let want = addresses.len();
@@ -58,9 +58,9 @@ fn healthy(addresses: &[Address], auth: &Auth) -> Result<Survey, String> {
 }
 
 /// Describes the nodes that are missing from a restarted cluster. Waiting cannot resolve these problems.
-pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<String>, Error> {
+pub(super) fn missing_nodes(addresses: &[Address], auth: &ConnectConfig) -> Result<Vec<String>, Error> {
     let surveys = addresses.iter().map(|address| survey(address, auth)).collect::<Result<Vec<_>, _>>()?;
-    let size = |survey: &Survey| survey.view().members().count();
+    let size = |survey: &DeploymentSurvey| survey.view().members().count();
     let mut missing = Vec::new();
     let Some(largest) = surveys.iter().max_by_key(|survey| size(survey)) else { return Ok(missing) };
     for (address, survey) in addresses.iter().zip(&surveys) {
@@ -68,7 +68,7 @@ pub(super) fn missing_nodes(addresses: &[Address], auth: &Auth) -> Result<Vec<St
             missing.push(format!("{address} does not know the cluster: its nodes.conf is gone"));
         }
     }
-    let has_dir = |node: &Node| addresses.iter().any(|address| address.port == node.address.port);
+    let has_dir = |node: &ClusterNode| addresses.iter().any(|address| address.port == node.address.port);
     for node in largest.view().members().filter(|node| largest.sample(node).is_err() && !has_dir(node)) {
         missing.push(format!(
             "{} belongs to the cluster but has no directory here and is unreachable",
@@ -88,16 +88,16 @@ pub(super) fn report(problems: &[String]) -> Result<(), Error> {
 }
 
 /// Prints the problems that do not make the cluster unhealthy.
-pub(super) fn print_warnings(survey: &Survey) {
+pub(super) fn print_warnings(survey: &DeploymentSurvey) {
     for warning in rules::warnings(survey) {
         print_line!("  WARNING: {}", client::printable(warning));
     }
 }
 
 /// Prints a line for each running atomic migration.
-pub(super) fn print_migrations(survey: &Survey) {
+pub(super) fn print_migrations(survey: &DeploymentSurvey) {
     for migration in survey.migrations() {
-        let Migration { source, target, slots, state, .. } = &migration;
+        let RunningMigration { source, target, slots, state, .. } = &migration;
         let mut parts = vec![state.clone()];
         parts.extend(migration.keys.map(|keys| match migration.keys_total {
             Some(total) => format!("{keys} of {}", plural(total, "key")),
@@ -114,7 +114,7 @@ pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let view = survey.view();
     let warning = rules::warning(&survey);
     if args.json {
-        return Report::of(&survey, warning).print();
+        return ClusterReport::of(&survey, warning).print();
     }
     let nodes = view.members().count();
     let masters = view.members().filter(|node| node.is_master()).count();

@@ -4,15 +4,15 @@
 use super::change::ClusterOperation;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, ShardNodeInfo};
 use client::Address;
-use client::topology::Node;
+use client::topology::ClusterNode;
 use common::print_line;
-use operations::cluster::{Cluster, Member};
+use operations::cluster::{ConnectedCluster, ConnectedNode};
 use operations::steady;
-use operations::takeover::Outage;
+use operations::takeover::ClusterOutage;
 use survey::Error;
 
 pub(super) fn run(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
-    let Node { id, address, .. } = changer.require(name)?.clone();
+    let ClusterNode { id, address, .. } = changer.require(name)?.clone();
     let cluster = &mut changer.cluster;
     let silent = || Error::refused(&address, "is unreachable or still loading its data");
     let winner = cluster.find(&id).ok_or_else(silent)?;
@@ -27,7 +27,7 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), 
     changer.wait_at_most(COPY_TIMEOUT_MS, |cluster| {
         unsettled(cluster, &id, &peers).unwrap_or_else(|error| Some(error.to_string()))
     })?;
-    let is_other_shard_lost = !Outage::of(&mut changer.cluster)?.shards.is_empty();
+    let is_other_shard_lost = !ClusterOutage::of(&mut changer.cluster)?.shards.is_empty();
     if !is_other_shard_lost {
         changer.wait_at_most(steady::TIMEOUT_MS, |cluster| not_serving(cluster, &id))?;
     }
@@ -53,8 +53,8 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), 
 
 /// Prints a warning if at least half of the masters are unreachable, because the running nodes may then have missed the
 /// last failover or resharding.
-fn warn_of_missed_changes(cluster: &Cluster, winner: &Address, is_balas: bool) {
-    let has_slots = |node: &&Node| node.slot_count() > 0;
+fn warn_of_missed_changes(cluster: &ConnectedCluster, winner: &Address, is_balas: bool) {
+    let has_slots = |node: &&ClusterNode| node.slot_count() > 0;
     let absent = cluster.absent.iter().map(|absent| &absent.node).filter(has_slots).count();
     if 2 * absent < cluster.nodes().filter(has_slots).count() {
         return;
@@ -72,10 +72,10 @@ fn warn_of_missed_changes(cluster: &Cluster, winner: &Address, is_balas: bool) {
 }
 
 /// Returns the other nodes in a shard, even if its replicas follow different masters or each other.
-fn peers_of(cluster: &Cluster, id: &str) -> Vec<Node> {
+fn peers_of(cluster: &ConnectedCluster, id: &str) -> Vec<ClusterNode> {
     let mut shard = Vec::from_iter(cluster.nodes().filter(|node| node.id == id).cloned());
-    let follows = |replica: &Node, master: &Node| replica.master.as_ref() == Some(&master.id);
-    let is_new_peer = |shard: &[Node], node: &Node| {
+    let follows = |replica: &ClusterNode, master: &ClusterNode| replica.master.as_ref() == Some(&master.id);
+    let is_new_peer = |shard: &[ClusterNode], node: &ClusterNode| {
         shard.iter().all(|known| known.id != node.id)
             && shard.iter().any(|known| follows(known, node) || follows(node, known))
     };
@@ -86,14 +86,15 @@ fn peers_of(cluster: &Cluster, id: &str) -> Vec<Node> {
     shard
 }
 
-fn holders(cluster: &mut Cluster, nodes: &[Node]) -> Vec<ShardNodeInfo> {
-    let mut info = |node: &Node| cluster.find(&node.id).and_then(|at| cluster.members[at].client.info().ok());
+fn holders(cluster: &mut ConnectedCluster, nodes: &[ClusterNode]) -> Vec<ShardNodeInfo> {
+    let mut info =
+        |node: &ClusterNode| cluster.find(&node.id).and_then(|at| cluster.members[at].client.info().ok());
     nodes.iter().map(|node| (node.address.clone(), info(node))).collect()
 }
 
 /// Forces `member` to become a master with CLUSTER FAILOVER RECOVER. Falls back to TAKEOVER on Redis, Valkey and older
 /// Balas releases, which lack RECOVER.
-fn take_over(member: &mut Member) -> Result<(), Error> {
+fn take_over(member: &mut ConnectedNode) -> Result<(), Error> {
     match member.client.request(&["CLUSTER", "FAILOVER", "RECOVER"]) {
         Err(error)
             if error.cause.code() == "ERR" && member.client.info()?.text("restart_wait").is_empty() =>
@@ -110,7 +111,11 @@ fn take_over(member: &mut Member) -> Result<(), Error> {
 
 /// Describes a node that has not yet learned of the new master or synced from it. A Balas replica refuses to sync from
 /// a master that appears to have lost data, so this sends CLUSTER REPLICATE to override the refusal.
-fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<String>, Error> {
+fn unsettled(
+    cluster: &mut ConnectedCluster,
+    id: &str,
+    peers: &[ClusterNode],
+) -> Result<Option<String>, Error> {
     let Some(winner) = cluster.find_master(id) else {
         return Ok(Some("the chosen node is not a master".into()));
     };
@@ -136,7 +141,7 @@ fn unsettled(cluster: &mut Cluster, id: &str, peers: &[Node]) -> Result<Option<S
     Ok(obstacle.or(loading.map(|absent| format!("{} is loading", absent.node.address))))
 }
 
-fn not_serving(cluster: &mut Cluster, id: &str) -> Option<String> {
+fn not_serving(cluster: &mut ConnectedCluster, id: &str) -> Option<String> {
     let winner = cluster.find_master(id)?;
     let has_all_slots = cluster.uncovered().is_empty();
     let member = &mut cluster.members[winner];

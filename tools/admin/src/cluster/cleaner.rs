@@ -16,7 +16,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use survey::clock::wait_for;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The prefix of a temporary cluster's directory name. The cleaner refuses to remove any other directory.
 pub(super) const PREFIX: &str = "balas-run-";
@@ -26,19 +26,23 @@ const POLL: Duration = Duration::from_millis(100);
 const KILL_TIMEOUT_MS: u64 = 10_000;
 
 /// A handle to the child process that executes [`run`]. Dropping it triggers the cleanup and waits for it.
-pub(super) struct Cleaner(Child);
+pub(super) struct CleanupProcess(Child);
 
-impl Cleaner {
-    pub(super) fn start(path: &Path) -> Result<Cleaner, Error> {
+impl CleanupProcess {
+    pub(super) fn start(path: &Path) -> Result<CleanupProcess, Error> {
         let program = process::this_program()?;
         let mut command = Command::new(&program);
         command.args(["cluster", "clean-up", "--"]).arg(path).stdin(Stdio::piped()).stdout(Stdio::null());
         // A separate process group shields the cleaner from Ctrl-C.
-        command.process_group(0).spawn().map(Cleaner).map_err(|error| Error::file("start", program, error))
+        command
+            .process_group(0)
+            .spawn()
+            .map(CleanupProcess)
+            .map_err(|error| Error::file("start", program, error))
     }
 }
 
-impl Drop for Cleaner {
+impl Drop for CleanupProcess {
     fn drop(&mut self) {
         // `wait` closes the child's standard input, which starts the cleanup. Ignore the result: the child prints its
         // own errors.
@@ -85,7 +89,7 @@ pub(super) fn run(path: &Path) -> Result<(), Error> {
             nodes.extend(dir.nodes.iter().filter_map(|node| Some((node.port, NodeProcess::of(node)?))));
         }
     }
-    wait_for("the nodes to exit", KILL_TIMEOUT_MS, &Interrupt::default(), || {
+    wait_for("the nodes to exit", KILL_TIMEOUT_MS, &InterruptCounter::default(), || {
         let killed = nodes.values().filter(|node| node.kill()).count();
         Ok((killed == 0).then_some(()))
     })?;

@@ -4,7 +4,7 @@
 use client::{Client, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// How long the client writes before the master is killed.
 const WARM_UP_MS: u64 = 200;
@@ -16,7 +16,7 @@ const PIPELINE: usize = 16;
 pub(super) fn increment_during<T>(
     master: Client,
     key: &str,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
     kill: impl FnOnce() -> Result<T, Error>,
 ) -> Result<(T, u64), Error> {
     let stop = &AtomicBool::new(false);

@@ -4,23 +4,23 @@
 
 use super::{check, status};
 use crate::args::CreateArgs;
-use client::{Address, Auth};
-use common::approval::{Approval, LossPermit, Plan};
+use client::{Address, ConnectConfig};
+use common::approval::{AllowedDataLoss, ChangePlan, PlanApproval};
 use common::print_line;
-use operations::cluster::{Cluster, Member, require_one_node};
+use operations::cluster::{ConnectedCluster, ConnectedNode, require_one_node};
 use operations::plan;
 use operations::{creator, losses};
-use survey::{Error, Interrupt, Survey};
+use survey::{DeploymentSurvey, Error, InterruptCounter};
 
 /// The timeout for the nodes to agree and the replicas to connect.
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;
 
-pub(super) fn run(args: &CreateArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &CreateArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let mut draft = PlannedCluster::new(&args.nodes, usize::from(args.replicas), &args.login.auth()?)?;
     let plan = draft.plan()?;
     // Allow the data loss that the plan lists. The nodes have no keys, so only the function libraries of future
     // replicas can be lost, and `--replicas` explicitly asks for those nodes to become copies of their masters.
-    let permit = LossPermit::of(&plan.losses);
+    let permit = AllowedDataLoss::of(&plan.losses);
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     let survey = draft.create(&approval, interrupt)?;
     print_line!("{}", status::nodes_table(&survey));
@@ -31,32 +31,36 @@ pub(super) fn run(args: &CreateArgs, interrupt: &Interrupt) -> Result<(), Error>
 
 /// Empty nodes, and the slots and roles that they will get.
 pub(super) struct PlannedCluster {
-    cluster: Cluster,
-    layout: plan::Plan,
+    cluster: ConnectedCluster,
+    layout: plan::ClusterLayoutPlan,
 }
 
 impl PlannedCluster {
-    pub(super) fn new(nodes: &[Address], replicas: usize, auth: &Auth) -> Result<PlannedCluster, Error> {
+    pub(super) fn new(
+        nodes: &[Address],
+        replicas: usize,
+        auth: &ConnectConfig,
+    ) -> Result<PlannedCluster, Error> {
         PlannedCluster::with_layout(nodes, plan::plan(nodes, replicas)?, auth)
     }
 
     pub(super) fn with_layout(
         nodes: &[Address],
-        layout: plan::Plan,
-        auth: &Auth,
+        layout: plan::ClusterLayoutPlan,
+        auth: &ConnectConfig,
     ) -> Result<PlannedCluster, Error> {
         let mut members = Vec::with_capacity(nodes.len());
         for address in nodes {
             require_one_node(address, auth)?;
-            let mut member = Member::connect_checked(address, auth)?;
+            let mut member = ConnectedNode::connect_checked(address, auth)?;
             creator::require_empty(&mut member)?;
             creator::enlist(&mut members, member)?;
         }
-        Ok(PlannedCluster { cluster: Cluster::from_members(members, auth), layout })
+        Ok(PlannedCluster { cluster: ConnectedCluster::from_members(members, auth), layout })
     }
 
-    fn plan(&mut self) -> Result<Plan, Error> {
-        let mut plan = Plan::default();
+    fn plan(&mut self) -> Result<ChangePlan, Error> {
+        let mut plan = ChangePlan::default();
         for shard in &self.layout.masters {
             plan.steps.push(format!(
                 "Assign slots {} to {}.",
@@ -74,7 +78,11 @@ impl PlannedCluster {
     }
 
     /// Creates the cluster and waits until it is healthy. After an error, resets all nodes.
-    pub(super) fn create(mut self, approval: &Approval, interrupt: &Interrupt) -> Result<Survey, Error> {
+    pub(super) fn create(
+        mut self,
+        approval: &PlanApproval,
+        interrupt: &InterruptCounter,
+    ) -> Result<DeploymentSurvey, Error> {
         let cluster = &mut self.cluster;
         let nodes: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
         creator::assign(cluster, &self.layout)

@@ -3,7 +3,7 @@
 //! Each port is enabled with CONFIG SET after startup, so that a node still starts (without a dashboard) if the port is
 //! in use or the server does not support `http-port`.
 
-use client::{Address, Auth, Client, ClientError, Info};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply};
 use local::dir::NodeDir;
 use survey::is_loopback;
 
@@ -11,10 +11,16 @@ use survey::is_loopback;
 const PORT_OFFSET: u16 = 20_000;
 
 /// Opens a node's HTTP port if necessary. Returns the dashboard URL, or `None` if HTTP is unsupported or disabled.
-pub(super) fn open(node: &NodeDir, auth: &Auth) -> Result<Option<String>, ClientError> {
+pub(super) fn open(node: &NodeDir, auth: &ConnectConfig) -> Result<Option<String>, ClientError> {
     let mut client = Client::connect(&node.address(), auth)?;
-    let config =
-        Info::from_pairs(&client.call(&["CONFIG", "GET", "http-port", "http-tls", "tls-port", "bind"])?);
+    let config = InfoReply::from_pairs(&client.call(&[
+        "CONFIG",
+        "GET",
+        "http-port",
+        "http-tls",
+        "tls-port",
+        "bind",
+    ])?);
     let port = match config.text("http-port").parse::<u16>() {
         Ok(0) => listen(&mut client, &wanted_ports(node.port, node.http_port(), config.text("bind")))?,
         port => port.ok(),
@@ -39,7 +45,7 @@ fn listen(client: &mut Client, ports: &[u16]) -> Result<Option<u16>, ClientError
 }
 
 /// Opens the HTTP port of every node. Returns a message with the first dashboard URL, or the reason why there is none.
-pub(super) fn open_all(nodes: &[NodeDir], auth: &Auth) -> Option<String> {
+pub(super) fn open_all(nodes: &[NodeDir], auth: &ConnectConfig) -> Option<String> {
     let outcomes: Vec<_> = nodes.iter().filter_map(|node| open(node, auth).transpose()).collect();
     Some(match outcomes.iter().find(|outcome| outcome.is_ok()).or(outcomes.first())? {
         Ok(address) => format!("Dashboard: {address}"),

@@ -8,19 +8,21 @@
 
 use super::{check, counter};
 use crate::args::FailoverTestArgs;
-use client::topology::{Node, View};
-use client::{Address, Auth, Client, Router, Value};
-use common::approval::{AffectedData, Approval, ConfirmOptions, KeySelection, Loss, LossPermit, Plan};
+use client::topology::{ClusterNode, TopologyView};
+use client::{Address, Client, ClusterRouter, ConnectConfig, Value};
+use common::approval::{
+    AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, KeySelection, PlanApproval,
+};
 use common::{output, print_line};
-use local::dir::{DeploymentDir, DeploymentKind, NodeDir, Role};
-use local::process::{self, Launcher};
+use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole, NodeDir};
+use local::process::{self, NodeLauncher};
 use operations::{cluster::view_of, replicas};
 use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
 use survey::table::plural;
-use survey::{Error, InSyncStatus, Interrupt, Survey, SyncReplicationInfo, rules};
+use survey::{DeploymentSurvey, Error, InSyncStatus, InterruptCounter, SyncReplicationInfo, rules};
 
 const KEYS: usize = 100;
 
@@ -31,14 +33,14 @@ const STEP_TIMEOUT_MS: u64 = 30_000;
 /// rejoins as a replica.
 const OTHER_REPLICAS_MS: u64 = 3000;
 
-struct FailoverRun<'a> {
+struct FailoverTest<'a> {
     dir: &'a DeploymentDir,
-    auth: &'a Auth,
-    interrupt: &'a Interrupt,
+    auth: &'a ConnectConfig,
+    interrupt: &'a InterruptCounter,
     /// The master to kill.
     victim: &'a NodeDir,
     /// The victim's CLUSTER NODES entry from before the test.
-    node: Node,
+    node: ClusterNode,
     /// The replicas of the victim.
     replicas: Vec<Address>,
     /// The prefix of all keys that the test writes.
@@ -50,7 +52,7 @@ struct FailoverRun<'a> {
 }
 
 /// The effects of killing the master.
-struct Outage {
+struct FailoverTimeline {
     /// The time until a replica marked the master as failed. `None` if the master was replaced before the node timeout.
     detected_ms: Option<u64>,
     promoted: Address,
@@ -67,17 +69,17 @@ struct WriteCounts {
     lost: u64,
 }
 
-pub(super) fn run(args: &FailoverTestArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &FailoverTestArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let dir = DeploymentDir::open(&args.dir, DeploymentKind::Cluster)?;
-    let launcher = Launcher::new(Role::ClusterNode, args.program.server.as_deref())?;
+    let launcher = NodeLauncher::new(LocalNodeRole::ClusterNode, args.program.server.as_deref())?;
     let mut auth = dir.auth()?;
     auth.password = args.password.or(auth.password);
     let survey = check::survey(&dir.nodes[0].address(), &auth)?;
     check::report(&rules::cluster::problems(&survey))?;
     check::print_warnings(&survey);
 
-    let test = FailoverRun::plan(&dir, args.master_of.as_deref(), &survey, &auth, interrupt)?;
+    let test = FailoverTest::plan(&dir, args.master_of.as_deref(), &survey, &auth, interrupt)?;
     let Some(approval) = test.approve(args.consent)? else { return Ok(()) };
     test.write(survey.view())?;
     print_line!("Wrote {KEYS} keys; the replicas have them.");
@@ -89,7 +91,7 @@ pub(super) fn run(args: &FailoverTestArgs, interrupt: &Interrupt) -> Result<(), 
     // Restart the node even if the test has failed.
     let restarted = launcher
         .start(test.victim)
-        .and_then(|mut started| started.wait_ready(&auth, &Interrupt::default()).map(|()| started));
+        .and_then(|mut started| started.wait_ready(&auth, &InterruptCounter::default()).map(|()| started));
     // Ignore errors: the test does not depend on the dashboard.
     let _ = super::dashboard::open(test.victim, &auth);
     let (outage, WriteCounts { acknowledged, lost }) = outage?;
@@ -128,16 +130,16 @@ pub(super) fn run(args: &FailoverTestArgs, interrupt: &Interrupt) -> Result<(), 
     Ok(())
 }
 
-impl<'a> FailoverRun<'a> {
+impl<'a> FailoverTest<'a> {
     /// Selects the first master that has slots and a replica, or the master of `key`.
     fn plan(
         dir: &'a DeploymentDir,
         key: Option<&str>,
-        survey: &Survey,
-        auth: &'a Auth,
-        interrupt: &'a Interrupt,
-    ) -> Result<FailoverRun<'a>, Error> {
-        let replicas = |node: &Node| -> Vec<Address> {
+        survey: &DeploymentSurvey,
+        auth: &'a ConnectConfig,
+        interrupt: &'a InterruptCounter,
+    ) -> Result<FailoverTest<'a>, Error> {
+        let replicas = |node: &ClusterNode| -> Vec<Address> {
             survey.view().replicas_of(&node.id).map(|replica| replica.address.clone()).collect()
         };
         if survey.view().members().filter(|node| node.slot_count() > 0).count() < MASTERS_MIN {
@@ -157,7 +159,7 @@ impl<'a> FailoverRun<'a> {
         let prefix = format!("balas:failover:{}", std::process::id());
         let in_sync = survey.info(&node).map(SyncReplicationInfo::of).unwrap_or_default();
         let promises_no_loss = in_sync.status == InSyncStatus::Replicated && in_sync.warning.is_none();
-        Ok(FailoverRun {
+        Ok(FailoverTest {
             dir,
             auth,
             interrupt,
@@ -170,18 +172,18 @@ impl<'a> FailoverRun<'a> {
         })
     }
 
-    fn approve(&self, consent: ConfirmOptions) -> Result<Option<Approval>, Error> {
-        let mut plan = Plan::of_steps([
+    fn approve(&self, consent: ConfirmArgs) -> Result<Option<PlanApproval>, Error> {
+        let mut plan = ChangePlan::of_steps([
             format!("Write temporary keys named {}:*.", self.prefix),
             format!("Kill the master {} and restart it as a replica.", self.node.address),
         ]);
         plan.losses.extend(self.loss());
-        plan.approve_briefly(&LossPermit::of(self.loss().as_slice()), consent)
+        plan.approve_briefly(&AllowedDataLoss::of(self.loss().as_slice()), consent)
     }
 
-    fn loss(&self) -> Option<Loss> {
+    fn loss(&self) -> Option<DataLoss> {
         let writes = AffectedData::LastWrites(KeySelection::of_slots(self.node.each_slot()));
-        (!self.promises_no_loss).then(|| Loss::deletion(&self.node.address, writes, None))
+        (!self.promises_no_loss).then(|| DataLoss::deletion(&self.node.address, writes, None))
     }
 
     fn key(&self, i: usize) -> String {
@@ -200,12 +202,12 @@ impl<'a> FailoverRun<'a> {
         format!("{}:counter:{{{}}}", self.prefix, self.probe_key())
     }
 
-    fn router(&self) -> Router {
-        Router::new(&self.replicas[0], self.auth)
+    fn router(&self) -> ClusterRouter {
+        ClusterRouter::new(&self.replicas[0], self.auth)
     }
 
     /// Writes the keys and waits until the victim's replicas have them.
-    fn write(&self, view: &View) -> Result<(), Error> {
+    fn write(&self, view: &TopologyView) -> Result<(), Error> {
         let mut router = self.router();
         router.set_owners(view);
         for i in 0..KEYS {
@@ -216,7 +218,7 @@ impl<'a> FailoverRun<'a> {
         replicas::wait_caught_up(master, &self.replicas, self.auth, STEP_TIMEOUT_MS, self.interrupt)
     }
 
-    fn kill_and_verify(&self, approval: &Approval) -> Result<(Outage, WriteCounts), Error> {
+    fn kill_and_verify(&self, approval: &PlanApproval) -> Result<(FailoverTimeline, WriteCounts), Error> {
         approval.require(self.loss().as_slice())?;
         let master = Client::open(&self.node.address, self.auth)?;
         let (outage, acknowledged) =
@@ -256,7 +258,7 @@ impl<'a> FailoverRun<'a> {
     }
 
     /// Kills the victim, then retries a write on its replicas until one of them has been promoted.
-    fn kill_and_wait(&self) -> Result<Outage, Error> {
+    fn kill_and_wait(&self) -> Result<FailoverTimeline, Error> {
         let probe = ["SET", &self.probe_key(), "probe", "EX", "60"];
         let replicas = self.replicas.iter().map(|address| Client::open(address, self.auth));
         let mut replicas: Vec<Client> = replicas.collect::<Result<_, _>>()?;
@@ -284,7 +286,12 @@ impl<'a> FailoverRun<'a> {
             let is_over = |ms: u64| writable_ms.is_some() || watch.elapsed_ms() >= ms + OTHER_REPLICAS_MS;
             Ok(promotion.clone().filter(|(ms, _)| is_over(*ms)))
         })
-        .map(|(promoted_ms, promoted)| Outage { detected_ms, promoted, promoted_ms, writable_ms })
+        .map(|(promoted_ms, promoted)| FailoverTimeline {
+            detected_ms,
+            promoted,
+            promoted_ms,
+            writable_ms,
+        })
     }
 
     fn is_marked_failed(&self, client: &mut Client) -> Result<bool, Error> {

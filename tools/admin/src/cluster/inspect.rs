@@ -1,22 +1,25 @@
 //! Wraps `status` and `check` to handle local deployments, which may consist of a standalone server or have stopped
 //! nodes.
 
-use super::report::Report;
+use super::report::ClusterReport;
 use super::{check, status};
 use crate::args::InspectArgs;
 use common::invocation::{program, shell_word};
 use common::{print_line, problems};
-use local::options::Topology;
+use local::options::TopologyKind;
 use local::process;
-use survey::{Error, Survey, rules};
+use survey::{DeploymentSurvey, Error, rules};
 
 pub(super) fn run(
     args: &InspectArgs,
     inspect_cluster: fn(&InspectArgs) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let Some(dir) = &args.dir else { return inspect_cluster(args) };
-    let result =
-        if Topology::of(dir) == Topology::Server { inspect_server(args) } else { inspect_cluster(args) };
+    let result = if TopologyKind::of(dir) == TopologyKind::Server {
+        inspect_server(args)
+    } else {
+        inspect_cluster(args)
+    };
     match result {
         Err(error) if dir.nodes.iter().any(|node| process::pid_of(node).is_none()) => {
             let dir = dir.path.to_string_lossy();
@@ -32,10 +35,10 @@ pub(super) fn run(
 
 fn inspect_server(args: &InspectArgs) -> Result<(), Error> {
     let address = &args.seed.node;
-    let survey = Survey::of_server(address, &args.seed.login.auth()?)?;
+    let survey = DeploymentSurvey::of_server(address, &args.seed.login.auth()?)?;
     let info = survey.info_at(address)?;
     if args.json {
-        return Report::of_server(&survey, address, info).print();
+        return ClusterReport::of_server(&survey, address, info).print();
     }
     print_line!("{}", status::server_table(address, info));
     let result = problems::report("the server", &rules::cluster::problems(&survey));

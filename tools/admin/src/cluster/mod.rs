@@ -30,33 +30,33 @@ use crate::args::ClusterCommand;
 use local::dir::DeploymentKind;
 use local::process;
 use std::process::ExitCode;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {
-        ClusterCommand::Run(args) => return run::run(&args, &Interrupt::catch_signals()?),
-        ClusterCommand::Control(args) => control::run(&args, &Interrupt::catch_signals()?),
+        ClusterCommand::Run(args) => return run::run(&args, &InterruptCounter::catch_signals()?),
+        ClusterCommand::Control(args) => control::run(&args, &InterruptCounter::catch_signals()?),
         // Catch and ignore signals, because the cleanup process must outlive `balas cluster run`.
-        ClusterCommand::CleanUp { dir } => Interrupt::catch_signals().and_then(|_| cleaner::run(&dir)),
+        ClusterCommand::CleanUp { dir } => InterruptCounter::catch_signals().and_then(|_| cleaner::run(&dir)),
         ClusterCommand::TiedNode { parent, command } => Err(process::exec_tied_to(parent, &command)),
-        ClusterCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
+        ClusterCommand::Up(args) => up::run(&args, &InterruptCounter::catch_signals()?),
         ClusterCommand::Down(args) => local::down::run(
             &args.dir,
             DeploymentKind::Cluster,
             args.remove,
             args.consent,
-            &Interrupt::catch_signals()?,
+            &InterruptCounter::catch_signals()?,
         ),
-        ClusterCommand::Announce(args) => announce::run(&args, &Interrupt::catch_signals()?),
-        ClusterCommand::Create(args) => create::run(&args, &Interrupt::catch_signals()?),
-        ClusterCommand::Resize(command) => resize::run(command, &Interrupt::catch_signals()?),
-        ClusterCommand::Failover(args) => roles::failover(&args, &Interrupt::catch_signals()?),
+        ClusterCommand::Announce(args) => announce::run(&args, &InterruptCounter::catch_signals()?),
+        ClusterCommand::Create(args) => create::run(&args, &InterruptCounter::catch_signals()?),
+        ClusterCommand::Resize(command) => resize::run(command, &InterruptCounter::catch_signals()?),
+        ClusterCommand::Failover(args) => roles::failover(&args, &InterruptCounter::catch_signals()?),
         ClusterCommand::Recover(args) => recover::run(&args),
-        ClusterCommand::Restart(args) => restart::run(&args, &Interrupt::catch_signals()?),
+        ClusterCommand::Restart(args) => restart::run(&args, &InterruptCounter::catch_signals()?),
         ClusterCommand::Check(args) => inspect::run(&args, check::run),
         ClusterCommand::Status(args) => inspect::run(&args, status::run),
         ClusterCommand::Test(args) => smoke::run(&args),
-        ClusterCommand::FailoverTest(args) => failover::run(&args, &Interrupt::catch_signals()?),
+        ClusterCommand::FailoverTest(args) => failover::run(&args, &InterruptCounter::catch_signals()?),
     };
     result.map(|()| ExitCode::SUCCESS)
 }

@@ -3,7 +3,7 @@
 use client::printable;
 use common::print_line;
 use indicatif::{ProgressBar, ProgressStyle};
-use operations::event::Event;
+use operations::event::OperationEvent;
 use std::collections::VecDeque;
 use std::time::Duration;
 use survey::clock::Stopwatch;
@@ -44,7 +44,7 @@ impl RateEstimator {
 
 /// Tracks how many slots and keys have been moved.
 #[derive(Default)]
-struct Progress {
+struct ReshardProgress {
     slots: u64,
     slots_total: u64,
     keys: u64,
@@ -58,20 +58,20 @@ struct Progress {
     speed: RateEstimator,
 }
 
-impl Progress {
-    fn count(&mut self, event: &Event<'_>, now_ms: u64) {
+impl ReshardProgress {
+    fn count(&mut self, event: &OperationEvent<'_>, now_ms: u64) {
         match *event {
-            Event::Begins { keys, later_keys } => {
+            OperationEvent::Begins { keys, later_keys } => {
                 self.keys = self.settled_keys;
                 self.keys_total = Some(self.keys.saturating_add(keys).saturating_add(later_keys));
                 (self.has_later_keys, self.speed) = (later_keys > 0, RateEstimator::default());
                 return;
             }
-            Event::SlotMoved { keys, .. } => {
+            OperationEvent::SlotMoved { keys, .. } => {
                 self.slots += 1;
                 self.settled_keys = self.settled_keys.saturating_add(keys);
             }
-            Event::KeysMoved(count @ 1..) => self.keys = self.keys.saturating_add(count as u64),
+            OperationEvent::KeysMoved(count @ 1..) => self.keys = self.keys.saturating_add(count as u64),
             _ => return,
         }
         self.speed.record(now_ms, self.work().0);
@@ -101,34 +101,34 @@ impl Progress {
 }
 
 /// A progress bar driven by slot migration events. It is drawn on stderr, if that is a terminal.
-pub(super) struct Bar {
+pub(super) struct ReshardProgressBar {
     bar: ProgressBar,
-    progress: Progress,
+    progress: ReshardProgress,
     watch: Stopwatch,
     update_due_ms: u64,
 }
 
-impl Bar {
-    pub(super) fn new(slots: u64) -> Bar {
+impl ReshardProgressBar {
+    pub(super) fn new(slots: u64) -> ReshardProgressBar {
         let style = ProgressStyle::with_template("{bar:24} {msg}").expect("the template is valid");
         let bar = ProgressBar::new(slots).with_style(style);
         if !bar.is_hidden() {
             bar.enable_steady_tick(Duration::from_millis(UPDATE_MS));
         }
-        let progress = Progress { slots_total: slots, ..Progress::default() };
-        Bar { bar, progress, watch: Stopwatch::start(), update_due_ms: 0 }
+        let progress = ReshardProgress { slots_total: slots, ..ReshardProgress::default() };
+        ReshardProgressBar { bar, progress, watch: Stopwatch::start(), update_due_ms: 0 }
     }
 
-    pub(super) fn observe(&mut self, event: Event<'_>) {
+    pub(super) fn observe(&mut self, event: OperationEvent<'_>) {
         let now_ms = self.watch.elapsed_ms();
         self.progress.count(&event, now_ms);
         let line = match event {
-            Event::Notice(text) => Some(text),
-            Event::Discarded { key, node } => Some(format!(
+            OperationEvent::Notice(text) => Some(text),
+            OperationEvent::Discarded { key, node } => Some(format!(
                 "Dropping the copy of '{}' on {node}: clients see a different value.",
                 printable(key)
             )),
-            Event::Recovering(error) => {
+            OperationEvent::Recovering(error) => {
                 self.progress.speed = RateEstimator::default();
                 Some(format!("Waiting: {error}"))
             }
@@ -160,10 +160,12 @@ mod tests {
     use super::*;
 
     /// Returns the progress of 300,000 keys, of which 1,000 move every 100 ms from 5 s on, until `until_ms`.
-    fn moving(later_keys: u64, until_ms: u64) -> Progress {
-        let mut progress = Progress { slots_total: 4096, ..Progress::default() };
-        progress.count(&Event::Begins { keys: 300_000, later_keys }, 0);
-        (5000..=until_ms).step_by(100).for_each(|now_ms| progress.count(&Event::KeysMoved(1000), now_ms));
+    fn moving(later_keys: u64, until_ms: u64) -> ReshardProgress {
+        let mut progress = ReshardProgress { slots_total: 4096, ..ReshardProgress::default() };
+        progress.count(&OperationEvent::Begins { keys: 300_000, later_keys }, 0);
+        (5000..=until_ms)
+            .step_by(100)
+            .for_each(|now_ms| progress.count(&OperationEvent::KeysMoved(1000), now_ms));
         progress
     }
 
@@ -184,8 +186,9 @@ mod tests {
     fn the_keys_of_a_failed_migration_count_once() {
         let mut progress = moving(0, 6000);
         let address = &client::Address::local(1);
-        progress.count(&Event::SlotMoved { slot: 0, keys: 500, source: address, target: address }, 6000);
-        progress.count(&Event::Begins { keys: 299_500, later_keys: 0 }, 6100);
+        progress
+            .count(&OperationEvent::SlotMoved { slot: 0, keys: 500, source: address, target: address }, 6000);
+        progress.count(&OperationEvent::Begins { keys: 299_500, later_keys: 0 }, 6100);
         assert_eq!(progress.text(6100), "1/4096 slots, 500/300000 keys");
     }
 }

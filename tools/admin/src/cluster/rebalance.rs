@@ -2,14 +2,14 @@
 
 use super::change::ClusterOperation;
 use crate::args::resize::{BalanceMetric, RebalanceArgs};
-use common::approval::LossPermit;
+use common::approval::AllowedDataLoss;
 use common::print_line;
-use operations::cluster::Cluster;
+use operations::cluster::ConnectedCluster;
 use operations::load as measured;
 use operations::plan::load;
-use operations::plan::transfers::{self, Transfer};
+use operations::plan::transfers::{self, SlotTransfer};
 use survey::table::{self, Align, Table};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The load of each slot.
 struct SlotLoads {
@@ -21,7 +21,7 @@ struct SlotLoads {
     tolerance: f64,
 }
 
-pub(super) fn run(args: &RebalanceArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &RebalanceArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     if args.roles {
         return super::roles::run(changer);
@@ -41,7 +41,7 @@ pub(super) fn run(args: &RebalanceArgs, interrupt: &Interrupt) -> Result<(), Err
         Some(loads) => load::even_out(&slots, &loads.by_slot, &weights, loads.tolerance),
         None => {
             let transfers = transfers::reach(&slots, &transfers::even_shares(&slots, &weights));
-            load::Plan { transfers, too_heavy: Vec::new(), is_even: true }
+            load::RebalancePlan { transfers, too_heavy: Vec::new(), is_even: true }
         }
     };
     print_line!("{}", comparison(cluster, &masters, &plan.transfers, loads.as_ref()));
@@ -60,7 +60,7 @@ pub(super) fn run(args: &RebalanceArgs, interrupt: &Interrupt) -> Result<(), Err
         .filter(|(master, weight)| *weight == 0.0 && !cluster.node(**master).slots.is_empty());
     let emptied: Vec<String> = emptied.map(|(&master, _)| cluster.node(master).id.clone()).collect();
     changer.plan_transfers(&masters, &plan.transfers)?;
-    let Some(approval) = changer.approve(&LossPermit::default())? else { return Ok(()) };
+    let Some(approval) = changer.approve(&AllowedDataLoss::default())? else { return Ok(()) };
     changer.transfer(&masters, &plan.transfers, &approval)?;
     for node in changer.cluster.nodes().filter(|node| emptied.contains(&node.id) && !node.is_master()) {
         print_line!("{} gave up its last slot and became a replica.", node.address);
@@ -79,7 +79,7 @@ pub(super) fn run(args: &RebalanceArgs, interrupt: &Interrupt) -> Result<(), Err
 ///
 /// Weight 0 is an exception. A master that gives up its last slot becomes a replica of the slot's new owner, so
 /// rerunning the same command would otherwise drain that owner too.
-fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
+fn weight_of(cluster: &ConnectedCluster, master: usize, given: &[(String, f32)]) -> f32 {
     let applies = |(id, weight): &&(String, f32)| {
         cluster.node(master).id == *id || (*weight > 0.0 && cluster.successor(id) == Some(master))
     };
@@ -88,9 +88,9 @@ fn weight_of(cluster: &Cluster, master: usize, given: &[(String, f32)]) -> f32 {
 
 /// Measures the load of each slot. Returns `None` when balancing by slot count.
 fn measure(
-    cluster: &mut Cluster,
+    cluster: &mut ConnectedCluster,
     args: &RebalanceArgs,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> Result<Option<SlotLoads>, Error> {
     Ok(Some(match args.by {
         BalanceMetric::Slots => return Ok(None),
@@ -125,7 +125,12 @@ fn measure(
 }
 
 /// Returns a table with the slots and the load of each master, before and after the transfers.
-fn comparison(cluster: &Cluster, masters: &[usize], plan: &[Transfer], loads: Option<&SlotLoads>) -> Table {
+fn comparison(
+    cluster: &ConnectedCluster,
+    masters: &[usize],
+    plan: &[SlotTransfer],
+    loads: Option<&SlotLoads>,
+) -> Table {
     let mut columns = vec![("master", Align::Left), ("slots", Align::Right), ("after", Align::Right)];
     columns.extend(loads.iter().flat_map(|loads| [(loads.name, Align::Right), ("after", Align::Right)]));
     let mut table = Table::new(&columns);

@@ -8,37 +8,37 @@
 
 use super::change::ClusterOperation;
 use crate::args::roles::RecoverArgs;
-use client::topology::Node;
-use common::approval::{AffectedData, KeySelection, Loss, LossPermit, Plan};
+use client::topology::ClusterNode;
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection};
 use common::print_line;
-use operations::cluster::Cluster;
-use operations::plan::recovery::{self, Candidate, MasterLinkState};
+use operations::cluster::ConnectedCluster;
+use operations::plan::recovery::{self, MasterLinkState, PromotionCandidate};
 use operations::steady;
-use operations::takeover::{self, LostShard, Outage, Promotion};
+use operations::takeover::{self, ClusterOutage, LostShard, ReplicaPromotion};
 use survey::table::{self, Align, Table};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 const SPLIT_WARNING: &str = "Make sure that the lost masters are stopped. If they are only partitioned, both sides of the cluster can accept writes,
 and one side's writes are lost when the partition heals.";
 
 pub(super) fn run(args: &RecoverArgs) -> Result<(), Error> {
     // Ctrl-C can simply kill the process, even at the prompt, because there is nothing to undo.
-    let interrupt = &Interrupt::default();
+    let interrupt = &InterruptCounter::default();
     let changer = &mut ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     if let Some(name) = &args.data_from {
         return super::choose::run(changer, name);
     }
     let named = args.promote.iter().map(|name| changer.require(name).cloned());
-    let named: Vec<Node> = named.collect::<Result<_, _>>()?;
+    let named: Vec<ClusterNode> = named.collect::<Result<_, _>>()?;
     changer.wait(takeover::doubt)?;
-    let mut outage = Outage::of(&mut changer.cluster)?;
+    let mut outage = ClusterOutage::of(&mut changer.cluster)?;
     if outage.shards.is_empty() {
         print_line!(
             "All masters with slots ({}) are reachable, so there is nothing to recover.",
             outage.masters
         );
         print_line!("If a shard is unavailable, use --data-from to choose the node whose data to keep.");
-        return changer.approve(&LossPermit::default()).map(drop);
+        return changer.approve(&AllowedDataLoss::default()).map(drop);
     }
     check_named(&changer.cluster, &outage, &named)?;
     print_plan(&outage, &named);
@@ -46,14 +46,14 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Error> {
     let noun = if confirmed.len() == 1 { "replica" } else { "replicas" };
     // Require confirmation even in non-interactive runs: only the user can know that the masters are really stopped.
     let question = (!confirmed.is_empty()).then(|| format!("Promote {} {noun}?", confirmed.len()));
-    let plan = Plan { losses: losses(&outage, &named), ..Plan::default() };
+    let plan = ChangePlan { losses: losses(&outage, &named), ..ChangePlan::default() };
     let Some(approval) = plan.approve_asking(question.as_deref(), &permit(&outage, &named), args.consent)?
     else {
         return Ok(());
     };
     if !confirmed.is_empty() {
         changer.wait(takeover::doubt)?;
-        outage = Outage::of(&mut changer.cluster)?;
+        outage = ClusterOutage::of(&mut changer.cluster)?;
         let current = promotions(&outage, &named);
         if !current.iter().all(|promotion| confirmed.contains(promotion)) {
             return Err(Error::Unhealthy(
@@ -69,7 +69,11 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Error> {
 
 /// Fails if `--promote` names a node that cannot replace a lost master. Masters are accepted, because an earlier run
 /// may have promoted them.
-fn check_named(cluster: &Cluster, outage: &Outage, named: &[Node]) -> Result<(), Error> {
+fn check_named(
+    cluster: &ConnectedCluster,
+    outage: &ClusterOutage,
+    named: &[ClusterNode],
+) -> Result<(), Error> {
     for node in named.iter().filter(|node| cluster.find_master(&node.id).is_none()) {
         let shard =
             outage.shards.iter().find(|shard| shard.candidates.iter().any(|other| other.id == node.id));
@@ -82,32 +86,32 @@ fn check_named(cluster: &Cluster, outage: &Outage, named: &[Node]) -> Result<(),
     Ok(())
 }
 
-fn choice<'a>(shard: &'a LostShard, named: &[Node]) -> Option<&'a Candidate> {
+fn choice<'a>(shard: &'a LostShard, named: &[ClusterNode]) -> Option<&'a PromotionCandidate> {
     let wanted = shard.candidates.iter().find(|candidate| named.iter().any(|node| node.id == candidate.id));
     wanted.or_else(|| recovery::best(&shard.candidates, shard.master_offset))
 }
 
-fn promotions(outage: &Outage, named: &[Node]) -> Vec<Promotion> {
+fn promotions(outage: &ClusterOutage, named: &[ClusterNode]) -> Vec<ReplicaPromotion> {
     let promotion = |shard: &LostShard| {
-        Some(Promotion { replica: choice(shard, named)?.id.clone(), master: shard.master.id.clone() })
+        Some(ReplicaPromotion { replica: choice(shard, named)?.id.clone(), master: shard.master.id.clone() })
     };
     outage.shards.iter().filter_map(promotion).collect()
 }
 
-fn losses(outage: &Outage, named: &[Node]) -> Vec<Loss> {
+fn losses(outage: &ClusterOutage, named: &[ClusterNode]) -> Vec<DataLoss> {
     let loss = |shard: &LostShard| {
         let keys = KeySelection::of_slots(shard.master.each_slot());
         let is_blank = choice(shard, named)?.is_blank(shard.master_offset);
         let data = if is_blank { AffectedData::Keys(keys) } else { AffectedData::LastWrites(keys) };
-        Some(Loss::deletion(&shard.master.address, data, None))
+        Some(DataLoss::deletion(&shard.master.address, data, None))
     };
     outage.shards.iter().filter_map(loss).collect()
 }
 
 /// Returns the data loss that this command may cause. Any promotion may lose recent writes, but losing all of a shard's
 /// keys is allowed only if the user named the replica with `--promote`.
-fn permit(outage: &Outage, named: &[Node]) -> LossPermit {
-    LossPermit::to_delete(outage.shards.iter().map(|shard| {
+fn permit(outage: &ClusterOutage, named: &[ClusterNode]) -> AllowedDataLoss {
+    AllowedDataLoss::to_delete(outage.shards.iter().map(|shard| {
         let keys = KeySelection::of_slots(shard.master.each_slot());
         let is_named =
             shard.candidates.iter().any(|candidate| named.iter().any(|node| node.id == candidate.id));
@@ -116,11 +120,11 @@ fn permit(outage: &Outage, named: &[Node]) -> LossPermit {
 }
 
 /// Returns the node's address, or its ID if another node has taken over the address.
-fn name(node: &Node) -> String {
+fn name(node: &ClusterNode) -> String {
     if node.is("noaddr") { format!("node {}", node.id) } else { node.address.to_string() }
 }
 
-fn print_plan(outage: &Outage, named: &[Node]) {
+fn print_plan(outage: &ClusterOutage, named: &[ClusterNode]) {
     let effect = if outage.can_elect() {
         "The others can elect a replica, but have not done so."
     } else {
@@ -172,14 +176,14 @@ fn candidates_table(shard: &LostShard) -> Table {
             MasterLinkState::NeverUp => "none since startup".to_owned(),
         };
         let membership = if candidate.is_member(&shard.candidates) { "member" } else { "outside" };
-        let Candidate { address, keys, offset, .. } = candidate;
+        let PromotionCandidate { address, keys, offset, .. } = candidate;
         table.row([address.to_string(), keys.to_string(), offset.to_string(), link, membership.to_owned()]);
     }
     table
 }
 
 /// Describes the writes that may be lost by promoting `chosen`.
-fn risk(shard: &LostShard, chosen: &Candidate) -> String {
+fn risk(shard: &LostShard, chosen: &PromotionCandidate) -> String {
     if chosen.is_blank(shard.master_offset) {
         return "It has no data: all keys of this shard are lost.".into();
     }
@@ -206,7 +210,7 @@ fn risk(shard: &LostShard, chosen: &Candidate) -> String {
 }
 
 /// Returns a reason to keep waiting if any node has not yet learned of the new masters.
-fn unsettled(cluster: &mut Cluster, promotions: &[Promotion]) -> Option<String> {
+fn unsettled(cluster: &mut ConnectedCluster, promotions: &[ReplicaPromotion]) -> Option<String> {
     cluster.members.iter().find_map(|member| {
         let mut old = promotions.iter().filter_map(|promotion| member.view.by_id(&promotion.master));
         let old = old.find(|old| old.slot_count() > 0 && cluster.find(&old.id).is_none())?;
@@ -216,7 +220,7 @@ fn unsettled(cluster: &mut Cluster, promotions: &[Promotion]) -> Option<String> 
 
 /// Returns a reason to keep waiting if the nodes disagree, or if one reports the cluster as down although all slots are
 /// covered.
-fn not_serving(cluster: &mut Cluster) -> Option<String> {
+fn not_serving(cluster: &mut ConnectedCluster) -> Option<String> {
     steady::disagreement(cluster).or_else(|| {
         let has_all_slots = cluster.uncovered().is_empty();
         cluster.members.iter_mut().find_map(|member| {
@@ -227,8 +231,8 @@ fn not_serving(cluster: &mut Cluster) -> Option<String> {
 }
 
 /// Waits until the cluster is available, and tells the user what to do next. Fails if a shard still has no master.
-fn conclude(changer: &mut ClusterOperation<'_>, before: &Outage) -> Result<(), Error> {
-    let left = Outage::of(&mut changer.cluster)?.shards;
+fn conclude(changer: &mut ClusterOperation<'_>, before: &ClusterOutage) -> Result<(), Error> {
+    let left = ClusterOutage::of(&mut changer.cluster)?.shards;
     if left.is_empty() {
         changer.wait(not_serving)?;
     }

@@ -1,19 +1,19 @@
 //! The cluster report printed by `--json`. Programs parse it, so fields may be added but never changed.
 
-use client::topology::Node;
-use client::{Address, Info};
+use client::topology::ClusterNode;
+use client::{Address, InfoReply};
 use common::output::print_json;
 use common::problems;
 use serde::Serialize;
-use survey::{Error, Migration, Role, Survey, SyncReplicationInfo, rules};
+use survey::{DeploymentSurvey, Error, NodeRole, RunningMigration, SyncReplicationInfo, rules};
 
 #[derive(Serialize)]
-pub(super) struct Report {
+pub(super) struct ClusterReport {
     /// Whether `problems` is empty.
     healthy: bool,
     slots_covered: usize,
     nodes: Vec<NodeReport>,
-    migrations: Vec<Migration>,
+    migrations: Vec<RunningMigration>,
     problems: Vec<String>,
     /// Issues that do not make the cluster unhealthy.
     warnings: Vec<String>,
@@ -25,7 +25,7 @@ struct NodeReport {
     id: String,
     host: String,
     port: u16,
-    role: Role,
+    role: NodeRole,
     master_id: Option<String>,
     /// The first and the last slot of each range.
     slots: Vec<[u16; 2]>,
@@ -41,10 +41,10 @@ struct NodeReport {
     in_sync: Option<SyncReplicationInfo>,
 }
 
-impl Report {
-    pub(super) fn of(survey: &Survey, warnings: impl IntoIterator<Item = String>) -> Report {
+impl ClusterReport {
+    pub(super) fn of(survey: &DeploymentSurvey, warnings: impl IntoIterator<Item = String>) -> ClusterReport {
         let problems = rules::cluster::problems(survey);
-        Report {
+        ClusterReport {
             healthy: problems.is_empty(),
             slots_covered: survey.view().covered(),
             nodes: survey.view().members().map(|node| NodeReport::of(node, survey)).collect(),
@@ -55,12 +55,12 @@ impl Report {
     }
 
     /// Creates the report for a standalone server, which has no slots. Its run ID is used as the node ID.
-    pub(super) fn of_server(survey: &Survey, address: &Address, info: &Info) -> Report {
+    pub(super) fn of_server(survey: &DeploymentSurvey, address: &Address, info: &InfoReply) -> ClusterReport {
         let node = NodeReport {
             id: info.text("run_id").to_owned(),
             host: address.host.clone(),
             port: address.port,
-            role: if info.is_master() { Role::Master } else { Role::Replica },
+            role: if info.is_master() { NodeRole::Master } else { NodeRole::Replica },
             master_id: None,
             slots: Vec::new(),
             reachable: true,
@@ -72,7 +72,7 @@ impl Report {
             lag_bytes: None,
             in_sync: Some(SyncReplicationInfo::of(info)).filter(SyncReplicationInfo::is_used),
         };
-        Report { nodes: vec![node], ..Report::of(survey, None) }
+        ClusterReport { nodes: vec![node], ..ClusterReport::of(survey, None) }
     }
 
     /// Prints the report on one line. Returns an error if the cluster is not healthy.
@@ -83,7 +83,7 @@ impl Report {
 }
 
 impl NodeReport {
-    fn of(node: &Node, survey: &Survey) -> NodeReport {
+    fn of(node: &ClusterNode, survey: &DeploymentSurvey) -> NodeReport {
         let info = survey.info(node);
         let number = |name| info?.number(name);
         let lag_bytes = || survey::table::lag_bytes(info?, survey.info(survey.view().master_of(node)?)?);
@@ -91,12 +91,12 @@ impl NodeReport {
             id: node.id.clone(),
             host: node.address.host.clone(),
             port: node.address.port,
-            role: if node.is_master() { Role::Master } else { Role::Replica },
+            role: if node.is_master() { NodeRole::Master } else { NodeRole::Replica },
             master_id: node.master.clone(),
             slots: node.slots.iter().map(|range| [range.first, range.last]).collect(),
             reachable: info.is_some(),
             used_memory_bytes: number("used_memory"),
-            keys: info.map(Info::keys),
+            keys: info.map(InfoReply::keys),
             preserved_sets: number("preserved_sets"),
             hits: number("keyspace_hits"),
             misses: number("keyspace_misses"),

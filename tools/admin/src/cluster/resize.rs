@@ -6,22 +6,22 @@ use super::change::ClusterOperation;
 use super::steps::ResizeRunner;
 use crate::args::resize::{AddNodeArgs, FixArgs, RemoveNodeArgs, ResizeCommand};
 use client::Address;
-use client::topology::Node;
-use common::approval::{AffectedData, KeySelection, LossPermit};
+use client::topology::ClusterNode;
+use common::approval::{AffectedData, AllowedDataLoss, KeySelection};
 use common::print_line;
-use operations::cluster::{Cluster, Member, require_one_node};
+use operations::cluster::{ConnectedCluster, ConnectedNode, require_one_node};
 use operations::plan::recovery;
-use operations::plan::resize::{Membership, PlannedNode, ResizePlanner};
+use operations::plan::resize::{MembershipStatus, PlannedNode, ResizePlanner};
 use operations::{creator, losses, membership, steady};
 use survey::table::plural;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 const NODE_ID_LEN: usize = 40;
 /// How long to wait for a synchronous master to remove a just-failed replica from its in-sync set: the replicas that
 /// must acknowledge each write.
 const DROP_MS: u64 = 3000;
 
-pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(command: ResizeCommand, interrupt: &InterruptCounter) -> Result<(), Error> {
     match command {
         ResizeCommand::AddNode(args) => add_node(&args, interrupt),
         ResizeCommand::RemoveNode(args) => remove_node(&args, interrupt),
@@ -30,14 +30,14 @@ pub(super) fn run(command: ResizeCommand, interrupt: &Interrupt) -> Result<(), E
     }
 }
 
-fn add_node(args: &AddNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
+fn add_node(args: &AddNodeArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     require_one_node(&args.node, &changer.cluster.auth)?;
     changer.wait_at_most(steady::TIMEOUT_MS, steady::handshake_of(&args.node, &changer.cluster.auth)?)?;
     finish_meeting(changer, &args.node)?;
     if args.replica {
         changer.wait(steady::obstacle)?;
-        let id = Member::connect_checked(&args.node, &changer.cluster.auth)?.node.id;
+        let id = ConnectedNode::connect_checked(&args.node, &changer.cluster.auth)?.node.id;
         // Wait if the choice of master depends on an unreachable node. On timeout, assume that the node will not
         // return, and continue.
         changer
@@ -45,7 +45,7 @@ fn add_node(args: &AddNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
             .or_else(|_| interrupt.check())?;
     }
     changer.prepare()?;
-    let member = Member::connect_checked(&args.node, &changer.cluster.auth)?;
+    let member = ConnectedNode::connect_checked(&args.node, &changer.cluster.auth)?;
     let master = choose_master(changer, args, &member)?;
     let known = changer.cluster.find(&member.node.id);
     let (subject, alignment) = match known {
@@ -60,7 +60,7 @@ fn add_node(args: &AddNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
         // If the node has failed over since an earlier run, the master that replaced it gets the remaining slots.
         Some(known) => changer.cluster.successor(&facts.node(known).id),
         None => {
-            facts.0[subject].standing = Membership::New;
+            facts.0[subject].standing = MembershipStatus::New;
             Some(subject)
         }
     };
@@ -83,16 +83,16 @@ fn add_node(args: &AddNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
     Ok(())
 }
 
-fn facts_of(cluster: &mut Cluster) -> ResizePlanner {
+fn facts_of(cluster: &mut ConnectedCluster) -> ResizePlanner {
     let members = cluster.members.iter_mut().map(|member| PlannedNode {
         node: member.node.clone(),
-        standing: Membership::Member,
+        standing: MembershipStatus::Member,
         needed_replicas: member.needed_replicas(),
         lacks_replicas: member.lacks_replicas(),
     });
     let absent = cluster.absent.iter().map(|absent| PlannedNode {
         node: absent.node.clone(),
-        standing: Membership::Absent,
+        standing: MembershipStatus::Absent,
         needed_replicas: 0,
         lacks_replicas: false,
     });
@@ -102,7 +102,7 @@ fn facts_of(cluster: &mut Cluster) -> ResizePlanner {
 /// Completes an interrupted join. A node that crashes while joining can forget the members that already know it, and
 /// would then ignore their pings forever.
 fn finish_meeting(changer: &mut ClusterOperation<'_>, address: &Address) -> Result<(), Error> {
-    let new = Member::connect_checked(address, &changer.cluster.auth)?;
+    let new = ConnectedNode::connect_checked(address, &changer.cluster.auth)?;
     match changer.cluster.find(&new.node.id) {
         Some(member)
             if new.view.nodes.len() == 1 && new.node.slots.is_empty() && !changer.consent.dry_run =>
@@ -123,7 +123,7 @@ fn finish_meeting(changer: &mut ClusterOperation<'_>, address: &Address) -> Resu
 fn choose_master(
     changer: &mut ClusterOperation<'_>,
     args: &AddNodeArgs,
-    new: &Member,
+    new: &ConnectedNode,
 ) -> Result<Option<usize>, Error> {
     let in_need = facts_of(&mut changer.cluster).masters_in_need(&new.node.id).first().copied();
     let cluster = &changer.cluster;
@@ -144,8 +144,8 @@ fn choose_master(
 
 /// Returns a reason to wait before choosing a master for the replica `new`. Masters that reject writes for lack of
 /// replicas are preferred, but while a node is unreachable, it can be unclear which master needs the replica most.
-fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
-    let is_empty_master = |node: &Node| node.is_master() && node.slots.is_empty();
+fn doubt_about_master(cluster: &mut ConnectedCluster, new: &str) -> Option<String> {
+    let is_empty_master = |node: &ClusterNode| node.is_master() && node.slots.is_empty();
     let doubt = match facts_of(cluster).masters_in_need(new)[..] {
         [] if cluster.members[0].needed_replicas() > 0 => {
             let absent = cluster.absent.iter().find(|absent| is_empty_master(&absent.node))?;
@@ -162,16 +162,17 @@ fn doubt_about_master(cluster: &mut Cluster, new: &str) -> Option<String> {
 }
 
 /// Checks that a node may join, and adds it to the local member list without changing the cluster.
-fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
-    let is_known = |line: &Node| cluster.nodes().any(|known| known.id == line.id);
+fn enlist(cluster: &mut ConnectedCluster, mut new: ConnectedNode) -> Result<usize, Error> {
+    let is_known = |line: &ClusterNode| cluster.nodes().any(|known| known.id == line.id);
     if is_known(&new.node) {
         let reason = "belongs to the cluster, but has not answered at its address there";
         return Err(Error::refused(&new.node.address, reason));
     }
     // The node may already know members of this cluster, if an earlier run was interrupted or the node was removed
     // while down. Reject it only for knowing nodes outside the cluster.
-    let is_stranger =
-        |line: &Node| !["myself", "handshake", "noaddr"].iter().any(|flag| line.is(flag)) && !is_known(line);
+    let is_stranger = |line: &ClusterNode| {
+        !["myself", "handshake", "noaddr"].iter().any(|flag| line.is(flag)) && !is_known(line)
+    };
     let content = if new.node.master.as_ref().is_some_and(|id| cluster.successor(id).is_some()) {
         // The node replicates a member of this cluster, so accept it. Any other nodes that it knows must be former
         // members.
@@ -191,7 +192,7 @@ fn enlist(cluster: &mut Cluster, mut new: Member) -> Result<usize, Error> {
     Ok(cluster.members.len() - 1)
 }
 
-fn remove_node(args: &RemoveNodeArgs, interrupt: &Interrupt) -> Result<(), Error> {
+fn remove_node(args: &RemoveNodeArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     let Some(node) = changer.lookup(&args.node)?.cloned() else { return finish_removal(changer, &args.node) };
     if changer.cluster.nodes().count() == 1 && node.slots.is_empty() {
@@ -230,7 +231,7 @@ fn remove_node(args: &RemoveNodeArgs, interrupt: &Interrupt) -> Result<(), Error
 fn finish_removal(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
     if let Ok(address) = name.parse::<Address>() {
         let ClusterOperation { cluster, plan, .. } = changer;
-        let member = Member::connect(&address, &cluster.auth)?;
+        let member = ConnectedNode::connect(&address, &cluster.auth)?;
         if cluster.is_known_to(&member) && member.node.slots.is_empty() {
             let removed = cluster.members.len();
             cluster.members.push(member);
@@ -246,7 +247,7 @@ fn finish_removal(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), 
     Ok(())
 }
 
-fn fix(args: &FixArgs, interrupt: &Interrupt) -> Result<(), Error> {
+fn fix(args: &FixArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let changer = &mut ClusterOperation::connect(&args.change, interrupt)?;
     if args.abandon_unreachable {
         losses::require_no_copy(&mut changer.cluster)?;
@@ -269,7 +270,7 @@ fn fix(args: &FixArgs, interrupt: &Interrupt) -> Result<(), Error> {
         print_line!("No slots need repair.");
     }
     let permit =
-        LossPermit::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(KeySelection::all())));
+        AllowedDataLoss::to_delete(args.abandon_unreachable.then(|| AffectedData::Keys(KeySelection::all())));
     let Some(approval) = changer.approve(&permit)?.filter(|_| !repairs.is_empty()) else { return Ok(()) };
     if args.abandon_unreachable {
         // Check again: a master may have come back while we were waiting for confirmation.

@@ -11,18 +11,18 @@
 use super::align;
 use super::change::ClusterOperation;
 use crate::args::roles::RestartArgs;
-use client::topology::Node;
-use client::{Address, Info};
-use common::approval::{AffectedData, Approval, KeySelection, Loss, LossPermit, Plan};
+use client::topology::ClusterNode;
+use client::{Address, InfoReply};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection, PlanApproval};
 use common::print_line;
 use local::down::loss_at_stop;
-use operations::cluster::Cluster;
+use operations::cluster::ConnectedCluster;
 use operations::{handover, membership, replicas, steady};
 use std::collections::BTreeMap;
 use std::process::Command;
 use survey::clock::wait_for;
 use survey::setup::NodeSetup;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The length of the shortened node IDs in the `--only` hint that is printed after a failure.
 const SHORT_ID_LEN: usize = 8;
@@ -35,18 +35,18 @@ struct RollingRestart<'a> {
     left: Vec<String>,
 }
 
-pub(super) fn run(args: &RestartArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &RestartArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let only = args.only.iter().map(|name| Ok(changer.require(name)?.id.clone()));
     let only: Vec<String> = only.collect::<Result<_, Error>>()?;
     let timeout_ms = args.timeout * 1000;
     changer.wait_at_most(timeout_ms.min(steady::TIMEOUT_MS), handover::obstacle)?;
-    let mut nodes: Vec<Node> =
+    let mut nodes: Vec<ClusterNode> =
         changer.cluster.nodes().filter(|node| only.is_empty() || only.contains(&node.id)).cloned().collect();
     nodes.sort_by_key(|node| (node.is_master(), node.address.clone()));
     let left = nodes.iter().map(|node| node.id.clone()).collect();
     let mut rollout = RollingRestart { changer, args, timeout_ms, left };
-    let mut plan = Plan::default();
+    let mut plan = ChangePlan::default();
     for (step, node) in (1..).zip(&nodes) {
         let member = rollout.member(&node.id)?;
         rollout.check_redundancy(member)?;
@@ -57,7 +57,8 @@ pub(super) fn run(args: &RestartArgs, interrupt: &Interrupt) -> Result<(), Error
     }
     rollout.require_saved()?;
     let steps = plan.steps.clone();
-    let permit = LossPermit::to_delete(args.allow_outage.then(|| AffectedData::Keys(KeySelection::all())));
+    let permit =
+        AllowedDataLoss::to_delete(args.allow_outage.then(|| AffectedData::Keys(KeySelection::all())));
     let Some(approval) = plan.approve_briefly(&permit, args.consent)? else { return Ok(()) };
     for (step, node) in steps.iter().zip(&nodes) {
         print_line!("{step}");
@@ -69,7 +70,7 @@ pub(super) fn run(args: &RestartArgs, interrupt: &Interrupt) -> Result<(), Error
 
 impl RollingRestart<'_> {
     /// Returns the data loss from restarting a master that has neither a replica nor persistence.
-    fn loss(&mut self, member: usize) -> Option<Loss> {
+    fn loss(&mut self, member: usize) -> Option<DataLoss> {
         let has_successor = self.successor(member).is_some();
         let member = &mut self.changer.cluster.members[member];
         if has_successor || member.node.slots.is_empty() {
@@ -86,7 +87,7 @@ impl RollingRestart<'_> {
         }
     }
 
-    fn step(&mut self, id: &str, approval: &Approval) -> Result<(), Error> {
+    fn step(&mut self, id: &str, approval: &PlanApproval) -> Result<(), Error> {
         self.changer.interrupt.check()?;
         let member = self.member(id)?;
         self.check_redundancy(member)?;
@@ -142,7 +143,8 @@ impl RollingRestart<'_> {
     fn successor(&self, member: usize) -> Option<usize> {
         let cluster = &self.changer.cluster;
         let master = Some(cluster.node(member)).filter(|node| node.slot_count() > 0)?;
-        let rank = |node: &Node| (node.is("nofailover"), self.left.contains(&node.id), node.address.clone());
+        let rank =
+            |node: &ClusterNode| (node.is("nofailover"), self.left.contains(&node.id), node.address.clone());
         cluster.replicas_of(&master.id).into_iter().min_by_key(|&replica| rank(cluster.node(replica)))
     }
 
@@ -190,7 +192,7 @@ impl RollingRestart<'_> {
         self.left.retain(|other| other != id);
         let cluster = &mut self.changer.cluster;
         let after = infos(cluster);
-        let run_id = |infos: &BTreeMap<String, Info>, id: &str| {
+        let run_id = |infos: &BTreeMap<String, InfoReply>, id: &str| {
             infos.get(id).map(|info| info.text("run_id").to_owned())
         };
         if let Some(other) = cluster.nodes().find(|other| {
@@ -229,7 +231,7 @@ impl RollingRestart<'_> {
 }
 
 /// Returns the INFO reply of each reachable member, keyed by node ID.
-fn infos(cluster: &mut Cluster) -> BTreeMap<String, Info> {
+fn infos(cluster: &mut ConnectedCluster) -> BTreeMap<String, InfoReply> {
     cluster
         .members
         .iter_mut()
@@ -237,13 +239,13 @@ fn infos(cluster: &mut Cluster) -> BTreeMap<String, Info> {
         .collect()
 }
 
-fn version(info: &Info) -> String {
+fn version(info: &InfoReply) -> String {
     info.program().unwrap_or("an unknown version".into())
 }
 
 /// Returns the command's environment variables. Rejects special characters, because the values come from the nodes and
 /// may reach a shell unquoted.
-fn variables(node: &Node) -> Result<Vec<(&'static str, String)>, Error> {
+fn variables(node: &ClusterNode) -> Result<Vec<(&'static str, String)>, Error> {
     let Address { host, port } = &node.address;
     let hostname = node.hostname.as_ref().unwrap_or(host);
     let is_plain = |name: &str| {
@@ -268,7 +270,12 @@ fn variables(node: &Node) -> Result<Vec<(&'static str, String)>, Error> {
 
 /// Runs the user's command. It is left running after a timeout or signal, because killing it could leave the node
 /// stopped.
-fn run_command(command: &str, node: &Node, timeout_ms: u64, interrupt: &Interrupt) -> Result<(), Error> {
+fn run_command(
+    command: &str,
+    node: &ClusterNode,
+    timeout_ms: u64,
+    interrupt: &InterruptCounter,
+) -> Result<(), Error> {
     interrupt.check()?;
     let child = Command::new("sh").args(["-c", command]).envs(variables(node)?).spawn();
     let mut child = child.map_err(|error| Error::file("start", "sh", error))?;

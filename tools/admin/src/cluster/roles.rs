@@ -3,14 +3,14 @@
 
 use super::change::ClusterOperation;
 use crate::args::roles::FailoverArgs;
-use client::topology::{Node, View};
-use common::approval::{LossPermit, Plan};
+use client::topology::{ClusterNode, TopologyView};
+use common::approval::{AllowedDataLoss, ChangePlan};
 use common::print_line;
 use operations::{handover, steady};
 use survey::table::{Align, Table};
-use survey::{Error, Interrupt, machines};
+use survey::{Error, InterruptCounter, machines};
 
-pub(super) fn failover(args: &FailoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn failover(args: &FailoverArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let mut changer = ClusterOperation::at(&args.seed, args.consent, interrupt)?;
     let timeout_ms = args.timeout * 1000;
     // Choose the old and new master before waiting for the cluster to stabilize. If the named replica were promoted
@@ -30,13 +30,13 @@ pub(super) fn failover(args: &FailoverArgs, interrupt: &Interrupt) -> Result<(),
     let new = new.ok_or_else(|| Error::refused(&old.address, "has no reachable replica"))?.clone();
     changer.wait_at_most(timeout_ms, handover::obstacle)?;
     changer.plan.steps.push(step(&old, &new));
-    let Some(_) = changer.approve(&LossPermit::default())? else { return Ok(()) };
+    let Some(_) = changer.approve(&AllowedDataLoss::default())? else { return Ok(()) };
     replace(&mut changer, &old, &new, timeout_ms)?;
     print_line!("{} is the master, and all nodes agree.", new.address);
     Ok(())
 }
 
-fn step(old: &Node, new: &Node) -> String {
+fn step(old: &ClusterNode, new: &ClusterNode) -> String {
     format!("Make {} the master in place of {}.", new.address, old.address)
 }
 
@@ -53,8 +53,8 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>) -> Result<(), Error> {
     }
     print_line!("{table}");
     let handovers = || old.iter().zip(&new).filter(|(old, new)| old.id != new.id);
-    let plan = Plan::of_steps(handovers().map(|(old, new)| step(old, new)));
-    let Some(_) = plan.approve_briefly(&LossPermit::default(), changer.consent)? else { return Ok(()) };
+    let plan = ChangePlan::of_steps(handovers().map(|(old, new)| step(old, new)));
+    let Some(_) = plan.approve_briefly(&AllowedDataLoss::default(), changer.consent)? else { return Ok(()) };
     for (old, new) in handovers() {
         print_line!("{}", step(old, new));
         replace(changer, old, new, steady::TIMEOUT_MS)?;
@@ -65,15 +65,20 @@ pub(super) fn run(changer: &mut ClusterOperation<'_>) -> Result<(), Error> {
 }
 
 /// Returns a view of the cluster in which each node has the address that its peers use to reach it.
-fn known_view(changer: &ClusterOperation<'_>) -> View {
+fn known_view(changer: &ClusterOperation<'_>) -> TopologyView {
     let cluster = &changer.cluster;
-    let mut nodes: Vec<Node> =
+    let mut nodes: Vec<ClusterNode> =
         (0..cluster.members.len()).map(|member| cluster.as_known(member).clone()).collect();
     nodes.sort_by(|a, b| a.address.cmp(&b.address));
-    View { nodes }
+    TopologyView { nodes }
 }
 
-fn replace(changer: &mut ClusterOperation<'_>, old: &Node, new: &Node, timeout_ms: u64) -> Result<(), Error> {
+fn replace(
+    changer: &mut ClusterOperation<'_>,
+    old: &ClusterNode,
+    new: &ClusterNode,
+    timeout_ms: u64,
+) -> Result<(), Error> {
     changer.interrupt.check()?;
     let cluster = &mut changer.cluster;
     let replica =

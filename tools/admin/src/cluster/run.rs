@@ -3,7 +3,7 @@
 use super::temporary::TempDeployment;
 use crate::args::RunArgs;
 use common::print_error;
-use local::dir::{DeploymentDir, Role};
+use local::dir::{DeploymentDir, LocalNodeRole};
 use local::options::StartCommand;
 use local::template::DeploymentTemplate;
 use local::up::LocalDeployment;
@@ -15,14 +15,14 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitCode, ExitStatus};
 use survey::clock::pause;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// How often to check whether the command has exited.
 const POLL_MS: u64 = 10;
 
 /// Runs the command and returns its exit code, following shell conventions: 128 plus the signal number if it was
 /// killed, 127 if it was not found, and 126 if it could not be started.
-pub(super) fn run(args: &RunArgs, interrupt: &Interrupt) -> Result<ExitCode, Error> {
+pub(super) fn run(args: &RunArgs, interrupt: &InterruptCounter) -> Result<ExitCode, Error> {
     let (program, program_args) = args.command.split_first().expect("the command is required");
     let options = args.nodes.options(StartCommand::Run);
     let blueprint = DeploymentTemplate::new(&options)?;
@@ -47,7 +47,7 @@ fn variables(dir: &DeploymentDir) -> Vec<(String, OsString)> {
     let list =
         |role| dir.with_role(role).map(|node| node.address().to_string()).collect::<Vec<_>>().join(",");
     let first = dir.nodes[0].address();
-    let sentinels = list(Role::Sentinel);
+    let sentinels = list(LocalNodeRole::Sentinel);
     let variables = [
         ("BALAS_NODES", list(dir.nodes[0].role)),
         ("BALAS_HOST", first.host.clone()),
@@ -79,7 +79,7 @@ fn variables(dir: &DeploymentDir) -> Vec<(String, OsString)> {
 fn wait(
     child: &mut Child,
     cluster: &mut LocalDeployment<'_>,
-    interrupt: &Interrupt,
+    interrupt: &InterruptCounter,
 ) -> io::Result<ExitStatus> {
     let mut passed_on = 0;
     loop {
@@ -94,8 +94,8 @@ fn wait(
             kill(Pid::from_raw(child.id() as i32), signal)?;
         }
         cluster.remove_zombies();
-        // This cannot fail, because the default `Interrupt` never fires.
-        let _ = pause(POLL_MS, &Interrupt::default());
+        // This cannot fail, because the default `InterruptCounter` never fires.
+        let _ = pause(POLL_MS, &InterruptCounter::default());
     }
 }
 

@@ -2,14 +2,14 @@
 
 use super::check;
 use crate::args::SmokeTestArgs;
-use client::{Auth, Client, Router, Value};
-use common::approval::{LossPermit, Plan};
+use client::{Client, ClusterRouter, ConnectConfig, Value};
+use common::approval::{AllowedDataLoss, ChangePlan};
 use common::print_line;
 use protocol::SLOT_COUNT;
 use serde_json::json;
 use survey::clock::Stopwatch;
 use survey::table::plural;
-use survey::{Error, Survey};
+use survey::{DeploymentSurvey, Error};
 
 const PINGS: usize = 100;
 const PING_AVERAGE_US_MAX: u64 = 5000;
@@ -44,12 +44,12 @@ pub(super) fn run(args: &SmokeTestArgs) -> Result<(), Error> {
     let seed = &args.seed.node;
     let auth = &args.seed.login.auth()?;
     let survey = check::survey(seed, auth)?;
-    let mut router = Router::new(seed, auth);
+    let mut router = ClusterRouter::new(seed, auth);
     router.set_owners(survey.view());
     // The PID gives each run its own keys. The keys have a TTL in case the run is killed before deleting them.
     let prefix = format!("balas:test:{}", std::process::id());
-    let plan = Plan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
-    let Some(_) = plan.approve_briefly(&LossPermit::default(), args.consent)? else { return Ok(()) };
+    let plan = ChangePlan::of_steps([format!("Write, read and delete temporary keys named {prefix}:*.")]);
+    let Some(_) = plan.approve_briefly(&AllowedDataLoss::default(), args.consent)? else { return Ok(()) };
     let mut score = CheckResults { is_json: args.json, checks: Vec::new(), failed: 0 };
 
     score.say("Connectivity");
@@ -75,7 +75,7 @@ pub(super) fn run(args: &SmokeTestArgs) -> Result<(), Error> {
     }
 }
 
-fn ping_all(survey: &Survey, auth: &Auth, score: &mut CheckResults) {
+fn ping_all(survey: &DeploymentSurvey, auth: &ConnectConfig, score: &mut CheckResults) {
     for address in survey.view().members().map(|node| &node.address) {
         let pong = Client::connect(address, auth).and_then(|mut client| client.call(&["PING"]));
         let outcome = match pong {
@@ -87,7 +87,7 @@ fn ping_all(survey: &Survey, auth: &Auth, score: &mut CheckResults) {
     }
 }
 
-fn state(survey: &Survey, score: &mut CheckResults) {
+fn state(survey: &DeploymentSurvey, score: &mut CheckResults) {
     let states = survey.view().members().filter_map(|node| survey.sample(node).ok()?.cluster.as_ref());
     let ok_count = states.filter(|state| state.text("cluster_state") == "ok").count();
     let all = survey.view().members().count();
@@ -98,7 +98,7 @@ fn state(survey: &Survey, score: &mut CheckResults) {
     score.check("slots", if covered == SLOT_COUNT { Ok(text) } else { Err(text) });
 }
 
-fn commands(router: &mut Router, prefix: &str, score: &mut CheckResults) {
+fn commands(router: &mut ClusterRouter, prefix: &str, score: &mut CheckResults) {
     let (key, counter) = (&format!("{prefix}:key"), &format!("{prefix}:counter"));
     // Create the counter up front to give it a TTL. Ignore errors here, because the checks below will report them.
     let _ = router.call(counter, &["SET", counter, "0", "EX", "60"]);
@@ -120,7 +120,7 @@ fn commands(router: &mut Router, prefix: &str, score: &mut CheckResults) {
 }
 
 /// Measures the average PING latency, visiting the nodes round-robin.
-fn latency(survey: &Survey, auth: &Auth) -> Result<String, String> {
+fn latency(survey: &DeploymentSurvey, auth: &ConnectConfig) -> Result<String, String> {
     let clients: Result<Vec<Client>, _> =
         survey.view().members().map(|node| Client::open(&node.address, auth)).collect();
     let mut clients = clients.map_err(|error| error.to_string())?;
@@ -137,7 +137,7 @@ fn latency(survey: &Survey, auth: &Auth) -> Result<String, String> {
 }
 
 /// Writes keys, reads back a random sample, and checks that nearly all reads are hits.
-fn hits(router: &mut Router, prefix: &str) -> Result<String, String> {
+fn hits(router: &mut ClusterRouter, prefix: &str) -> Result<String, String> {
     let key = |i: usize| format!("{prefix}:{i}");
     let hits = count_hits(router, &key);
     for i in 0..WRITES {
@@ -151,7 +151,7 @@ fn hits(router: &mut Router, prefix: &str) -> Result<String, String> {
     if hits * 100 > READS * HITS_PERCENT_MIN { Ok(text) } else { Err(text) }
 }
 
-fn count_hits(router: &mut Router, key: &impl Fn(usize) -> String) -> Result<usize, Error> {
+fn count_hits(router: &mut ClusterRouter, key: &impl Fn(usize) -> String) -> Result<usize, Error> {
     for i in 0..WRITES {
         router.call(&key(i), &["SET", &key(i), &i.to_string(), "EX", "60"])?;
     }

@@ -1,19 +1,19 @@
 //! `status`: prints a table of the nodes with their role, slots, memory, keys, hit rate and replication lag.
 
 use super::check;
-use super::report::Report;
+use super::report::ClusterReport;
 use crate::args::InspectArgs;
-use client::topology::Node;
-use client::{Address, Info};
+use client::topology::ClusterNode;
+use client::{Address, InfoReply};
 use common::print_line;
 use protocol::SLOT_COUNT;
 use survey::table::{self, Align, Table};
-use survey::{Error, InSyncStatus, Survey, SyncReplicationInfo, rules};
+use survey::{DeploymentSurvey, Error, InSyncStatus, SyncReplicationInfo, rules};
 
 pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;
     if args.json {
-        return Report::of(&survey, None).print();
+        return ClusterReport::of(&survey, None).print();
     }
     print_line!("{}", nodes_table(&survey));
     let problems = rules::cluster::problems(&survey);
@@ -26,7 +26,7 @@ pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
 }
 
 /// Returns a table of the nodes: the masters in the order of their slots, each followed by its replicas.
-pub(super) fn nodes_table(survey: &Survey) -> Table {
+pub(super) fn nodes_table(survey: &DeploymentSurvey) -> Table {
     let mut columns = vec![
         ("node", Align::Left),
         ("role", Align::Left),
@@ -41,7 +41,7 @@ pub(super) fn nodes_table(survey: &Survey) -> Table {
         columns.push(("replication", Align::Left));
     }
     let mut table = Table::new(&columns);
-    let mut nodes: Vec<&Node> = survey.view().members().collect();
+    let mut nodes: Vec<&ClusterNode> = survey.view().members().collect();
     nodes.sort_by_key(|node| {
         let master =
             survey.view().members().find(|other| Some(&other.id) == node.master.as_ref()).unwrap_or(node);
@@ -53,7 +53,7 @@ pub(super) fn nodes_table(survey: &Survey) -> Table {
 }
 
 /// Returns the table for a standalone server.
-pub(super) fn server_table(address: &Address, info: &Info) -> Table {
+pub(super) fn server_table(address: &Address, info: &InfoReply) -> Table {
     let mut table = Table::new(&[
         ("node", Align::Left),
         ("memory", Align::Right),
@@ -65,7 +65,7 @@ pub(super) fn server_table(address: &Address, info: &Info) -> Table {
     table
 }
 
-fn row(node: &Node, survey: &Survey) -> Vec<String> {
+fn row(node: &ClusterNode, survey: &DeploymentSurvey) -> Vec<String> {
     let master = survey.view().master_of(node);
     let role = match master {
         _ if node.is_master() => "master".to_owned(),
@@ -97,7 +97,7 @@ fn replication(in_sync: &SyncReplicationInfo) -> String {
 }
 
 /// Returns the percentage of hits among all key lookups since the node was started.
-fn hit_rate(info: &Info) -> String {
+fn hit_rate(info: &InfoReply) -> String {
     let (Some(hits), Some(misses)) = (info.number("keyspace_hits"), info.number("keyspace_misses")) else {
         return String::new();
     };

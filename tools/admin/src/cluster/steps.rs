@@ -2,15 +2,15 @@
 
 use super::align::SettingsCopyPlan;
 use super::change::ClusterOperation;
-use client::topology::Node;
-use client::{Address, Client, MasterLink};
-use common::approval::{Approval, LossPermit};
+use client::topology::ClusterNode;
+use client::{Address, Client, MasterLinkStatus};
+use common::approval::{AllowedDataLoss, PlanApproval};
 use common::print_line;
-use operations::cluster::Cluster;
+use operations::cluster::ConnectedCluster;
 use operations::job::SlotAssignment;
-use operations::plan::resize::{Membership, ResizePlanner, Step};
+use operations::plan::resize::{MembershipStatus, ResizePlanner, ResizeStep};
 use operations::{losses, membership, replicas, steady};
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 pub(super) struct ResizeRunner<'a, 'i> {
     pub changer: &'a mut ClusterOperation<'i>,
@@ -20,18 +20,18 @@ pub(super) struct ResizeRunner<'a, 'i> {
     pub subject: usize,
     pub name: &'a Address,
     pub waits_for_data: bool,
-    /// The settings that [`Step::Align`] copies.
+    /// The settings that [`ResizeStep::Align`] copies.
     pub alignment: SettingsCopyPlan,
 }
 
 impl ResizeRunner<'_, '_> {
     /// Shows the plan, asks for approval and runs the steps. Returns `false` for a dry run.
-    pub(super) fn approve_and_run(&mut self, steps: &[Step]) -> Result<bool, Error> {
+    pub(super) fn approve_and_run(&mut self, steps: &[ResizeStep]) -> Result<bool, Error> {
         let mut permit = membership::KEEP_ALL_KEYS;
         steps.iter().try_for_each(|step| self.describe(step, &mut permit))?;
         let Some(approval) = self.changer.approve(&permit)? else { return Ok(false) };
         steps.iter().try_for_each(|step| self.run(step, &approval))?;
-        self.confirm(steps.contains(&Step::Leave)).map(|()| true)
+        self.confirm(steps.contains(&ResizeStep::Leave)).map(|()| true)
     }
 
     /// Polls the members until all of them know the added node or, if `has_left` is set, until none knows the removed
@@ -58,34 +58,34 @@ impl ResizeRunner<'_, '_> {
     }
 
     fn is_new(&self) -> bool {
-        self.facts.0[self.subject].standing == Membership::New
+        self.facts.0[self.subject].standing == MembershipStatus::New
     }
 
     /// Adds a step's description and data losses to the plan.
-    fn describe(&mut self, step: &Step, permit: &mut LossPermit) -> Result<(), Error> {
+    fn describe(&mut self, step: &ResizeStep, permit: &mut AllowedDataLoss) -> Result<(), Error> {
         let subject = self.subject;
         let name = self.name;
         let is_new = self.is_new();
         let (node, ClusterOperation { cluster, plan, .. }) = (self.facts.node(subject), &mut *self.changer);
         match step {
-            Step::Align => plan.steps.extend(self.alignment.steps.clone()),
-            Step::Join { master } if is_new => {
+            ResizeStep::Align => plan.steps.extend(self.alignment.steps.clone()),
+            ResizeStep::Join { master } if is_new => {
                 plan.steps.push(format!("Add {name} to the cluster."));
                 let [new, source] = cluster.pair(subject, master.unwrap_or(0));
                 let libraries = losses::of_libraries(new, source, master.is_some())?;
-                *permit = LossPermit::of(&libraries);
+                *permit = AllowedDataLoss::of(&libraries);
                 plan.losses.extend(libraries.into_iter().chain(losses::of_dataset(cluster, subject)?));
             }
-            Step::Join { .. } | Step::AwaitReplicas { .. } => {}
-            Step::Replicate { master } => {
-                let Node { id, address, .. } = self.facts.node(*master);
+            ResizeStep::Join { .. } | ResizeStep::AwaitReplicas { .. } => {}
+            ResizeStep::Replicate { master } => {
+                let ClusterNode { id, address, .. } = self.facts.node(*master);
                 plan.steps.push(format!("Make {name} a replica of {address}."));
                 if !is_new && node.master.as_ref() != Some(id) {
                     plan.losses.extend(losses::of_dataset(cluster, subject)?);
                 }
             }
-            Step::Move { masters, transfers } => self.changer.plan_transfers(masters, transfers)?,
-            Step::Leave => {
+            ResizeStep::Move { masters, transfers } => self.changer.plan_transfers(masters, transfers)?,
+            ResizeStep::Leave => {
                 plan.steps.push(format!("Make all nodes forget {name}."));
                 for replica in cluster.replicas_of(&node.id) {
                     plan.steps.push(format!(
@@ -99,26 +99,26 @@ impl ResizeRunner<'_, '_> {
                     plan.losses.extend(losses::of_removal(cluster, &node.id)?);
                 }
             }
-            Step::Note(text) => plan.steps.push(text.clone()),
+            ResizeStep::Note(text) => plan.steps.push(text.clone()),
         }
         Ok(())
     }
 
-    fn run(&mut self, step: &Step, approval: &Approval) -> Result<(), Error> {
+    fn run(&mut self, step: &ResizeStep, approval: &PlanApproval) -> Result<(), Error> {
         let subject = self.subject;
         let name = self.name;
         let is_new = self.is_new();
         let ResizeRunner { changer, facts, .. } = self;
         match step {
-            Step::Align => self.alignment.apply(&mut changer.cluster.members[subject], approval),
-            Step::Join { master } => {
+            ResizeStep::Align => self.alignment.apply(&mut changer.cluster.members[subject], approval),
+            ResizeStep::Join { master } => {
                 if is_new {
                     prepare_to_join(changer, subject, master.is_none(), approval)?;
                     facts.0[subject].node = changer.cluster.node(subject).clone();
                 }
                 membership::introduce(&mut changer.cluster, &[subject], changer.interrupt, &mut |_, _| ())
             }
-            Step::Replicate { master } => {
+            ResizeStep::Replicate { master } => {
                 membership::replicate(&mut changer.cluster, subject, *master, approval)?;
                 changer.wait(steady::disagreement)?;
                 if self.waits_for_data {
@@ -127,8 +127,8 @@ impl ResizeRunner<'_, '_> {
                 print_line!("{name} is a replica of {}.", facts.node(*master).address);
                 Ok(())
             }
-            Step::AwaitReplicas { master } => {
-                let Node { id, address, .. } = facts.node(*master);
+            ResizeStep::AwaitReplicas { master } => {
+                let ClusterNode { id, address, .. } = facts.node(*master);
                 print_line!(
                     "{address} gets its slots. If this is interrupted, run add-node for that master instead."
                 );
@@ -138,15 +138,17 @@ impl ResizeRunner<'_, '_> {
                     is_lacking.then(|| format!("{address} has too few in-sync replicas"))
                 })
             }
-            Step::Move { masters, transfers } => {
+            ResizeStep::Move { masters, transfers } => {
                 let id = |master: usize| facts.node(masters[master]).id.clone();
                 let goals = transfers
                     .iter()
                     .map(|one| SlotAssignment { target: id(one.target), slots: one.slots.clone() });
                 changer.reach(&Vec::from_iter(goals), approval)
             }
-            Step::Leave => leave(&mut changer.cluster, facts.node(subject), approval, changer.interrupt),
-            Step::Note(_) => Ok(()),
+            ResizeStep::Leave => {
+                leave(&mut changer.cluster, facts.node(subject), approval, changer.interrupt)
+            }
+            ResizeStep::Note(_) => Ok(()),
         }
     }
 }
@@ -156,7 +158,7 @@ fn prepare_to_join(
     changer: &mut ClusterOperation<'_>,
     new: usize,
     stays_master: bool,
-    approval: &Approval,
+    approval: &PlanApproval,
 ) -> Result<(), Error> {
     let cluster = &mut changer.cluster;
     cluster.members[new].refresh()?;
@@ -185,7 +187,7 @@ fn wait_for_data(changer: &mut ClusterOperation<'_>, replica: &Address) -> Resul
             match info {
                 Err(error) => Some(error.to_string()),
                 Ok(_) if is_syncing => Some(format!("{replica} is syncing from its master")),
-                Ok(info) => (info.link() == Some(MasterLink::Down))
+                Ok(info) => (info.link() == Some(MasterLinkStatus::Down))
                     .then(|| format!("{replica} has no link to its master")),
             }
         });
@@ -196,7 +198,7 @@ fn wait_for_data(changer: &mut ClusterOperation<'_>, replica: &Address) -> Resul
 }
 
 /// Returns a warning if removing this running replica would make its master reject writes.
-fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> {
+fn warning_of_refusals(cluster: &mut ConnectedCluster, replica: &ClusterNode) -> Option<String> {
     let id = replica.master.as_ref()?;
     let master = cluster.find_master(id)?;
     let leaving = cluster.find(&replica.id)?;
@@ -206,10 +208,10 @@ fn warning_of_refusals(cluster: &mut Cluster, replica: &Node) -> Option<String> 
 
 /// Makes the cluster and `node` forget each other. `node` is the CLUSTER NODES entry from before its slots were moved.
 fn leave(
-    cluster: &mut Cluster,
-    node: &Node,
-    approval: &Approval,
-    interrupt: &Interrupt,
+    cluster: &mut ConnectedCluster,
+    node: &ClusterNode,
+    approval: &PlanApproval,
+    interrupt: &InterruptCounter,
 ) -> Result<(), Error> {
     membership::wait_loaded(cluster, interrupt)?;
     if cluster.nodes().any(|other| other.id == node.id && other.slot_count() > 0) {

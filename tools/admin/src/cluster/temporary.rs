@@ -3,17 +3,17 @@
 //! On Linux, the kernel kills the nodes when this process exits. The [cleaner](super::cleaner) kills any remaining
 //! nodes and removes the directory.
 
-use super::cleaner::{Cleaner, PREFIX};
+use super::cleaner::{CleanupProcess, PREFIX};
 use super::up;
 use crate::sentinel;
-use local::dir::{self, DeploymentDir, NewNode};
-use local::options::{Options, Topology};
+use local::dir::{self, DeploymentDir, NodeSpec};
+use local::options::{DeploymentOptions, TopologyKind};
 use local::ports::ReservedPorts;
 use local::template::DeploymentTemplate;
 use local::up::LocalDeployment;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The maximum number of startup attempts. Each uses new ports, because another program can take a free port before the
 /// node binds it.
@@ -21,18 +21,18 @@ const ATTEMPTS_MAX: usize = 3;
 
 pub(super) struct TempDeployment<'a> {
     pub local: LocalDeployment<'a>,
-    pub shape: Topology,
-    pub interrupt: &'a Interrupt,
+    pub shape: TopologyKind,
+    pub interrupt: &'a InterruptCounter,
     pub blueprint: &'a DeploymentTemplate<'a>,
-    nodes: Vec<NewNode>,
-    _cleaner: Cleaner,
+    nodes: Vec<NodeSpec>,
+    _cleaner: CleanupProcess,
 }
 
 impl<'a> TempDeployment<'a> {
     /// Starts the nodes, and waits until the deployment is healthy.
     pub(super) fn start(
         blueprint: &'a DeploymentTemplate<'a>,
-        interrupt: &'a Interrupt,
+        interrupt: &'a InterruptCounter,
     ) -> Result<Self, Error> {
         blueprint.print_notes();
         for _ in 1..ATTEMPTS_MAX {
@@ -44,14 +44,17 @@ impl<'a> TempDeployment<'a> {
         TempDeployment::try_start(blueprint, interrupt)
     }
 
-    fn try_start(blueprint: &'a DeploymentTemplate<'a>, interrupt: &'a Interrupt) -> Result<Self, Error> {
-        let Options { shape, tls, .. } = *blueprint.options;
+    fn try_start(
+        blueprint: &'a DeploymentTemplate<'a>,
+        interrupt: &'a InterruptCounter,
+    ) -> Result<Self, Error> {
+        let DeploymentOptions { shape, tls, .. } = *blueprint.options;
         let mut ports = ReservedPorts::default();
         let nodes = blueprint.nodes(&mut ports)?;
         let path =
             tempfile::Builder::new().prefix(PREFIX).permissions(Permissions::from_mode(0o700)).tempdir();
         let path = path.map_err(|error| Error::file("create a directory in", std::env::temp_dir(), error))?;
-        let cleaner = Cleaner::start(path.path())?;
+        let cleaner = CleanupProcess::start(path.path())?;
         let dir = DeploymentDir::create(&path.keep(), &nodes, &blueprint.record, tls)?;
         let local = LocalDeployment::new(dir, ports, blueprint.options, interrupt)?;
         let mut temporary = TempDeployment { local, shape, interrupt, blueprint, nodes, _cleaner: cleaner };
@@ -70,9 +73,9 @@ impl<'a> TempDeployment<'a> {
 
     fn start_new_nodes(&mut self) -> Result<(), Error> {
         match self.shape {
-            Topology::Server => self.local.bring_up(up::start_server),
-            Topology::Cluster => self.local.bring_up(up::start).map(drop),
-            Topology::SentinelGroup => self.local.bring_up(sentinel::up::start).map(drop),
+            TopologyKind::Server => self.local.bring_up(up::start_server),
+            TopologyKind::Cluster => self.local.bring_up(up::start).map(drop),
+            TopologyKind::SentinelGroup => self.local.bring_up(sentinel::up::start).map(drop),
         }
     }
 }

@@ -8,36 +8,36 @@
 
 use super::check;
 use super::create::PlannedCluster;
-use super::report::Report;
+use super::report::ClusterReport;
 use super::{dashboard, status};
 use crate::args::UpArgs;
-use client::{Address, Auth, Client};
-use common::approval::Approval;
+use client::{Address, Client, ConnectConfig};
+use common::approval::PlanApproval;
 use common::{output, print_line};
-use local::dir::Role;
-use local::options::Topology;
+use local::dir::LocalNodeRole;
+use local::options::TopologyKind;
 use local::up::LocalDeployment;
-use operations::plan::{Plan, PlannedMaster, split_slots};
+use operations::plan::{ClusterLayoutPlan, PlannedMaster, split_slots};
 use serde_json::json;
-use survey::{Error, Interrupt, Survey};
+use survey::{DeploymentSurvey, Error, InterruptCounter};
 
 /// How long to wait for an existing cluster to become healthy, allowing time for elections and replica resyncs.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub(super) fn run(args: &UpArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &UpArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let options = args.cluster.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
         return Ok(());
     };
-    if Topology::of(&local.dir) == Topology::Server {
+    if TopologyKind::of(&local.dir) == TopologyKind::Server {
         return run_server(args, local);
     }
     let survey = local.bring_up(start)?;
     let LocalDeployment { dir, auth, .. } = &local;
     let dashboard = dashboard::open_all(&dir.nodes, auth);
     if args.json {
-        Report::of(&survey, None).print()?;
+        ClusterReport::of(&survey, None).print()?;
     } else {
         print_line!("A cluster of {} nodes is ready in {}:\n", dir.nodes.len(), dir.path.display());
         print_line!("{}", status::nodes_table(&survey));
@@ -69,13 +69,13 @@ fn run_server(args: &UpArgs, mut local: LocalDeployment<'_>) -> Result<(), Error
 }
 
 pub(super) fn start_server(local: &mut LocalDeployment<'_>) -> Result<(), Error> {
-    local.start_stopped(Role::Standalone)?;
+    local.start_stopped(LocalNodeRole::Standalone)?;
     local.load_data()
 }
 
 /// Starts the nodes, creates the cluster if they do not know each other, and waits until it is healthy.
-pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
-    local.start_stopped(Role::ClusterNode)?;
+pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<DeploymentSurvey, Error> {
+    local.start_stopped(LocalNodeRole::ClusterNode)?;
     let LocalDeployment { dir, auth, options, interrupt, .. } = &*local;
     let addresses = dir.addresses();
     if !dir.is_new() && !are_separate(&addresses, auth)? {
@@ -95,7 +95,7 @@ pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
         local.check_replica_login()?;
     }
     let draft = PlannedCluster::with_layout(&addresses, layout(nodes.into(), masters.into()), auth)?;
-    let survey = draft.create(&Approval::without_losses(), interrupt)?;
+    let survey = draft.create(&PlanApproval::without_losses(), interrupt)?;
     if options.data.is_empty() {
         return Ok(survey);
     }
@@ -104,17 +104,17 @@ pub(super) fn start(local: &mut LocalDeployment<'_>) -> Result<Survey, Error> {
 }
 
 /// Makes the first `masters` nodes masters, and assigns the rest to them round-robin as replicas.
-fn layout(nodes: usize, masters: usize) -> Plan {
+fn layout(nodes: usize, masters: usize) -> ClusterLayoutPlan {
     let master = |(node, slots)| PlannedMaster {
         node,
         slots,
         replicas: (masters + node..nodes).step_by(masters).collect(),
     };
-    Plan { masters: split_slots(masters).into_iter().enumerate().map(master).collect() }
+    ClusterLayoutPlan { masters: split_slots(masters).into_iter().enumerate().map(master).collect() }
 }
 
 /// Whether the nodes have yet to form a cluster, which happens if a previous `up` was killed before joining them.
-fn are_separate(addresses: &[Address], auth: &Auth) -> Result<bool, Error> {
+fn are_separate(addresses: &[Address], auth: &ConnectConfig) -> Result<bool, Error> {
     for address in addresses {
         let info = Client::open(address, auth)?.cluster_info()?;
         let is_complete = addresses.len() == 1 && info.number("cluster_slots_assigned") > Some(0);

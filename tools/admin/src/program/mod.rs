@@ -31,7 +31,7 @@ fn tree() -> Command {
 }
 
 fn definitions() -> Command {
-    args::Command::command()
+    args::AdminCommand::command()
         .mut_subcommand("backup", backup::args::with_verbs)
         .subcommands(stock::commands())
         .arg(

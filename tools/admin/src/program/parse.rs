@@ -1,7 +1,7 @@
 //! Parses the command line, and prints help and usage errors.
 
 use super::{full_name, help, suggest, tree};
-use crate::args::Command;
+use crate::args::AdminCommand;
 use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 use client::printable;
@@ -12,12 +12,12 @@ use std::process::ExitCode;
 
 /// Parses `args`, which start with the subcommand. If they are invalid or ask for help, prints a message and returns
 /// the exit code. `server_has` checks whether a word is a server command, such as `ping`.
-pub(crate) fn parse(args: &[OsString], server_has: fn(&str) -> bool) -> Result<Command, ExitCode> {
+pub(crate) fn parse(args: &[OsString], server_has: fn(&str) -> bool) -> Result<AdminCommand, ExitCode> {
     try_parse(args).map_err(|error| explain(error, args, server_has))
 }
 
-pub(super) fn try_parse(args: &[OsString]) -> Result<Command, clap::Error> {
-    let parse = |args: &[OsString]| Command::try_parse_from([&["balas".into()], args].concat());
+pub(super) fn try_parse(args: &[OsString]) -> Result<AdminCommand, clap::Error> {
+    let parse = |args: &[OsString]| AdminCommand::try_parse_from([&["balas".into()], args].concat());
     parse(args).or_else(|error| {
         let retried = with_host_option(args).filter(|_| error.kind() == ErrorKind::DisplayHelp);
         match retried.map(|args| parse(&args)) {

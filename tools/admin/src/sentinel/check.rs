@@ -6,26 +6,26 @@ use client::Address;
 use common::print_line;
 use common::problems;
 use survey::rules::node;
-use survey::rules::refusals::RejectedCommands;
-use survey::rules::sentinel::Findings;
+use survey::rules::refusals::RejectedCommandFindings;
+use survey::rules::sentinel::SentinelFindings;
 use survey::table::plural;
-use survey::{Error, Logins, Scope, SentinelGroup, Severity, Survey};
+use survey::{DeploymentCredentials, DeploymentSurvey, Error, PollScope, SentinelGroup, Severity};
 
 /// The phrase that the summary line uses for the Sentinels and their servers.
 pub(super) const SUBJECT: &str = "the deployment";
 
-pub(super) fn survey(seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
-    Survey::of_sentinels(seed, logins, Scope::Sentinels)
+pub(super) fn survey(seed: &Address, logins: &DeploymentCredentials) -> Result<SentinelGroup, Error> {
+    DeploymentSurvey::of_sentinels(seed, logins, PollScope::Sentinels)
 }
 
-pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
-    let (group, warnings) = Survey::of_sentinels_with_rates(seed, logins)?;
+pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool) -> Result<(), Error> {
+    let (group, warnings) = DeploymentSurvey::of_sentinels_with_rates(seed, logins)?;
     let mut warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
-    let RejectedCommands { of_handover, doubts, .. } = RejectedCommands::of(&group);
+    let RejectedCommandFindings { of_handover, doubts, .. } = RejectedCommandFindings::of(&group);
     let can_coordinate = group.answers().any(|(_, answer)| answer.abilities.can_coordinate);
     let is_verified = doubts.is_empty();
     warnings.extend(of_handover.into_iter().filter(|_| can_coordinate).chain(doubts));
-    let mut findings = Findings::of(&group);
+    let mut findings = SentinelFindings::of(&group);
     for problem in node::of_sentinels(&group) {
         let list =
             if problem.severity == Severity::Critical { &mut findings.problems } else { &mut findings.notes };

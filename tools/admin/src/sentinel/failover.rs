@@ -6,42 +6,42 @@
 //! 3. Stop the clients, and check that their acknowledged writes are on the new master.
 
 use super::check::{self, SUBJECT};
-use super::handover::{self, CompletedFailover, FailoverMethod, Handover};
-use super::writer::{MasterLookup, Target, Writer};
+use super::handover::{self, CompletedFailover, FailoverMethod, PlannedFailover};
+use super::writer::{FailoverTestWriter, MasterLookupPolicy, TestWriterConfig};
 use crate::args::{SentinelFailoverArgs, SentinelFailoverTestArgs};
 use client::Address;
-use common::approval::{AffectedData, Approval, KeySelection, Loss, LossPermit, Plan};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection, PlanApproval};
 use common::{output, print_line, problems};
 use serde_json::json;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::pause;
-use survey::rules::sentinel::Findings;
+use survey::rules::sentinel::SentinelFindings;
 use survey::table::{Align, Table, plural};
-use survey::{Error, Interrupt, Logins, SentinelGroup, prompt};
+use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup, prompt};
 
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;
 
-pub(super) fn run(args: &SentinelFailoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &SentinelFailoverArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let seed = &args.seed.sentinel;
     let logins = args.seed.login.load()?;
     let (name, group) = healthy_group(args, &logins)?;
     let old = group.first.views[0].master_address();
     let method = FailoverMethod::of(&group);
-    let mut plan = Plan::of_steps([format!("Replace the master of {name}, {old}, with a replica.")]);
+    let mut plan = ChangePlan::of_steps([format!("Replace the master of {name}, {old}, with a replica.")]);
     plan.steps.extend(method.warning());
     let question = (method.warning().is_some() && prompt::is_interactive()).then_some("Continue?");
-    let Some(approval) = plan.approve_asking(question, &LossPermit::default(), args.consent)? else {
+    let Some(approval) = plan.approve_asking(question, &AllowedDataLoss::default(), args.consent)? else {
         return Ok(());
     };
-    let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
+    let handover = PlannedFailover { name: &name, old: &old, seed, logins: &logins, method };
     let CompletedFailover { master, .. } = handover.run(&approval, interrupt)?;
     print_line!("{master} is the master, and all Sentinels agree.");
     Ok(())
 }
 
-pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let seed = &args.failover.seed.sentinel;
     let logins = args.failover.seed.login.load()?;
@@ -49,15 +49,15 @@ pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &Interrupt) -> Re
     let old = group.first.views[0].master_address();
     let method = if args.no_pause { FailoverMethod::Forced } else { FailoverMethod::of(&group) };
     let Some(approval) = approve(args, &name, &old, &method)? else { return Ok(()) };
-    let handover = Handover { name: &name, old: &old, seed, logins: &logins, method };
+    let handover = PlannedFailover { name: &name, old: &old, seed, logins: &logins, method };
 
     let sentinels: Vec<Address> = group.answers().map(|(address, _)| address.clone()).collect();
-    let target = Target { sentinels: &sentinels, master: &name, logins: &logins };
+    let target = TestWriterConfig { sentinels: &sentinels, master: &name, logins: &logins };
     let target = &target;
     let stop = &AtomicBool::new(false);
     let (failover, writers) = std::thread::scope(|scope| {
-        let writers = [MasterLookup::AfterErrors, MasterLookup::Always]
-            .map(|asks| scope.spawn(move || Writer::new(target, asks).run(stop)));
+        let writers = [MasterLookupPolicy::AfterErrors, MasterLookupPolicy::Always]
+            .map(|asks| scope.spawn(move || FailoverTestWriter::new(target, asks).run(stop)));
         let failover = pause(WARM_UP_MS, interrupt).and_then(|()| handover.run(&approval, interrupt));
         stop.store(true, Ordering::Relaxed);
         (failover, writers.map(|writer| writer.join().expect("a writer does not panic")))
@@ -66,11 +66,14 @@ pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &Interrupt) -> Re
 }
 
 /// Returns the master's name and the state of its Sentinels and servers. Fails if a failover is not possible.
-fn healthy_group(args: &SentinelFailoverArgs, logins: &Logins) -> Result<(String, SentinelGroup), Error> {
+fn healthy_group(
+    args: &SentinelFailoverArgs,
+    logins: &DeploymentCredentials,
+) -> Result<(String, SentinelGroup), Error> {
     let seed = &args.seed.sentinel;
     let name = select_master(&check::survey(seed, logins)?, args.master.as_deref())?;
     let group = handover::survey_of(&name, seed, logins)?;
-    problems::report(SUBJECT, &Findings::of(&group).problems)?;
+    problems::report(SUBJECT, &SentinelFindings::of(&group).problems)?;
     Ok((name, group))
 }
 
@@ -91,7 +94,7 @@ fn approve(
     name: &str,
     master: &Address,
     method: &FailoverMethod,
-) -> Result<Option<Approval>, Error> {
+) -> Result<Option<PlanApproval>, Error> {
     let step = format!(
         "This replaces the master of {name}, {master}, with a replica. Writes are briefly unavailable."
     );
@@ -100,13 +103,13 @@ fn approve(
         print_line!("{step}");
         return Err(Error::Usage("pass --yes to confirm".into()));
     }
-    let mut plan = Plan::of_steps([step].into_iter().chain(method.warning()));
+    let mut plan = ChangePlan::of_steps([step].into_iter().chain(method.warning()));
     let writes = args.no_pause.then(|| AffectedData::LastWrites(KeySelection::all()));
     if let Some(writes) = &writes {
         plan.steps.push("Up to ten seconds of writes from any client may be lost.".into());
-        plan.losses.push(Loss::deletion(master, writes.clone(), None));
+        plan.losses.push(DataLoss::deletion(master, writes.clone(), None));
     }
-    plan.approve_asking(Some("Continue?"), &LossPermit::to_delete(writes), consent)
+    plan.approve_asking(Some("Continue?"), &AllowedDataLoss::to_delete(writes), consent)
 }
 
 /// Prints the results. Returns an error if any acknowledged write was lost.
@@ -114,7 +117,7 @@ fn report(
     name: &str,
     old: &Address,
     failover: &CompletedFailover,
-    writers: [Writer<'_>; 2],
+    writers: [FailoverTestWriter<'_>; 2],
 ) -> Result<(), Error> {
     print_line!(
         "{name}: {} replaced {old} after {} ms. After {} ms, all other servers were its replicas.\n",

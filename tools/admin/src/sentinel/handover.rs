@@ -13,16 +13,16 @@
 
 use super::check;
 use super::writer::master_address;
-use client::{Address, Client, Info, Timeouts, printable};
-use common::approval::{AffectedData, Approval, KeySelection, Loss};
+use client::{Address, Client, InfoReply, Timeouts, printable};
+use common::approval::{AffectedData, DataLoss, KeySelection, PlanApproval};
 use common::print_line;
 use operations::replicas;
 use std::time::Duration;
 use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
-use survey::rules::refusals::RejectedCommands;
-use survey::rules::sentinel::Findings;
+use survey::rules::refusals::RejectedCommandFindings;
+use survey::rules::sentinel::SentinelFindings;
 use survey::sentinel::{address_of, has_flag};
-use survey::{Error, Interrupt, Logins, SentinelGroup, interrupt_message};
+use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup, interrupt_message};
 
 /// The timeout for each phase of the failover, such as resyncing the replicas.
 const TIMEOUT_MS: u64 = 180_000;
@@ -58,7 +58,7 @@ impl FailoverMethod {
         let Some((sentinel, answer)) = able.min_by_key(|(_, answer)| !answer.abilities.aborts_soon) else {
             return FailoverMethod::Paused("no Sentinel runs Balas, or Valkey 9 or later".to_owned());
         };
-        let obstacle = RejectedCommands::of(group).of_handover.into_iter().next();
+        let obstacle = RejectedCommandFindings::of(group).of_handover.into_iter().next();
         obstacle.map_or_else(
             || FailoverMethod::Coordinated {
                 sentinel: sentinel.clone(),
@@ -84,12 +84,12 @@ impl FailoverMethod {
     }
 }
 
-pub(super) struct Handover<'a> {
+pub(super) struct PlannedFailover<'a> {
     /// The name of the master.
     pub name: &'a str,
     pub old: &'a Address,
     pub seed: &'a Address,
-    pub logins: &'a Logins,
+    pub logins: &'a DeploymentCredentials,
     pub method: FailoverMethod,
 }
 
@@ -103,13 +103,17 @@ pub(super) struct CompletedFailover {
 }
 
 /// The outcome of a failover, as reported by the Sentinel that ran it.
-enum Outcome {
+enum FailoverOutcome {
     Promoted(Address),
     Aborted,
 }
 
-impl Handover<'_> {
-    pub(super) fn run(&self, approval: &Approval, interrupt: &Interrupt) -> Result<CompletedFailover, Error> {
+impl PlannedFailover<'_> {
+    pub(super) fn run(
+        &self,
+        approval: &PlanApproval,
+        interrupt: &InterruptCounter,
+    ) -> Result<CompletedFailover, Error> {
         interrupt.check()?;
         let address = if let FailoverMethod::Coordinated { sentinel, .. } = &self.method {
             sentinel
@@ -125,7 +129,7 @@ impl Handover<'_> {
             FailoverMethod::Coordinated { .. } => self.coordinate(sentinel, interrupt)?,
             FailoverMethod::Paused(_) => self.pause_and_force(sentinel, interrupt)?,
             FailoverMethod::Forced => {
-                approval.require(&[Loss::deletion(
+                approval.require(&[DataLoss::deletion(
                     self.old,
                     AffectedData::LastWrites(KeySelection::all()),
                     None,
@@ -145,16 +149,16 @@ impl Handover<'_> {
             let named = group.first.views[0].master_address();
             let other =
                 (named != master).then(|| format!("{} reports {named} instead of {master}", group.seed));
-            Findings::of(&group).problems.into_iter().next().or(other).map_or(Ok(()), Err)
+            SentinelFindings::of(&group).problems.into_iter().next().or(other).map_or(Ok(()), Err)
         })?;
         Ok(CompletedFailover { master, announced_ms, complete_ms: watch.elapsed_ms() })
     }
 
-    fn coordinate(&self, sentinel: &mut Client, interrupt: &Interrupt) -> Result<Address, Error> {
+    fn coordinate(&self, sentinel: &mut Client, interrupt: &InterruptCounter) -> Result<Address, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let watch = Stopwatch::start();
             sentinel.request(&["SENTINEL", "FAILOVER", self.name, "COORDINATED"])?;
-            if let Outcome::Promoted(master) =
+            if let FailoverOutcome::Promoted(master) =
                 wait_for("a new master", TIMEOUT_MS, interrupt, || self.outcome(sentinel))?
             {
                 return Ok(master);
@@ -170,7 +174,7 @@ impl Handover<'_> {
     }
 
     /// Waits until the old master's FAILOVER has ended, and returns whether it has kept its role.
-    fn stays_master(&self, interrupt: &Interrupt) -> Result<bool, Error> {
+    fn stays_master(&self, interrupt: &InterruptCounter) -> Result<bool, Error> {
         let mut old = Client::open(self.old, &self.logins.servers)?;
         wait_for("the old master to finish its FAILOVER", TIMEOUT_MS, interrupt, || {
             let info = old.info()?;
@@ -178,7 +182,7 @@ impl Handover<'_> {
         })
     }
 
-    fn pause_and_force(&self, sentinel: &mut Client, interrupt: &Interrupt) -> Result<Address, Error> {
+    fn pause_and_force(&self, sentinel: &mut Client, interrupt: &InterruptCounter) -> Result<Address, Error> {
         let mut old = Client::open(self.old, &self.logins.servers)?;
         require_permissions(&mut old)?;
         let group = survey_of(self.name, self.seed, self.logins)?;
@@ -204,7 +208,7 @@ impl Handover<'_> {
         }
         let outcome = self.pause_until_outcome(sentinel.address(), old, interrupt)?;
         // Retry, because the Sentinels can disconnect this client when they reconfigure the server.
-        wait_until_solved("the old master", TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
+        wait_until_solved("the old master", TIMEOUT_MS, POLL_MS, &InterruptCounter::default(), || {
             self.release(&outcome).map_err(|error| error.to_string())
         })?;
         self.require_promotion(outcome, sentinel.address())
@@ -216,14 +220,14 @@ impl Handover<'_> {
         &self,
         sentinel: &Address,
         old: Client,
-        interrupt: &Interrupt,
-    ) -> Result<Outcome, Error> {
+        interrupt: &InterruptCounter,
+    ) -> Result<FailoverOutcome, Error> {
         let mut old = Some(old);
         let mut has_told = false;
         // Use short timeouts, so that the pause cannot expire during a request.
         let mut login = self.logins.sentinels.clone();
         login.socket.timeouts = Timeouts { connect: Some(REQUEST_TIMEOUT), io: Some(REQUEST_TIMEOUT) };
-        wait_until_solved("a new master", FORCED_TIMEOUT_MS, POLL_MS, &Interrupt::default(), || {
+        wait_until_solved("a new master", FORCED_TIMEOUT_MS, POLL_MS, &InterruptCounter::default(), || {
             if interrupt.count() > 0 && !std::mem::replace(&mut has_told, true) {
                 print_line!(
                     "The failover cannot be canceled. Waiting for it to finish so that no writes are lost."
@@ -239,9 +243,9 @@ impl Handover<'_> {
     }
 
     /// Demotes the old master if a replica was promoted, and then unpauses writes.
-    fn release(&self, outcome: &Outcome) -> Result<(), Error> {
+    fn release(&self, outcome: &FailoverOutcome) -> Result<(), Error> {
         let mut old = Client::discover(self.old, &self.logins.servers).map_err(|error| error.at(self.old))?;
-        if let Outcome::Promoted(master) = outcome {
+        if let FailoverOutcome::Promoted(master) = outcome {
             // Renew the pause first: if REPLICAOF is rejected, writes must stay blocked until the Sentinels demote this
             // server.
             pause_writes(&mut old)?;
@@ -255,21 +259,21 @@ impl Handover<'_> {
     }
 
     /// Asks the Sentinel for the outcome of the failover. Returns `None` while it is in progress.
-    fn outcome(&self, sentinel: &mut Client) -> Result<Option<Outcome>, Error> {
-        let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", self.name])?);
+    fn outcome(&self, sentinel: &mut Client) -> Result<Option<FailoverOutcome>, Error> {
+        let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", self.name])?);
         // Get the address from GET-MASTER-ADDR-BY-NAME, where Redis and Valkey Sentinels report the promoted replica
         // sooner than in SENTINEL MASTER.
         let master = master_address(sentinel, self.name)?;
         if master != *self.old {
-            return Ok(Some(Outcome::Promoted(master)));
+            return Ok(Some(FailoverOutcome::Promoted(master)));
         }
-        Ok((!has_flag(&entry, "failover_in_progress")).then_some(Outcome::Aborted))
+        Ok((!has_flag(&entry, "failover_in_progress")).then_some(FailoverOutcome::Aborted))
     }
 
-    fn require_promotion(&self, outcome: Outcome, sentinel: &Address) -> Result<Address, Error> {
+    fn require_promotion(&self, outcome: FailoverOutcome, sentinel: &Address) -> Result<Address, Error> {
         match outcome {
-            Outcome::Promoted(master) => Ok(master),
-            Outcome::Aborted => Err(self.aborted(sentinel)),
+            FailoverOutcome::Promoted(master) => Ok(master),
+            FailoverOutcome::Aborted => Err(self.aborted(sentinel)),
         }
     }
 
@@ -304,7 +308,11 @@ fn pause_writes(master: &mut Client) -> Result<(), Error> {
 }
 
 /// Polls the Sentinels and servers, and drops all masters except `name` from the seed Sentinel's results.
-pub(super) fn survey_of(name: &str, seed: &Address, logins: &Logins) -> Result<SentinelGroup, Error> {
+pub(super) fn survey_of(
+    name: &str,
+    seed: &Address,
+    logins: &DeploymentCredentials,
+) -> Result<SentinelGroup, Error> {
     let mut group = check::survey(seed, logins)?;
     group.first.views.retain(|view| view.name() == name);
     if group.first.views.is_empty() {

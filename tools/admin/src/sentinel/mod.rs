@@ -11,24 +11,24 @@ mod writer;
 
 use crate::args::SentinelCommand;
 use local::dir::DeploymentKind;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {
-        SentinelCommand::Up(args) => up::run(&args, &Interrupt::catch_signals()?),
+        SentinelCommand::Up(args) => up::run(&args, &InterruptCounter::catch_signals()?),
         SentinelCommand::Down(args) => local::down::run(
             &args.dir,
             DeploymentKind::Sentinel,
             args.remove,
             args.consent,
-            &Interrupt::catch_signals()?,
+            &InterruptCounter::catch_signals()?,
         ),
         SentinelCommand::Status(args) => {
             status::run(&args.seed.sentinel, &args.seed.login.load()?, args.json)
         }
         SentinelCommand::Check(args) => check::run(&args.seed.sentinel, &args.seed.login.load()?, args.json),
-        SentinelCommand::Failover(args) => failover::run(&args, &Interrupt::catch_signals()?),
-        SentinelCommand::Recover(args) => recover::run(&args, &Interrupt::default()),
-        SentinelCommand::FailoverTest(args) => failover::test(&args, &Interrupt::catch_signals()?),
+        SentinelCommand::Failover(args) => failover::run(&args, &InterruptCounter::catch_signals()?),
+        SentinelCommand::Recover(args) => recover::run(&args, &InterruptCounter::default()),
+        SentinelCommand::FailoverTest(args) => failover::test(&args, &InterruptCounter::catch_signals()?),
     }
 }

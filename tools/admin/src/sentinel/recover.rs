@@ -8,23 +8,24 @@ use super::failover::select_master;
 use super::writer::master_address;
 use crate::args::SentinelRecoverArgs;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, ShardNodeInfo};
-use client::{Address, Auth, Client, ClientError, Info, NodeError};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, NodeError};
 use common::print_line;
 use std::collections::BTreeSet;
 use survey::clock::wait_until_solved;
 use survey::rules::sentinel::is_same;
-use survey::sentinel::View;
+use survey::sentinel::MonitoredMasterView;
 use survey::table::plural;
-use survey::{Error, Interrupt, Logins, SentinelGroup};
+use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup};
 
 const POLL_MAX_MS: u64 = 500;
 const ATTEMPTS: usize = 8;
 
-pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let logins = &args.seed.login.load()?;
     let group = check::survey(&args.seed.sentinel, logins)?;
-    let has_winner = |view: &&View| view.servers().any(|server| is_same(&server, &args.data_from));
-    let of_winner = group.first.views.iter().find(has_winner).map(View::name);
+    let has_winner =
+        |view: &&MonitoredMasterView| view.servers().any(|server| is_same(&server, &args.data_from));
+    let of_winner = group.first.views.iter().find(has_winner).map(MonitoredMasterView::name);
     let name = &select_master(&group, args.master.as_deref().or(of_winner))?;
     if let Some(other) = of_winner.filter(|other| other != name) {
         return Err(Error::refused(&args.data_from, format!("belongs to {other}, not to {name}")));
@@ -59,7 +60,7 @@ pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &Interrupt) -> Result<(
     let sentinels =
         group.answers().filter(|(_, answer)| answer.view(name).is_some()).map(|(address, _)| address.clone());
     let recovery =
-        Recovery { name, winner: &winner, sentinels: sentinels.collect(), others: &others, logins };
+        MasterRecovery { name, winner: &winner, sentinels: sentinels.collect(), others: &others, logins };
     recovery.order()?;
     wait_until_solved("the other servers", COPY_TIMEOUT_MS, POLL_MAX_MS, interrupt, || {
         recovery.unsettled().map_err(|error| error.to_string())?.map_or(Ok(()), Err)
@@ -73,7 +74,7 @@ fn servers(
     group: &SentinelGroup,
     name: &str,
     chosen: &Address,
-    logins: &Logins,
+    logins: &DeploymentCredentials,
 ) -> Result<(Address, Vec<ShardNodeInfo>), Error> {
     let run_id = Client::open(chosen, &logins.servers)?.info()?.text("run_id").to_owned();
     let views = group.answers().filter_map(|(_, answer)| answer.view(name));
@@ -85,13 +86,20 @@ fn servers(
         is_same(address, chosen) || info.as_ref().is_some_and(|info| info.text("run_id") == run_id)
     };
     let (names, others): (Vec<ShardNodeInfo>, _) =
-        BTreeSet::from_iter(views.flat_map(View::servers)).into_iter().map(holder).partition(is_chosen);
+        BTreeSet::from_iter(views.flat_map(MonitoredMasterView::servers))
+            .into_iter()
+            .map(holder)
+            .partition(is_chosen);
     Ok((names.into_iter().next().map_or_else(|| chosen.clone(), |(address, _)| address), others))
 }
 
 /// Returns the chosen server's master if that master is not among `others`, in which case it may belong to a different
 /// deployment.
-fn unknown_master(chosen: &Info, others: &[ShardNodeInfo], logins: &Logins) -> Option<Address> {
+fn unknown_master(
+    chosen: &InfoReply,
+    others: &[ShardNodeInfo],
+    logins: &DeploymentCredentials,
+) -> Option<Address> {
     let master = chosen.master()?;
     let Ok(info) = Client::open(&master, &logins.servers).and_then(|mut client| client.info()) else {
         return (!others.iter().any(|(address, _)| *address == master)).then_some(master);
@@ -100,15 +108,15 @@ fn unknown_master(chosen: &Info, others: &[ShardNodeInfo], logins: &Logins) -> O
     (info.is_master() && !known.any(|other| other.text("run_id") == info.text("run_id"))).then_some(master)
 }
 
-struct Recovery<'a> {
+struct MasterRecovery<'a> {
     name: &'a str,
     winner: &'a Address,
     sentinels: Vec<Address>,
     others: &'a [ShardNodeInfo],
-    logins: &'a Logins,
+    logins: &'a DeploymentCredentials,
 }
 
-impl Recovery<'_> {
+impl MasterRecovery<'_> {
     /// Reconfigures the Sentinels and servers. Only one Sentinel has to accept the new master, because its higher
     /// config epoch makes the other Sentinels follow.
     fn order(&self) -> Result<(), Error> {
@@ -177,13 +185,13 @@ impl Recovery<'_> {
 
 /// Persists a server's role with CONFIG REWRITE, as a Sentinel would. Ignores errors, because the server may have no
 /// config file.
-fn save_role(server: &Address, auth: &Auth) {
+fn save_role(server: &Address, auth: &ConnectConfig) {
     let _ = send_with_retries(server, auth, &["CONFIG", "REWRITE"]);
 }
 
 /// Sends a command, trying up to `ATTEMPTS` times to get a reply. Retries are needed because Sentinels disconnect a
 /// server's clients when changing its role.
-fn send_with_retries(server: &Address, auth: &Auth, words: &[&str]) -> Result<(), NodeError> {
+fn send_with_retries(server: &Address, auth: &ConnectConfig, words: &[&str]) -> Result<(), NodeError> {
     let send = || Client::open(server, auth)?.request(words).map(drop);
     let is_unanswered =
         |error: &NodeError| matches!(error.cause, ClientError::Lost(_) | ClientError::NoReply(_));

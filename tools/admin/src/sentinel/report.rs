@@ -1,10 +1,10 @@
 //! The Sentinel report printed by `--json`. Programs parse it, so fields may be added but never changed.
 
 use super::check::SUBJECT;
-use client::{Address, Info};
+use client::{Address, InfoReply};
 use common::{output, problems};
 use serde_json::{Value, json};
-use survey::sentinel::{View, address_of, is_down};
+use survey::sentinel::{MonitoredMasterView, address_of, is_down};
 use survey::{Error, SentinelGroup, table};
 
 /// Prints the report on one line. Returns an error if there are problems.
@@ -29,8 +29,8 @@ pub(super) fn print(
     problems::verdict(SUBJECT, problems)
 }
 
-fn nodes(view: &View, group: &SentinelGroup) -> Vec<Value> {
-    let node = |address: &Address, role: &str, entry: Option<&Info>| {
+fn nodes(view: &MonitoredMasterView, group: &SentinelGroup) -> Vec<Value> {
+    let node = |address: &Address, role: &str, entry: Option<&InfoReply>| {
         let lag_bytes = || table::lag_bytes(group.info(address)?, group.info(&view.master_address())?);
         json!({
             "host": address.host,

@@ -2,17 +2,17 @@
 
 use super::check::SUBJECT;
 use super::report;
-use client::{Address, Info};
+use client::{Address, InfoReply};
 use common::print_line;
 use common::problems;
-use survey::sentinel::{View, address_of, has_flag, is_down};
+use survey::sentinel::{MonitoredMasterView, address_of, has_flag, is_down};
 use survey::table::{self, Align, Table, plural};
-use survey::{Error, Logins, Scope, SentinelGroup, Survey, rules};
+use survey::{DeploymentCredentials, DeploymentSurvey, Error, PollScope, SentinelGroup, rules};
 
-pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), Error> {
-    let group = Survey::of_sentinels(seed, logins, Scope::FirstSentinel)?;
+pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool) -> Result<(), Error> {
+    let group = DeploymentSurvey::of_sentinels(seed, logins, PollScope::FirstSentinel)?;
     let errors = group.servers.values().filter_map(|answer| answer.as_ref().err());
-    let in_sync = rules::in_sync::Findings::of_sentinels(&group);
+    let in_sync = rules::in_sync::SyncReplicationFindings::of_sentinels(&group);
     let mut outages = rules::sentinel::outages(&group);
     outages.extend(rules::restarts::of_sentinels(&group).into_iter().map(|problem| problem.text));
     if is_json {
@@ -38,7 +38,7 @@ pub(super) fn run(seed: &Address, logins: &Logins, is_json: bool) -> Result<(), 
 
 /// Returns a table of the master, its replicas and the Sentinels. The lag comes from the servers, and everything else
 /// from the first Sentinel.
-pub(super) fn view_table(view: &View, group: &SentinelGroup) -> Table {
+pub(super) fn view_table(view: &MonitoredMasterView, group: &SentinelGroup) -> Table {
     let mut table = Table::new(&[
         ("address", Align::Left),
         ("role", Align::Left),
@@ -47,7 +47,7 @@ pub(super) fn view_table(view: &View, group: &SentinelGroup) -> Table {
         ("priority", Align::Right),
         ("flags", Align::Left),
     ]);
-    let row = |entry: &Info, role: &str, lag: String| {
+    let row = |entry: &InfoReply, role: &str, lag: String| {
         [
             address_of(entry).to_string(),
             role.to_owned(),
@@ -57,7 +57,7 @@ pub(super) fn view_table(view: &View, group: &SentinelGroup) -> Table {
             entry.text("flags").to_owned(),
         ]
     };
-    let info = |entry: &Info| group.info(&address_of(entry));
+    let info = |entry: &InfoReply| group.info(&address_of(entry));
     let master = info(&view.master);
     table.row(row(&view.master, "master", String::new()));
     for replica in sorted(&view.replicas) {
@@ -71,14 +71,14 @@ pub(super) fn view_table(view: &View, group: &SentinelGroup) -> Table {
     table
 }
 
-fn sorted(entries: &[Info]) -> Vec<&Info> {
-    let mut entries: Vec<&Info> = entries.iter().collect();
+fn sorted(entries: &[InfoReply]) -> Vec<&InfoReply> {
+    let mut entries: Vec<&InfoReply> = entries.iter().collect();
     entries.sort_by_key(|entry| address_of(entry));
     entries
 }
 
 /// Summarizes an instance's flags for the `state` column.
-fn state(entry: &Info) -> &'static str {
+fn state(entry: &InfoReply) -> &'static str {
     if has_flag(entry, "failover_in_progress") {
         "failover"
     } else if has_flag(entry, "o_down") {

@@ -9,15 +9,15 @@
 use super::writer::master_address;
 use super::{check, report, status};
 use crate::args::local::SentinelUpArgs;
-use client::{Auth, Client};
+use client::{Client, ConnectConfig};
 use common::{output, print_line};
-use local::dir::{DeploymentDir, Role};
+use local::dir::{DeploymentDir, LocalNodeRole};
 use local::up::LocalDeployment;
 use survey::clock::{POLL_MS, wait_for, wait_until_solved};
-use survey::rules::sentinel::Findings;
-use survey::sentinel::View;
+use survey::rules::sentinel::SentinelFindings;
+use survey::sentinel::MonitoredMasterView;
 use survey::table::plural;
-use survey::{Error, Interrupt, Logins, SentinelGroup};
+use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup};
 
 /// A short hello interval for startup, so that new Sentinels discover each other quickly.
 const FIRST_HELLOS_MS: u64 = 50;
@@ -27,7 +27,7 @@ const USUAL_HELLOS_MS: u64 = 2000;
 /// failover.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;
 
-pub(crate) fn run(args: &SentinelUpArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(crate) fn run(args: &SentinelUpArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     output::reserve_for_json(args.json);
     let options = args.options();
     let Some(mut local) = LocalDeployment::open(&args.dir, &options, args.consent, interrupt)? else {
@@ -39,9 +39,9 @@ pub(crate) fn run(args: &SentinelUpArgs, interrupt: &Interrupt) -> Result<(), Er
     } else {
         print_ready(&group, &local.dir, &local.auth);
     }
-    let name = group.first.views.first().map_or("", View::name);
+    let name = group.first.views.first().map_or("", MonitoredMasterView::name);
     local.keep_running(args.detach, |nodes| {
-        let mut sentinels = nodes.iter_mut().filter(|(role, _)| *role == Role::Sentinel);
+        let mut sentinels = nodes.iter_mut().filter(|(role, _)| *role == LocalNodeRole::Sentinel);
         let master = sentinels.find_map(|(_, client)| master_address(client, name).ok());
         format!("master {}", master.map_or("unknown".to_owned(), |master| master.to_string()))
     })
@@ -49,12 +49,12 @@ pub(crate) fn run(args: &SentinelUpArgs, interrupt: &Interrupt) -> Result<(), Er
 
 /// Starts the servers and then the Sentinels, and waits until a failover would succeed.
 pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Error> {
-    local.start_stopped(Role::Server)?;
+    local.start_stopped(LocalNodeRole::Server)?;
     if local.dir.is_new() {
         local.check_replica_login()?;
         wait_for_replicas(&local.dir, &local.auth, local.interrupt)?;
     }
-    local.start_stopped(Role::Sentinel)?;
+    local.start_stopped(LocalNodeRole::Sentinel)?;
     set_hello_period(local, FIRST_HELLOS_MS)?;
     let group = wait_healthy(&local.dir, &local.auth, local.interrupt)?;
     set_hello_period(local, USUAL_HELLOS_MS)?;
@@ -64,7 +64,7 @@ pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Er
 /// Sets the interval between Sentinel hello messages. Does nothing in an existing deployment, whose Sentinels already
 /// know each other.
 fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
-    for sentinel in local.dir.with_role(Role::Sentinel).filter(|_| local.dir.is_new()) {
+    for sentinel in local.dir.with_role(LocalNodeRole::Sentinel).filter(|_| local.dir.is_new()) {
         let mut client = Client::open(&sentinel.address(), &local.auth)?;
         client.request(&["SENTINEL", "DEBUG", "publish-period", &ms.to_string()])?;
     }
@@ -72,12 +72,20 @@ fn set_hello_period(local: &LocalDeployment<'_>, ms: u64) -> Result<(), Error> {
 }
 
 /// Waits until a failover would succeed.
-fn wait_healthy(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Result<SentinelGroup, Error> {
-    let seed =
-        dir.with_role(Role::Sentinel).next().expect("this kind of deployment has a Sentinel").address();
+fn wait_healthy(
+    dir: &DeploymentDir,
+    auth: &ConnectConfig,
+    interrupt: &InterruptCounter,
+) -> Result<SentinelGroup, Error> {
+    let seed = dir
+        .with_role(LocalNodeRole::Sentinel)
+        .next()
+        .expect("this kind of deployment has a Sentinel")
+        .address();
     wait_until_solved("failover to become possible", HEALTHY_TIMEOUT_MS, POLL_MS, interrupt, || {
-        let group = check::survey(&seed, &Logins::same(auth)).map_err(|error| error.to_string())?;
-        let problem = Findings::of(&group).problems.into_iter().next();
+        let group =
+            check::survey(&seed, &DeploymentCredentials::same(auth)).map_err(|error| error.to_string())?;
+        let problem = SentinelFindings::of(&group).problems.into_iter().next();
         problem.or_else(|| still_discovering(&group, dir)).map_or(Ok(group), Err)
     })
 }
@@ -85,24 +93,29 @@ fn wait_healthy(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Resu
 /// Returns a reason to keep waiting if a new Sentinel has not yet discovered all nodes. This is a separate check
 /// because a failover can become possible before discovery is complete.
 fn still_discovering(group: &SentinelGroup, dir: &DeploymentDir) -> Option<String> {
-    let servers = dir.with_role(Role::Server).count();
-    let sentinels = dir.with_role(Role::Sentinel).count();
-    let lacks_nodes = |view: &View| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;
+    let servers = dir.with_role(LocalNodeRole::Server).count();
+    let sentinels = dir.with_role(LocalNodeRole::Sentinel).count();
+    let lacks_nodes =
+        |view: &MonitoredMasterView| view.replicas.len() + 1 < servers || view.sentinel_count() < sentinels;
     let (address, _) =
         group.answers().find(|(_, answer)| dir.is_new() && answer.views.iter().any(lacks_nodes))?;
     Some(format!("Sentinel {address} does not know all replicas and Sentinels"))
 }
 
 /// Waits until a new deployment's master lists all replicas. Their initial sync may still be running.
-fn wait_for_replicas(dir: &DeploymentDir, auth: &Auth, interrupt: &Interrupt) -> Result<(), Error> {
+fn wait_for_replicas(
+    dir: &DeploymentDir,
+    auth: &ConnectConfig,
+    interrupt: &InterruptCounter,
+) -> Result<(), Error> {
     let master = dir.nodes[0].address();
-    let replicas = dir.with_role(Role::Server).count() as u64 - 1;
+    let replicas = dir.with_role(LocalNodeRole::Server).count() as u64 - 1;
     wait_for("the replicas to connect", HEALTHY_TIMEOUT_MS, interrupt, || {
         Ok((Client::open(&master, auth)?.info()?.number("connected_slaves") == Some(replicas)).then_some(()))
     })
 }
 
-fn print_ready(group: &SentinelGroup, dir: &DeploymentDir, auth: &Auth) {
+fn print_ready(group: &SentinelGroup, dir: &DeploymentDir, auth: &ConnectConfig) {
     let Some(view) = group.first.views.first() else { return };
     print_line!(
         "A master, {} and {} Sentinels are ready in {}:\n",
@@ -112,13 +125,13 @@ fn print_ready(group: &SentinelGroup, dir: &DeploymentDir, auth: &Auth) {
     );
     print_line!("{}", status::view_table(view, group));
     let sentinels: Vec<String> =
-        dir.with_role(Role::Sentinel).map(|node| node.address().to_string()).collect();
+        dir.with_role(LocalNodeRole::Sentinel).map(|node| node.address().to_string()).collect();
     print_line!(
         "Configure clients with the Sentinels {} and the master name '{}'.",
         sentinels.join(", "),
         view.name()
     );
-    if let Some(sentinel) = dir.with_role(Role::Sentinel).next() {
+    if let Some(sentinel) = dir.with_role(LocalNodeRole::Sentinel).next() {
         let command = format!("SENTINEL GET-MASTER-ADDR-BY-NAME {}", view.name());
         print_line!("Ask for the master: {} {command}", dir.cli_command(sentinel, auth));
     }

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use survey::clock::{Stopwatch, pause};
-use survey::{Error, Interrupt, Logins};
+use survey::{DeploymentCredentials, Error, InterruptCounter};
 
 /// The delay between writes.
 const PERIOD_MS: u64 = 1;
@@ -17,29 +17,29 @@ const KEY_SECONDS: &str = "3600";
 
 /// Determines when a client asks the Sentinels for the master's address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum MasterLookup {
+pub(super) enum MasterLookupPolicy {
     /// Only after an error, like redis-py.
     AfterErrors,
     /// Before every write. This approximates clients that subscribe to `+switch-master`.
     Always,
 }
 
-impl fmt::Display for MasterLookup {
+impl fmt::Display for MasterLookupPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == MasterLookup::AfterErrors { "after errors" } else { "all the time" })
+        f.write_str(if *self == MasterLookupPolicy::AfterErrors { "after errors" } else { "all the time" })
     }
 }
 
 /// The Sentinels, master name and credentials that a writer uses.
-pub(super) struct Target<'a> {
+pub(super) struct TestWriterConfig<'a> {
     pub sentinels: &'a [Address],
     pub master: &'a str,
-    pub logins: &'a Logins,
+    pub logins: &'a DeploymentCredentials,
 }
 
-pub(super) struct Writer<'a> {
-    target: &'a Target<'a>,
-    pub asks: MasterLookup,
+pub(super) struct FailoverTestWriter<'a> {
+    target: &'a TestWriterConfig<'a>,
+    pub asks: MasterLookupPolicy,
     /// The key of a set that holds the sequence number of each write.
     key: String,
     connection: Option<Client>,
@@ -59,9 +59,9 @@ pub(super) struct WriteStats {
     pub longest_pause_ms: u64,
 }
 
-impl<'a> Writer<'a> {
-    pub(super) fn new(target: &'a Target<'a>, asks: MasterLookup) -> Writer<'a> {
-        Writer {
+impl<'a> FailoverTestWriter<'a> {
+    pub(super) fn new(target: &'a TestWriterConfig<'a>, asks: MasterLookupPolicy) -> FailoverTestWriter<'a> {
+        FailoverTestWriter {
             target,
             asks,
             key: format!("balas:failover:{}:{asks:?}", std::process::id()),
@@ -74,8 +74,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes until `stop` is set.
-    pub(super) fn run(mut self, stop: &AtomicBool) -> Writer<'a> {
-        let never = Interrupt::default();
+    pub(super) fn run(mut self, stop: &AtomicBool) -> FailoverTestWriter<'a> {
+        let never = InterruptCounter::default();
         while !stop.load(Ordering::Relaxed) {
             let wait_ms = match self.write() {
                 Ok(()) => PERIOD_MS,
@@ -85,14 +85,14 @@ impl<'a> Writer<'a> {
                     RETRY_MS
                 }
             };
-            // This cannot fail, because the default `Interrupt` never fires.
+            // This cannot fail, because the default `InterruptCounter` never fires.
             let _ = pause(wait_ms, &never);
         }
         self
     }
 
     fn write(&mut self) -> Result<(), Error> {
-        if self.asks == MasterLookup::Always {
+        if self.asks == MasterLookupPolicy::Always {
             let master = self.ask()?;
             self.connection.take_if(|client| *client.address() != master);
         }

@@ -2,27 +2,27 @@
 
 use crate::args::memory::MemoryArgs;
 use backup::args::WAIT_S;
-use backup::{Location, Record, check_value};
+use backup::{RdbRecord, StorageLocation, check_value};
 use client::printable;
 use common::progress;
-use keyspace::compression::Estimator;
+use keyspace::compression::SavingsEstimator;
 use survey::Error;
-use survey::usage::{CompressionSavings, Key, Report, UsageAccumulator};
+use survey::usage::{CompressionSavings, MemoryReport, SampledKey, UsageAccumulator};
 
 /// The memory overhead of a key's expiration time.
 const EXPIRY_BYTES: u64 = 8;
 
-pub(super) fn measure(args: &MemoryArgs) -> Result<Report, Error> {
-    let sources = args.sources.iter().map(|path| Location::parse(path, args.storage, WAIT_S));
+pub(super) fn measure(args: &MemoryArgs) -> Result<MemoryReport, Error> {
+    let sources = args.sources.iter().map(|path| StorageLocation::parse(path, args.storage, WAIT_S));
     let archive =
         backup::open(&sources.collect::<Result<Vec<_>, _>>()?, args.latest, args.series.as_deref())?;
     let mut tally = UsageAccumulator::new(&args.separators);
-    let mut estimator = Estimator::default();
+    let mut estimator = SavingsEstimator::default();
     let bar = progress::of_bytes("reading", archive.bytes());
     for file in &archive.files {
         let source = &printable(file.path.display().to_string());
         file.read(&mut bar.wrap_read(file.whole()), |record| {
-            if let Record::Key(key) = record
+            if let RdbRecord::Key(key) = record
                 && let Some(memory) = check_value(file, &key)?
             {
                 let has_expiry = key.raw.expire_at_ms.is_some();
@@ -30,7 +30,7 @@ pub(super) fn measure(args: &MemoryArgs) -> Result<Report, Error> {
                 key.raw.with_compressible(|text| {
                     estimator.add_text((key.db, name), name.len(), has_expiry, text)
                 })?;
-                tally.add(&Key {
+                tally.add(&SampledKey {
                     name,
                     type_name: key.raw.form.value_type().map_or("other", |known| known.name()),
                     bytes: memory.bytes.saturating_add(u64::from(has_expiry) * EXPIRY_BYTES),
@@ -48,5 +48,9 @@ pub(super) fn measure(args: &MemoryArgs) -> Result<Report, Error> {
         saved_bytes: 0,
         possible_saving_bytes: Some(estimator.saved_bytes(archive.files.len())),
     };
-    Ok(Report { notes: vec![archive.description(), method.to_owned()], compression, ..tally.finish(Some(0)) })
+    Ok(MemoryReport {
+        notes: vec![archive.description(), method.to_owned()],
+        compression,
+        ..tally.finish(Some(0))
+    })
 }

@@ -7,8 +7,8 @@ use crate::args::memory::MemoryArgs;
 use client::{Address, printable};
 use common::print_line;
 use common::progress;
-use survey::usage::{Options, Report, measure};
-use survey::{Error, Survey};
+use survey::usage::{MemoryReport, SamplingOptions, measure};
+use survey::{DeploymentSurvey, Error};
 
 pub(crate) fn run(args: &MemoryArgs) -> Result<(), Error> {
     let report = match &args.node {
@@ -29,9 +29,9 @@ pub(crate) fn run(args: &MemoryArgs) -> Result<(), Error> {
     Err(Error::Unhealthy(format!("the result is incomplete: {}", report.errors.join("; "))))
 }
 
-fn of_deployment(seed: &Address, args: &MemoryArgs) -> Result<Report, Error> {
+fn of_deployment(seed: &Address, args: &MemoryArgs) -> Result<MemoryReport, Error> {
     let logins = args.login.load()?;
-    let (mut overview, doubt) = Survey::of_any(seed, &logins)?;
+    let (mut overview, doubt) = DeploymentSurvey::of_any(seed, &logins)?;
     if let Some(name) = &args.master {
         overview.shards.retain(|shard| shard.name.as_ref() == Some(name));
         if overview.shards.is_empty() {
@@ -41,7 +41,7 @@ fn of_deployment(seed: &Address, args: &MemoryArgs) -> Result<Report, Error> {
             ));
         }
     }
-    let options = Options {
+    let options = SamplingOptions {
         samples: (!args.full).then_some(args.samples),
         separators: args.separators.clone(),
         database: args.login.servers.defaults.database.map(|db| db as u64),

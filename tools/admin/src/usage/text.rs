@@ -4,7 +4,7 @@ use common::print_line;
 use common::progress::counted;
 use survey::table::Align::{Left, Right};
 use survey::table::{Table, bytes};
-use survey::usage::{CompressionSavings, MemoryUsage, NamedUsage, Prefix, Report};
+use survey::usage::{CompressionSavings, MemoryReport, MemoryUsage, NamedUsage, PrefixUsage};
 
 /// The maximum number of prefixes shown under one parent.
 const PREFIXES_MAX: usize = 15;
@@ -12,7 +12,7 @@ const KEYS_MAX: usize = 10;
 const NAME_CHARS_MAX: usize = 80;
 const BAR_CHARS: f64 = 20.0;
 
-pub(super) fn print(report: &Report) {
+pub(super) fn print(report: &MemoryReport) {
     let total = &report.total;
     if report.measured_keys == 0 {
         print_line!("No keys were found.");
@@ -41,14 +41,14 @@ pub(super) fn print(report: &Report) {
     }
 }
 
-fn table(first: &'static str, last: &'static str, report: &Report) -> Table {
+fn table(first: &'static str, last: &'static str, report: &MemoryReport) -> Table {
     let mut columns = vec![(first, Left), ("memory", Right)];
     columns.extend((!report.is_exact).then_some(("margin", Right)));
     columns.extend([("share", Right), ("", Left), ("keys", Right), ("no expiry", Right), (last, Left)]);
     Table::new(&columns)
 }
 
-fn cells(name: String, amount: &MemoryUsage, report: &Report) -> Vec<String> {
+fn cells(name: String, amount: &MemoryUsage, report: &MemoryReport) -> Vec<String> {
     let bar = "█".repeat((BAR_CHARS * ratio(amount.bytes, report.total.bytes)).round() as usize);
     let mut cells = vec![name, bytes(amount.bytes)];
     cells.extend((!report.is_exact).then(|| format!("±{}", percent(amount.margin_bytes, amount.bytes))));
@@ -58,8 +58,8 @@ fn cells(name: String, amount: &MemoryUsage, report: &Report) -> Vec<String> {
 }
 
 /// Adds a row for each prefix. Nested prefixes are shown only if they use at least 1% of all memory.
-fn add_prefixes(table: &mut Table, prefixes: &[Prefix], depth: usize, report: &Report) {
-    let is_shown = |prefix: &&Prefix| depth == 0 || prefix.amount.bytes >= report.total.bytes / 100;
+fn add_prefixes(table: &mut Table, prefixes: &[PrefixUsage], depth: usize, report: &MemoryReport) {
+    let is_shown = |prefix: &&PrefixUsage| depth == 0 || prefix.amount.bytes >= report.total.bytes / 100;
     let (shown, rest) = prefixes.split_at(prefixes.iter().take(PREFIXES_MAX).take_while(is_shown).count());
     let indent = "  ".repeat(depth);
     for prefix in shown {
@@ -74,13 +74,13 @@ fn add_prefixes(table: &mut Table, prefixes: &[Prefix], depth: usize, report: &R
     }
 }
 
-fn print_parts(title: &'static str, parts: &[NamedUsage], report: &Report) {
+fn print_parts(title: &'static str, parts: &[NamedUsage], report: &MemoryReport) {
     let mut table = table(title, "", report);
     parts.iter().for_each(|part| table.row(cells(part.name.clone(), &part.amount, report)));
     print_line!("{table}");
 }
 
-fn print_largest(report: &Report) {
+fn print_largest(report: &MemoryReport) {
     let title = if report.is_exact { "largest keys" } else { "largest keys in the sample" };
     let columns =
         [(title, Left), ("memory", Right), ("type", Left), ("expires", Left), ("db", Right), ("where", Left)];
@@ -100,7 +100,7 @@ fn print_largest(report: &Report) {
     print_line!("{table}");
 }
 
-fn print_compression(report: &Report) {
+fn print_compression(report: &MemoryReport) {
     let CompressionSavings { saved_bytes, possible_saving_bytes } = report.compression;
     if saved_bytes > 0 {
         print_line!("value-compression saves {}. The sizes above are after compression.", bytes(saved_bytes));

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 #[command(
     after_help = "Exit codes: 0 if A and B are equal, 1 if they differ, 2 on error or if something was not compared."
 )]
-pub struct Args {
+pub struct DiffArgs {
     /// The address or URI of a server, Sentinel or cluster node, or a backup, RDB file or directory of RDB files (plain or gzipped,
     /// local or at s3://BUCKET/PREFIX). A URI can select a single database
     #[arg(value_name = "A", value_hint = ValueHint::AnyPath)]
@@ -77,7 +77,7 @@ pub struct Args {
 }
 
 /// The settings for one side of the comparison. They override its URI and the shared options.
-pub(super) struct SideSettings {
+pub(super) struct SideConnectionSettings {
     pub access: ConnectionSettings,
     pub master: Option<String>,
     pub sentinel_password: Option<String>,
@@ -115,7 +115,7 @@ macro_rules! side_options {
         }
 
         impl $name {
-            fn over(&self, uri: ConnectionSettings) -> SideSettings {
+            fn over(&self, uri: ConnectionSettings) -> SideConnectionSettings {
                 let text = |option: &Option<String>| option.clone().unwrap_or_default();
                 let cacert = text(&self.cacert);
                 let cert = text(&self.cert);
@@ -131,7 +131,7 @@ macro_rules! side_options {
                     tls,
                     ..uri
                 };
-                SideSettings {
+                SideConnectionSettings {
                     access,
                     master: self.master.clone(),
                     sentinel_password: self.sentinel_password.clone(),
@@ -144,11 +144,11 @@ macro_rules! side_options {
 side_options!(SideAOptions, "a-", "A");
 side_options!(SideBOptions, "b-", "B");
 
-impl Args {
+impl DiffArgs {
     /// Returns the settings for A and B, with `None` for a side that is a path rather than a server address.
-    pub(super) fn servers(&self) -> [Option<SideSettings>; 2] {
+    pub(super) fn servers(&self) -> [Option<SideConnectionSettings>; 2] {
         let [a, b] =
-            [&self.first, &self.second].map(|path| common::connection::SeedLocation::address_in(path));
+            [&self.first, &self.second].map(|path| common::connection::SeedAddressArgs::address_in(path));
         [a.map(|uri| self.of_a.over(uri)), b.map(|uri| self.of_b.over(uri))]
     }
 }

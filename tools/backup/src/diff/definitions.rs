@@ -1,13 +1,13 @@
 //! Collects and compares the function libraries and search indexes of the two sides (A and B) of a diff.
 
-use super::report::{NAMES, Report};
+use super::report::{DiffReport, NAMES};
 use crate::contents::library_name;
 use crate::index_info;
-use crate::scanning::Node;
+use crate::scanning::ScannedNode;
 use client::printable;
 use persistence::index_catalog::{self, RecordKind};
-use records::{Difference, Record};
-use search::Definition;
+use records::{KeyDifference, RdbRecord};
+use search::IndexDefinition;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 
@@ -22,16 +22,16 @@ struct DefinitionMap {
 
 /// The function libraries and search indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]
-pub(super) struct Definitions {
+pub(super) struct LibrariesAndIndexes {
     libraries: DefinitionMap,
     indexes: DefinitionMap,
     /// The names of the modules that saved auxiliary data, which belongs to no key.
     modules: BTreeSet<String>,
 }
 
-impl Definitions {
-    pub(super) fn of_node(node: &mut Node) -> Result<Definitions, Error> {
-        let mut all = Definitions::default();
+impl LibrariesAndIndexes {
+    pub(super) fn of_node(node: &mut ScannedNode) -> Result<LibrariesAndIndexes, Error> {
+        let mut all = LibrariesAndIndexes::default();
         match node.libraries()? {
             Ok(libraries) => {
                 all.libraries.contents.extend(libraries.into_iter().map(|(name, code)| (name, Some(code))))
@@ -51,39 +51,45 @@ impl Definitions {
     }
 
     /// Returns empty definitions for a backup that omitted libraries or indexes.
-    pub(super) fn lacking(libraries: bool, indexes: bool) -> Definitions {
+    pub(super) fn lacking(libraries: bool, indexes: bool) -> LibrariesAndIndexes {
         let named = |lacks: bool| DefinitionMap {
             gap: lacks.then(|| "the backup was made without them".into()),
             ..DefinitionMap::default()
         };
-        Definitions { libraries: named(libraries), indexes: named(indexes), ..Definitions::default() }
+        LibrariesAndIndexes {
+            libraries: named(libraries),
+            indexes: named(indexes),
+            ..LibrariesAndIndexes::default()
+        }
     }
 
-    pub(super) fn add(&mut self, record: Record<'_>) {
+    pub(super) fn add(&mut self, record: RdbRecord<'_>) {
         match record {
-            Record::Library(code) => drop(self.libraries.contents.insert(library_name(&code), Some(code))),
-            Record::Indexes(catalog) => {
+            RdbRecord::Library(code) => drop(self.libraries.contents.insert(library_name(&code), Some(code))),
+            RdbRecord::Indexes(catalog) => {
                 for (name, record) in catalog.iter(RecordKind::Index) {
                     let words =
                         Vec::from_iter([name].into_iter().chain(record.words.iter().map(Vec::as_slice)));
-                    let definition = Definition::parse(&words).ok();
+                    let definition = IndexDefinition::parse(&words).ok();
                     self.indexes
                         .contents
                         .insert(name.to_vec(), definition.as_ref().map(index_info::fingerprint));
                 }
             }
-            Record::ModuleData(name) if index_catalog::is_of_stock(&name) => {
+            RdbRecord::ModuleData(name) if index_catalog::is_of_stock(&name) => {
                 self.indexes.gap = Some("Balas cannot read them from a Redis or Valkey file".into());
             }
-            Record::ModuleData(name) => drop(self.modules.insert(name)),
-            Record::Key(_) | Record::Dictionary(_) | Record::UnfinishedRestore => {}
+            RdbRecord::ModuleData(name) => drop(self.modules.insert(name)),
+            RdbRecord::Key(_) | RdbRecord::Dictionary(_) | RdbRecord::UnfinishedRestore => {}
         }
     }
 }
 
 /// Compares the definitions of all nodes or files on the two sides.
-pub(super) fn compare(sides: [&[Definitions]; 2], report: &mut Report) {
-    let of = |part: fn(&Definitions) -> &DefinitionMap| sides.map(|all| Vec::from_iter(all.iter().map(part)));
+pub(super) fn compare(sides: [&[LibrariesAndIndexes]; 2], report: &mut DiffReport) {
+    let of = |part: fn(&LibrariesAndIndexes) -> &DefinitionMap| {
+        sides.map(|all| Vec::from_iter(all.iter().map(part)))
+    };
     report.libraries = Some(compare_named("function", "functions", of(|all| &all.libraries), report));
     let indexes = compare_named("index", "search indexes", of(|all| &all.indexes), report);
     report.indexes = Some(indexes);
@@ -110,7 +116,7 @@ fn compare_named(
     kind: &'static str,
     plural: &str,
     sides: [Vec<&DefinitionMap>; 2],
-    report: &mut Report,
+    report: &mut DiffReport,
 ) -> u64 {
     let all = || sides.iter().flatten();
     let gaps = [0, 1].map(|side| sides[side].iter().find_map(|named| named.gap.as_ref()));
@@ -124,11 +130,11 @@ fn compare_named(
         let is_everywhere = copies.clone().map(|mut side| side.all(|copy| copy.is_some()));
         let versions = copies.map(|side| BTreeSet::from_iter(side.flatten()));
         if let Some(side) = versions.iter().position(BTreeSet::is_empty) {
-            report.add_definition(kind, name, Difference::OnlyIn(1 - side));
+            report.add_definition(kind, name, KeyDifference::OnlyIn(1 - side));
         } else if versions.iter().any(|side| side.contains(&None)) {
             report.gap(format!("the {kind} '{}': its definition cannot be read", printable(name)));
         } else if versions[0] != versions[1] || is_everywhere == [true, false] {
-            report.add_definition(kind, name, Difference::Value);
+            report.add_definition(kind, name, KeyDifference::Value);
         } else {
             equal += 1;
             if !is_everywhere[0] || versions[0].len() > 1 {

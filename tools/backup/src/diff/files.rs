@@ -1,15 +1,15 @@
 //! The file-based side of a diff: a backup, an RDB file, or a directory of RDB files.
 
-use super::args::Args;
-use super::definitions::Definitions;
-use super::progress::Progress;
-use crate::archive::{Archive, RdbFile};
+use super::args::DiffArgs;
+use super::definitions::LibrariesAndIndexes;
+use super::progress::DiffProgress;
+use crate::archive::{BackupArchive, RdbFile};
 use crate::scanning::in_few_threads;
-use crate::storage::{Listing, Location};
+use crate::storage::{DirectoryListing, StorageLocation};
 use crate::{manifest, series};
 use client::printable;
-use persistence::rdb::ScanMode;
-use records::{KeySummaries, Record, Scope};
+use persistence::rdb::LargeValueMode;
+use records::{ComparisonScope, KeySummaries, RdbRecord};
 use std::io::Read;
 use std::path::Path;
 use survey::Error;
@@ -17,21 +17,21 @@ use survey::Error;
 /// Number of keys read between progress updates.
 const KEYS_PER_UPDATE: u64 = 4096;
 
-pub(super) struct FileSide {
-    pub archive: Archive,
+pub(super) struct FileDiffSide {
+    pub archive: BackupArchive,
     pub description: String,
     /// The definitions found in each file, filled in as the files are read.
-    pub definitions: Vec<Definitions>,
+    pub definitions: Vec<LibrariesAndIndexes>,
 }
 
-impl FileSide {
-    pub(super) fn open(path: &Path, args: &Args) -> Result<FileSide, Error> {
-        let location = Location::parse(path, args.storage, args.wait)?;
+impl FileDiffSide {
+    pub(super) fn open(path: &Path, args: &DiffArgs) -> Result<FileDiffSide, Error> {
+        let location = StorageLocation::parse(path, args.storage, args.wait)?;
         let failed = |error| location.error("read", error);
         let mut sources = vec![location.clone()];
         let mut is_series = false;
         if location.is_directory().map_err(failed)? {
-            let Listing { files, directories } = location.list().map_err(failed)?;
+            let DirectoryListing { files, directories } = location.list().map_err(failed)?;
             // Reject a data directory that contains an AOF, because its RDB files lack the latest writes.
             let has_aof = files.keys().any(|name| name.ends_with(".aof") || name.ends_with(".aof.manifest"))
                 || directories.iter().any(|name| name == "appendonlydir");
@@ -52,14 +52,18 @@ impl FileSide {
         }
         let archive = series::open(&sources, is_series, args.series.as_deref().filter(|_| is_series))?;
         let description = format!("{}. {}", printable(path.display().to_string()), archive.description());
-        Ok(FileSide { archive, description, definitions: Vec::new() })
+        Ok(FileDiffSide { archive, description, definitions: Vec::new() })
     }
 
-    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
+    pub(super) fn read(
+        &mut self,
+        scope: &ComparisonScope,
+        progress: &DiffProgress,
+    ) -> Result<Vec<KeySummaries>, Error> {
         let manifest = self.archive.manifest.as_ref();
         progress.bar.inc_length(manifest.and_then(|manifest| manifest.keys()).unwrap_or(0));
-        let lacking =
-            manifest.map(|manifest| Definitions::lacking(manifest.lacks_functions, manifest.lacks_indexes));
+        let lacking = manifest
+            .map(|manifest| LibrariesAndIndexes::lacking(manifest.lacks_functions, manifest.lacks_indexes));
         self.definitions = vec![lacking.unwrap_or_default(); self.archive.files.len()];
         let all = self.archive.files.iter().zip(&mut self.definitions).collect();
         in_few_threads(all, &progress.abort, |inventory, (file, definitions)| {
@@ -70,14 +74,14 @@ impl FileSide {
 
 fn read_file(
     file: &RdbFile,
-    scope: &Scope,
-    progress: &Progress,
+    scope: &ComparisonScope,
+    progress: &DiffProgress,
     inventory: &mut KeySummaries,
-    definitions: &mut Definitions,
+    definitions: &mut LibrariesAndIndexes,
 ) -> Result<(), Error> {
     let (mut keys, sections) = (0, |range| file.section(range) as Box<dyn Read>);
-    let end = file.scan(&mut file.whole(), ScanMode::Skipping, |record| {
-        if let Record::Key(key) = &record {
+    let end = file.scan(&mut file.whole(), LargeValueMode::Skipping, |record| {
+        if let RdbRecord::Key(key) = &record {
             inventory.add_saved(key, scope, &sections)?;
             keys += 1;
             if keys % KEYS_PER_UPDATE == 0 {

@@ -18,22 +18,22 @@ mod report;
 mod servers;
 mod side;
 
-pub use args::Args;
+pub use args::DiffArgs;
 
-use crate::deployment::Kind;
-use crate::scanning::Node;
+use crate::deployment::DeploymentKind;
+use crate::scanning::ScannedNode;
 use crate::timeout::sleep;
-use args::SideSettings;
+use args::SideConnectionSettings;
 use common::parallel::in_parallel;
 use common::{output, print_error};
-use files::FileSide;
-use progress::Progress;
+use files::FileDiffSide;
+use progress::DiffProgress;
 use protocol::slot_set::SlotSet;
-use rechecker::Rechecker;
-use records::{DatabaseMap, Scope};
-use report::{NAMES, Outcome, Report};
-use servers::LiveSide;
-use side::Side;
+use rechecker::MismatchRechecker;
+use records::{ComparisonScope, DatabaseMap};
+use report::{DiffOutcome, DiffReport, NAMES};
+use servers::LiveDiffSide;
+use side::DiffSide;
 use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
 use survey::Error;
@@ -45,16 +45,16 @@ const SKEW_MS_NOTED: u64 = 1000;
 /// How long to wait for a new function or index to reach a replica.
 const DEFINITIONS_LAG_MS: u64 = 300;
 
-pub fn run(args: &Args) -> ExitCode {
+pub fn run(args: &DiffArgs) -> ExitCode {
     output::reserve_for_json(args.json);
     ExitCode::from(match compare(args) {
         Ok(report) => {
             let outcome = report.outcome();
             report.print(args.json);
             match outcome {
-                Outcome::Equal => 0,
-                Outcome::Different => 1,
-                Outcome::Incomplete => ERROR_EXIT_CODE,
+                DiffOutcome::Equal => 0,
+                DiffOutcome::Different => 1,
+                DiffOutcome::Incomplete => ERROR_EXIT_CODE,
             }
         }
         Err(error) => {
@@ -64,13 +64,13 @@ pub fn run(args: &Args) -> ExitCode {
     })
 }
 
-fn compare(args: &Args) -> Result<Report, Error> {
+fn compare(args: &DiffArgs) -> Result<DiffReport, Error> {
     let own = args.servers();
     let databases = databases(&own, args.map_db)?;
     let mut sides = open(own, databases, args)?;
     let mut outcome = compare_sides(&mut sides, databases, args);
     for side in &mut sides {
-        let Side::Servers(servers) = side else { continue };
+        let DiffSide::Servers(servers) = side else { continue };
         for warning in servers.finish() {
             match &mut outcome {
                 Ok(report) => report.note(warning),
@@ -81,12 +81,16 @@ fn compare(args: &Args) -> Result<Report, Error> {
     outcome
 }
 
-fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args) -> Result<Report, Error> {
-    let mut report = Report::default();
+fn compare_sides(
+    sides: &mut [DiffSide; 2],
+    databases: Option<[u64; 2]>,
+    args: &DiffArgs,
+) -> Result<DiffReport, Error> {
+    let mut report = DiffReport::default();
     report.limit = args.limit;
     let slots = scope_of_slots(sides, args)?;
     let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
-    let scopes = [0, 1].map(|side| Scope {
+    let scopes = [0, 1].map(|side| ComparisonScope {
         db: databases.map(|both| both[side]),
         slots: slots.clone(),
         pattern: pattern.clone(),
@@ -94,16 +98,16 @@ fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args
     let has_definitions = !args.keys_only && pattern.is_none() && databases.is_none_or(|both| both == [0, 0]);
     note_scope(&scopes, has_definitions, &mut report);
 
-    let progress = Progress::new(args.progress);
+    let progress = DiffProgress::new(args.progress);
     let inventories = in_parallel(sides.iter_mut().zip(&scopes), |(side, scope)| {
         progress.abort.watch(side.read(scope, &progress))
     })?;
     // Check again, because after a failover during the scan, both sides may refer to the same node.
     check_distinct(sides, databases)?;
-    report.sides = sides.each_ref().map(Side::description);
+    report.sides = sides.each_ref().map(DiffSide::description);
     sides.iter().zip(NAMES).for_each(|(side, name)| note_servers(side, name, &slots, &mut report));
 
-    let mut judge = Rechecker { sides, report: &mut report, databases, args, progress: &progress };
+    let mut judge = MismatchRechecker { sides, report: &mut report, databases, args, progress: &progress };
     let mut queue = judge.queue();
     let identical =
         records::pair_keys([&inventories[0], &inventories[1]], &mut |key| judge.add(&mut queue, key))?;
@@ -123,8 +127,11 @@ fn compare_sides(sides: &mut [Side; 2], databases: Option<[u64; 2]>, args: &Args
 }
 
 /// Returns the database to compare on each side, or `None` for all. A database in just one URI applies to both sides.
-fn databases(own: &[Option<SideSettings>; 2], map: Option<DatabaseMap>) -> Result<Option<[u64; 2]>, Error> {
-    let named = |own: &Option<SideSettings>| {
+fn databases(
+    own: &[Option<SideConnectionSettings>; 2],
+    map: Option<DatabaseMap>,
+) -> Result<Option<[u64; 2]>, Error> {
+    let named = |own: &Option<SideConnectionSettings>| {
         let db = own.as_ref().and_then(|own| own.access.database).map(u64::try_from).transpose();
         db.map_err(|_| Error::Usage(client::UriError::Database.to_string()))
     };
@@ -139,22 +146,22 @@ fn databases(own: &[Option<SideSettings>; 2], map: Option<DatabaseMap>) -> Resul
 }
 
 fn open(
-    own: [Option<SideSettings>; 2],
+    own: [Option<SideConnectionSettings>; 2],
     databases: Option<[u64; 2]>,
-    args: &Args,
-) -> Result<[Side; 2], Error> {
+    args: &DiffArgs,
+) -> Result<[DiffSide; 2], Error> {
     let has_tls = own.iter().flatten().any(|own| own.access.uses_tls());
-    let open = |own: Option<SideSettings>, path| {
+    let open = |own: Option<SideConnectionSettings>, path| {
         Ok::<_, Error>(match own {
-            Some(own) => Side::Servers(Box::new(LiveSide::find(own, has_tls, args)?)),
-            None => Side::Files(Box::new(FileSide::open(path, args)?)),
+            Some(own) => DiffSide::Servers(Box::new(LiveDiffSide::find(own, has_tls, args)?)),
+            None => DiffSide::Files(Box::new(FileDiffSide::open(path, args)?)),
         })
     };
     let [a, b] = own;
     let mut sides = [open(a, &args.first)?, open(b, &args.second)?];
     // If both addresses are in the same cluster, compare just those two nodes (such as a master and its replica),
     // rather than the cluster with itself.
-    if let [Side::Servers(a), Side::Servers(b)] = &mut sides
+    if let [DiffSide::Servers(a), DiffSide::Servers(b)] = &mut sides
         && databases.is_none_or(|[a, b]| a == b)
         && !a.retry(|a| a.members())?.is_disjoint(&b.retry(|b| b.members())?)
     {
@@ -164,7 +171,7 @@ fn open(
         }
     }
     for side in &mut sides {
-        if let Side::Servers(servers) = side {
+        if let DiffSide::Servers(servers) = side {
             servers.retry(|_| Ok(()))?;
             // Warn early, so that the user can still cancel.
             if let Some(node) = servers.nodes.iter().find(|node| node.disturbs_eviction()) {
@@ -182,9 +189,9 @@ fn open(
 }
 
 /// Fails if a node would be compared with itself.
-fn check_distinct(sides: &[Side; 2], databases: Option<[u64; 2]>) -> Result<(), Error> {
-    let [Some(a), Some(b)] = sides.each_ref().map(Side::servers) else { return Ok(()) };
-    let is_same = |a: &Node, b: &Node| match a.info.text("run_id") {
+fn check_distinct(sides: &[DiffSide; 2], databases: Option<[u64; 2]>) -> Result<(), Error> {
+    let [Some(a), Some(b)] = sides.each_ref().map(DiffSide::servers) else { return Ok(()) };
+    let is_same = |a: &ScannedNode, b: &ScannedNode| match a.info.text("run_id") {
         "" => a.address() == b.address(),
         run_id => run_id == b.info.text("run_id"),
     };
@@ -198,10 +205,11 @@ fn check_distinct(sides: &[Side; 2], databases: Option<[u64; 2]>) -> Result<(), 
 
 /// Returns the slots to compare. If a side is a single cluster node, even one found through a Sentinel, only the slots
 /// of that node's shard are compared.
-fn scope_of_slots(sides: &[Side; 2], args: &Args) -> Result<SlotSet, Error> {
+fn scope_of_slots(sides: &[DiffSide; 2], args: &DiffArgs) -> Result<SlotSet, Error> {
     let given = if args.slots.is_empty() { SlotSet::all() } else { SlotSet::of(args.slots.iter().copied()) };
-    let servers = sides.iter().filter_map(Side::servers);
-    let shards = servers.filter(|servers| servers.only_node || servers.deployment.kind == Kind::Sentinel);
+    let servers = sides.iter().filter_map(DiffSide::servers);
+    let shards =
+        servers.filter(|servers| servers.only_node || servers.deployment.kind == DeploymentKind::Sentinel);
     let slots = shards.fold(given, |slots, shard| slots.and(&shard.slots()));
     if slots.is_empty() {
         return Err(Error::Usage(
@@ -211,7 +219,7 @@ fn scope_of_slots(sides: &[Side; 2], args: &Args) -> Result<SlotSet, Error> {
     Ok(slots)
 }
 
-fn note_scope([a, b]: &[Scope; 2], has_definitions: bool, report: &mut Report) {
+fn note_scope([a, b]: &[ComparisonScope; 2], has_definitions: bool, report: &mut DiffReport) {
     match a.db.zip(b.db) {
         Some((a, b)) if a == b => report.note(format!("Only database {a} is compared.")),
         Some((a, b)) => report.note(format!("Only database {a} of A is compared, with database {b} of B.")),
@@ -228,7 +236,7 @@ fn note_scope([a, b]: &[Scope; 2], has_definitions: bool, report: &mut Report) {
     }
 }
 
-fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
+fn note_servers(side: &DiffSide, name: &str, slots: &SlotSet, report: &mut DiffReport) {
     let Some(servers) = side.servers() else { return };
     let uncovered = slots.without(&servers.slots());
     if !uncovered.is_empty() {
@@ -246,11 +254,11 @@ fn note_servers(side: &Side, name: &str, slots: &SlotSet, report: &mut Report) {
     }
 }
 
-fn compare_definitions(sides: &mut [Side; 2], report: &mut Report) -> Result<(), Error> {
+fn compare_definitions(sides: &mut [DiffSide; 2], report: &mut DiffReport) -> Result<(), Error> {
     let is_live = sides.iter().any(|side| side.servers().is_some());
-    let mut read = || in_parallel(sides.iter_mut(), Side::definitions);
+    let mut read = || in_parallel(sides.iter_mut(), DiffSide::definitions);
     let mut found = read()?;
-    let mut trial = Report::default();
+    let mut trial = DiffReport::default();
     definitions::compare([&found[0], &found[1]], &mut trial);
     if is_live && trial.differences() > 0 {
         sleep(DEFINITIONS_LAG_MS);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use survey::Error;
 use survey::clock::Stopwatch;
 
-pub(super) struct Progress {
+pub(super) struct DiffProgress {
     pub bar: ProgressBar,
     /// Set when either side has failed permanently.
     pub abort: AbortFlag,
@@ -16,11 +16,11 @@ pub(super) struct Progress {
     next_line_s: AtomicU64,
 }
 
-impl Progress {
-    pub(super) fn new(prints_lines: bool) -> Progress {
+impl DiffProgress {
+    pub(super) fn new(prints_lines: bool) -> DiffProgress {
         let bar = if prints_lines { ProgressBar::hidden() } else { progress::of_keys("reading", 0) };
         bar.set_length(0);
-        Progress {
+        DiffProgress {
             bar,
             abort: AbortFlag::default(),
             watch: prints_lines.then(Stopwatch::start),

@@ -1,13 +1,13 @@
 //! Rechecks keys that differ between the two sides, because they may have changed during the scan.
 
-use super::args::Args;
-use super::progress::Progress;
-use super::report::{NAMES, Report};
-use super::side::{Side, clocks};
+use super::args::DiffArgs;
+use super::progress::DiffProgress;
+use super::report::{DiffReport, NAMES};
+use super::side::{DiffSide, clocks};
 use crate::timeout::{sleep, unix_ms};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{CompareRules, Mismatch, Stage, SuspectKey, Verdict};
+use records::{ComparisonVerdict, MismatchedKey, RecheckEffort, SuspectKey, TtlTolerance};
 use survey::Error;
 use survey::clock::{POLL_MS, Stopwatch};
 use survey::table::plural;
@@ -25,13 +25,13 @@ const HOT_KEYS_MAX: usize = 32;
 const LAG_MS_MAX: u64 = 2000;
 const PAUSE_MS_MAX: u64 = 1000;
 
-pub(super) struct Rechecker<'j> {
-    pub sides: &'j mut [Side; 2],
-    pub report: &'j mut Report,
+pub(super) struct MismatchRechecker<'j> {
+    pub sides: &'j mut [DiffSide; 2],
+    pub report: &'j mut DiffReport,
     /// The database to compare on each side, or `None` for all databases.
     pub databases: Option<[u64; 2]>,
-    pub args: &'j Args,
-    pub progress: &'j Progress,
+    pub args: &'j DiffArgs,
+    pub progress: &'j DiffProgress,
 }
 
 /// The mismatched keys that are waiting to be rechecked.
@@ -44,19 +44,19 @@ pub(super) struct RecheckQueue {
 }
 
 impl RecheckQueue {
-    fn stage(&self) -> Stage {
-        if self.unequal < THOROUGH_MAX { Stage::Thorough } else { Stage::Quick }
+    fn stage(&self) -> RecheckEffort {
+        if self.unequal < THOROUGH_MAX { RecheckEffort::Thorough } else { RecheckEffort::Quick }
     }
 }
 
-impl Rechecker<'_> {
+impl MismatchRechecker<'_> {
     pub(super) fn queue(&self) -> RecheckQueue {
-        let slots = self.sides.each_ref().map(Side::slots);
+        let slots = self.sides.each_ref().map(DiffSide::slots);
         RecheckQueue { slots, suspects: Vec::new(), name_bytes: 0, unequal: 0, watch: Stopwatch::start() }
     }
 
-    fn rules(&self, key: &[u8], unix_ms: i64) -> CompareRules {
-        CompareRules {
+    fn rules(&self, key: &[u8], unix_ms: i64) -> TtlTolerance {
+        TtlTolerance {
             now_ms: clocks(self.sides, Slot::of(key), unix_ms),
             tolerance_ms: self.args.ttl_tolerance,
         }
@@ -65,11 +65,11 @@ impl Rechecker<'_> {
     pub(super) fn add(
         &mut self,
         queue: &mut RecheckQueue,
-        Mismatch { db, key, sides }: Mismatch<'_>,
+        MismatchedKey { db, key, sides }: MismatchedKey<'_>,
     ) -> Result<(), Error> {
         let slot = Slot::of(key);
         if let Some(side) = queue.slots.iter().position(|slots| !slots.contains(slot)) {
-            let verdict = Verdict::Unknown(format!(
+            let verdict = ComparisonVerdict::Unknown(format!(
                 "{} does not have the slot. Use --slots to exclude it",
                 NAMES[side]
             ));
@@ -118,13 +118,14 @@ impl Rechecker<'_> {
         let began = Stopwatch::start();
         let limit_ms = u64::from(self.args.recheck) * 1000;
         let early = queue.stage();
-        let limit_ms = if early == Stage::Quick { limit_ms.min(QUICK_MS) } else { limit_ms };
+        let limit_ms = if early == RecheckEffort::Quick { limit_ms.min(QUICK_MS) } else { limit_ms };
         for round in 1.. {
             let keys = suspects.len();
             let differences = self.report.differences();
             self.progress
                 .line(|| format!("Rechecking {}. Differences so far: {differences}.", plural(keys, "key")));
-            let stage = if round >= 2 && began.elapsed_ms() >= limit_ms { Stage::Last } else { early };
+            let stage =
+                if round >= 2 && began.elapsed_ms() >= limit_ms { RecheckEffort::Last } else { early };
             let (mut hot, mut calm): (Vec<_>, Vec<_>) = suspects.drain(..).partition(SuspectKey::is_hot);
             let watch = Stopwatch::start();
             self.step(&mut calm, queue, stage)?;
@@ -152,7 +153,7 @@ impl Rechecker<'_> {
         &mut self,
         few: &mut Vec<SuspectKey>,
         queue: &mut RecheckQueue,
-        stage: Stage,
+        stage: RecheckEffort,
         wait_ms: u64,
     ) -> Result<(), Error> {
         let watch = Stopwatch::start();
@@ -172,10 +173,10 @@ impl Rechecker<'_> {
         &mut self,
         suspects: &mut Vec<SuspectKey>,
         queue: &mut RecheckQueue,
-        stage: Stage,
+        stage: RecheckEffort,
     ) -> Result<(), Error> {
         for (number, side) in self.sides.iter_mut().enumerate() {
-            let Side::Servers(servers) = side else { continue };
+            let DiffSide::Servers(servers) = side else { continue };
             let mut wanted = Vec::from_iter(suspects.iter_mut().filter(|suspect| suspect.wants(number)));
             let db = self.databases.map(|databases| databases[number]);
             let keys =
@@ -191,7 +192,8 @@ impl Rechecker<'_> {
         suspects.retain_mut(|suspect| {
             let rules = self.rules(&suspect.key, unix_ms);
             let Some(verdict) = suspect.decide(&rules, stage) else { return true };
-            queue.unequal += u64::from(matches!(verdict, Verdict::Different(_)) || stage == Stage::Last);
+            queue.unequal +=
+                u64::from(matches!(verdict, ComparisonVerdict::Different(_)) || stage == RecheckEffort::Last);
             let db = self.databases.map_or(suspect.db, |[of_a, _]| of_a);
             self.report.add_key(db, &suspect.key, verdict, [suspect.summary(0), suspect.summary(1)]);
             false

@@ -4,7 +4,7 @@ use crate::manifest::hex;
 use client::printable;
 use common::print_line;
 use common::progress::counted;
-use records::{Difference, Summary, Verdict};
+use records::{ComparisonVerdict, KeyDifference, KeySummary};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use survey::table::plural;
@@ -13,7 +13,7 @@ pub(super) const NAMES: [&str; 2] = ["A", "B"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Outcome {
+pub(super) enum DiffOutcome {
     Equal,
     Different,
     /// No differences were found, but some data could not be compared.
@@ -41,7 +41,7 @@ struct CoverageGap {
 }
 
 #[derive(Default)]
-pub(super) struct Report {
+pub(super) struct DiffReport {
     /// A description of each side.
     pub sides: [String; 2],
     /// The maximum length of `listed`.
@@ -59,40 +59,40 @@ pub(super) struct Report {
     notes: Vec<String>,
 }
 
-fn kind_of(difference: Difference) -> &'static str {
+fn kind_of(difference: KeyDifference) -> &'static str {
     match difference {
-        Difference::OnlyIn(0) => "only_in_a",
-        Difference::OnlyIn(_) => "only_in_b",
-        Difference::Type => "type",
-        Difference::Value => "value",
-        Difference::StreamGroups => "stream_groups",
-        Difference::Ttl => "ttl",
-        Difference::FieldTtl => "field_ttl",
-        Difference::StreamCounters => "stream_counters",
+        KeyDifference::OnlyIn(0) => "only_in_a",
+        KeyDifference::OnlyIn(_) => "only_in_b",
+        KeyDifference::Type => "type",
+        KeyDifference::Value => "value",
+        KeyDifference::StreamGroups => "stream_groups",
+        KeyDifference::Ttl => "ttl",
+        KeyDifference::FieldTtl => "field_ttl",
+        KeyDifference::StreamCounters => "stream_counters",
     }
 }
 
-fn describe(difference: Difference, sides: [Option<&Summary>; 2]) -> String {
-    let types = sides.map(|summary| printable(summary.and_then(Summary::type_name).unwrap_or_default()));
+fn describe(difference: KeyDifference, sides: [Option<&KeySummary>; 2]) -> String {
+    let types = sides.map(|summary| printable(summary.and_then(KeySummary::type_name).unwrap_or_default()));
     match difference {
-        Difference::OnlyIn(side) => format!("only in {}", NAMES[side]),
-        Difference::Type => format!("the type is {} in A, and {} in B", types[0], types[1]),
-        Difference::Value => format!("the value of the {} differs", types[0]),
-        Difference::StreamGroups => "the consumer groups or their pending entries differ".into(),
-        Difference::Ttl => match sides.map(|summary| summary.and_then(Summary::expire_at_ms)) {
+        KeyDifference::OnlyIn(side) => format!("only in {}", NAMES[side]),
+        KeyDifference::Type => format!("the type is {} in A, and {} in B", types[0], types[1]),
+        KeyDifference::Value => format!("the value of the {} differs", types[0]),
+        KeyDifference::StreamGroups => "the consumer groups or their pending entries differ".into(),
+        KeyDifference::Ttl => match sides.map(|summary| summary.and_then(KeySummary::expire_at_ms)) {
             [Some(a), Some(b)] => {
                 format!("the TTL is {} ms {} in B", a.abs_diff(b), if a < b { "longer" } else { "shorter" })
             }
             [a, _] => format!("it has a TTL only in {}", NAMES[usize::from(a.is_none())]),
         },
-        Difference::FieldTtl => "the TTLs of its fields differ".into(),
-        Difference::StreamCounters => {
+        KeyDifference::FieldTtl => "the TTLs of its fields differ".into(),
+        KeyDifference::StreamCounters => {
             "the stream's count of added entries or its greatest deleted ID differs".into()
         }
     }
 }
 
-impl Report {
+impl DiffReport {
     pub(super) fn note(&mut self, text: String) {
         if !self.notes.contains(&text) {
             self.notes.push(text);
@@ -106,27 +106,35 @@ impl Report {
         }
     }
 
-    pub(super) fn add_key(&mut self, db: u64, key: &[u8], verdict: Verdict, sides: [Option<&Summary>; 2]) {
+    pub(super) fn add_key(
+        &mut self,
+        db: u64,
+        key: &[u8],
+        verdict: ComparisonVerdict,
+        sides: [Option<&KeySummary>; 2],
+    ) {
         match verdict {
-            Verdict::Gone => self.expired_keys += 1,
-            Verdict::Equal | Verdict::NearTtl | Verdict::UnreplicatedCounters => {
+            ComparisonVerdict::Gone => self.expired_keys += 1,
+            ComparisonVerdict::Equal
+            | ComparisonVerdict::NearTtl
+            | ComparisonVerdict::UnreplicatedCounters => {
                 self.equal_keys += 1;
-                self.near_ttls += u64::from(verdict == Verdict::NearTtl);
-                self.unreplicated_counters += u64::from(verdict == Verdict::UnreplicatedCounters);
+                self.near_ttls += u64::from(verdict == ComparisonVerdict::NearTtl);
+                self.unreplicated_counters += u64::from(verdict == ComparisonVerdict::UnreplicatedCounters);
             }
-            Verdict::Different(difference) => {
+            ComparisonVerdict::Different(difference) => {
                 self.add("key", Some(db), key, kind_of(difference), || describe(difference, sides));
             }
-            Verdict::Unknown(text) => match self.gaps.iter_mut().find(|gap| gap.text == text) {
+            ComparisonVerdict::Unknown(text) => match self.gaps.iter_mut().find(|gap| gap.text == text) {
                 Some(gap) => *gap.keys.get_or_insert(0) += 1,
                 None => self.gaps.push(CoverageGap { text, keys: Some(1), first_key: Some(printable(key)) }),
             },
         }
     }
 
-    pub(super) fn add_definition(&mut self, what: &'static str, name: &[u8], difference: Difference) {
+    pub(super) fn add_definition(&mut self, what: &'static str, name: &[u8], difference: KeyDifference) {
         self.add(what, None, name, what, || match difference {
-            Difference::OnlyIn(side) => format!("only in {}", NAMES[side]),
+            KeyDifference::OnlyIn(side) => format!("only in {}", NAMES[side]),
             _ => "it is not the same on all nodes and in all files".into(),
         });
     }
@@ -156,11 +164,11 @@ impl Report {
         self.counts.values().sum()
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
+    pub(super) fn outcome(&self) -> DiffOutcome {
         match (self.differences(), &self.gaps[..]) {
-            (0, []) => Outcome::Equal,
-            (0, _) => Outcome::Incomplete,
-            _ => Outcome::Different,
+            (0, []) => DiffOutcome::Equal,
+            (0, _) => DiffOutcome::Incomplete,
+            _ => DiffOutcome::Different,
         }
     }
 
@@ -183,7 +191,7 @@ impl Report {
     fn print_json(&self) {
         common::output::print_json(serde_json::json!({
             "result": self.outcome(),
-            "equal": self.outcome() == Outcome::Equal,
+            "equal": self.outcome() == DiffOutcome::Equal,
             "a": self.sides[0],
             "b": self.sides[1],
             "equal_keys": self.equal_keys,
@@ -228,14 +236,14 @@ impl Report {
         );
         let equal = equal.join(", ");
         match self.outcome() {
-            Outcome::Equal => print_line!("A and B are equal: {equal}."),
-            Outcome::Different => {
+            DiffOutcome::Equal => print_line!("A and B are equal: {equal}."),
+            DiffOutcome::Different => {
                 print_line!(
                     "A and B have {}. Identical on both sides: {equal}.",
                     counted(self.differences(), "difference", "differences")
                 );
             }
-            Outcome::Incomplete => {
+            DiffOutcome::Incomplete => {
                 print_line!("The comparison is incomplete. Identical on both sides: {equal}.")
             }
         }

@@ -1,11 +1,11 @@
 //! The live side of a diff: a running server, Sentinel group or cluster.
 
-use super::args::{Args, SideSettings};
-use super::definitions::Definitions;
-use super::progress::Progress;
-use crate::deployment::{Deployment, Kind, ShardLayout};
+use super::args::{DiffArgs, SideConnectionSettings};
+use super::definitions::LibrariesAndIndexes;
+use super::progress::DiffProgress;
+use crate::deployment::{Deployment, DeploymentKind, ShardLayout};
 use crate::save::owners::{self, SlotOwnership};
-use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
+use crate::scanning::{AbortFlag, ScannedNode, check_layout, in_few_threads};
 use crate::timeout::{RetryDeadline, sleep};
 use client::{Client, printable};
 use common::parallel::in_parallel;
@@ -14,7 +14,7 @@ use common::progress::counted;
 use operations::cluster::{require_one_node, view_of};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{KeyReading, KeySummaries, RateLimiter, Scope, Summary};
+use records::{ComparisonScope, KeyObservation, KeySummaries, KeySummary, RateLimiter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use survey::Error;
@@ -23,12 +23,12 @@ use survey::Error;
 const SCANS_MAX: usize = 4;
 const RESCAN_PAUSE_MS: u64 = 1000;
 
-pub(super) struct LiveSide {
+pub(super) struct LiveDiffSide {
     pub deployment: Deployment,
     /// Whether to read only the node that the user specified, rather than its whole cluster.
     pub only_node: bool,
     /// The connected nodes. Cleared after an error, so that the next attempt reconnects.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<ScannedNode>,
     /// The databases that were not read completely, with the reasons.
     pub gaps: BTreeMap<u64, String>,
     /// Warnings about nodes that evicted keys while being read. They are moved here when `nodes` is cleared, so that
@@ -39,8 +39,12 @@ pub(super) struct LiveSide {
     wait_s: u32,
 }
 
-impl LiveSide {
-    pub(super) fn find(own: SideSettings, other_has_tls: bool, args: &Args) -> Result<LiveSide, Error> {
+impl LiveDiffSide {
+    pub(super) fn find(
+        own: SideConnectionSettings,
+        other_has_tls: bool,
+        args: &DiffArgs,
+    ) -> Result<LiveDiffSide, Error> {
         let seed = own.access.address();
         let mut logins = args.login.load_for(own.access, other_has_tls)?;
         logins.sentinels.password =
@@ -49,19 +53,19 @@ impl LiveSide {
         if own.master.is_none() {
             deployment.master_name.clone_from(&args.master);
         }
-        let only_node = args.only_node && deployment.kind == Kind::Cluster;
+        let only_node = args.only_node && deployment.kind == DeploymentKind::Cluster;
         if only_node {
             require_one_node(&seed, deployment.auth())?;
         }
         let pace = Arc::new(RateLimiter::new(args.rate));
         let wait_s = args.wait;
         let (nodes, gaps, owners) = Default::default();
-        Ok(LiveSide { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
+        Ok(LiveDiffSide { deployment, only_node, nodes, gaps, evictions: Vec::new(), owners, pace, wait_s })
     }
 
     /// Returns the IDs of the nodes of the cluster.
     pub(super) fn members(&self) -> Result<BTreeSet<String>, Error> {
-        if self.deployment.kind != Kind::Cluster {
+        if self.deployment.kind != DeploymentKind::Cluster {
             return Ok(BTreeSet::new());
         }
         let view = view_of(&mut Client::open(&self.deployment.seed, self.deployment.auth())?)?;
@@ -80,9 +84,9 @@ impl LiveSide {
             }
             let auth = self.deployment.auth();
             self.nodes =
-                in_parallel(&layout.shards, |shard| Node::open(shard, auth, &self.pace, self.wait_s))?;
+                in_parallel(&layout.shards, |shard| ScannedNode::open(shard, auth, &self.pace, self.wait_s))?;
             if layout.view.is_none() && !self.only_node {
-                self.nodes.iter_mut().try_for_each(Node::require_all_keys)?;
+                self.nodes.iter_mut().try_for_each(ScannedNode::require_all_keys)?;
             }
         }
         Ok(())
@@ -105,7 +109,7 @@ impl LiveSide {
     /// Runs `step` on the current masters. After a transient error, rediscovers the masters and retries.
     pub(super) fn retry<T>(
         &mut self,
-        mut step: impl FnMut(&mut LiveSide) -> Result<T, Error>,
+        mut step: impl FnMut(&mut LiveDiffSide) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut timeout = RetryDeadline::new(self.wait_s);
         loop {
@@ -130,10 +134,10 @@ impl LiveSide {
     pub(super) fn description(&self) -> String {
         let programs = BTreeSet::from_iter(self.nodes.iter().filter_map(|node| node.info.program()));
         let what = match (self.deployment.kind, &self.nodes[..]) {
-            (Kind::Cluster, nodes) if !self.only_node => {
+            (DeploymentKind::Cluster, nodes) if !self.only_node => {
                 format!("a cluster of {}", counted(nodes.len() as u64, "master", "masters"))
             }
-            (Kind::Sentinel, [node]) => format!("a Sentinel whose master is {}", node.address()),
+            (DeploymentKind::Sentinel, [node]) => format!("a Sentinel whose master is {}", node.address()),
             (_, [node]) if !node.info.is_master() => "a replica".to_owned(),
             _ => "a master".to_owned(),
         };
@@ -142,7 +146,11 @@ impl LiveSide {
 
     /// Reads all keys in `scope`. Restarts the scan if it may have missed keys because slots moved or a node was
     /// replaced.
-    pub(super) fn read(&mut self, scope: &Scope, progress: &Progress) -> Result<Vec<KeySummaries>, Error> {
+    pub(super) fn read(
+        &mut self,
+        scope: &ComparisonScope,
+        progress: &DiffProgress,
+    ) -> Result<Vec<KeySummaries>, Error> {
         let mut timeout = RetryDeadline::new(self.wait_s);
         let mut scans = 0;
         timeout.bar = progress.bar.clone();
@@ -169,8 +177,8 @@ impl LiveSide {
 
     fn scan(
         &mut self,
-        scope: &Scope,
-        progress: &Progress,
+        scope: &ComparisonScope,
+        progress: &DiffProgress,
         has_read: &mut bool,
     ) -> Result<Vec<KeySummaries>, Error> {
         let gaps = Mutex::new(BTreeMap::new());
@@ -184,7 +192,7 @@ impl LiveSide {
         };
         let wanted = self.nodes.iter_mut().filter(|node| node.slots.count_common(&scope.slots) > 0);
         let outcome = in_few_threads(wanted.collect(), &abort, |inventory: &mut KeySummaries, node| {
-            let scope = Scope { slots: scope.slots.and(&node.slots), ..scope.clone() };
+            let scope = ComparisonScope { slots: scope.slots.and(&node.slots), ..scope.clone() };
             while let Some(db) = node.next_database(scope.db)? {
                 let reader = &mut node.reader;
                 let reason =
@@ -214,8 +222,8 @@ impl LiveSide {
     }
 
     /// Reads the given `(database, key)` pairs, and returns the results in the same order.
-    pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<KeyReading>, Error> {
-        self.retry(|LiveSide { nodes, .. }| {
+    pub(super) fn read_keys(&mut self, keys: &[(u64, &[u8])]) -> Result<Vec<KeyObservation>, Error> {
+        self.retry(|LiveDiffSide { nodes, .. }| {
             let mut groups = BTreeMap::<_, Vec<usize>>::new();
             for (at, (db, key)) in keys.iter().enumerate() {
                 let slot = Slot::of(key);
@@ -229,7 +237,7 @@ impl LiveSide {
                 let names = Vec::from_iter(numbers.iter().map(|&at| keys[at].1));
                 let found = match node {
                     Some(node) => read_in(&mut nodes[node], db, &names)?,
-                    None => same(Some(Summary::unreadable("the slot has no master".into())), names.len()),
+                    None => same(Some(KeySummary::unreadable("the slot has no master".into())), names.len()),
                 };
                 readings.extend(numbers.into_iter().zip(found));
             }
@@ -238,24 +246,27 @@ impl LiveSide {
         })
     }
 
-    pub(super) fn definitions(&mut self) -> Result<Vec<Definitions>, Error> {
-        self.retry(|servers| in_parallel(&mut servers.nodes, Definitions::of_node))
+    pub(super) fn definitions(&mut self) -> Result<Vec<LibrariesAndIndexes>, Error> {
+        self.retry(|servers| in_parallel(&mut servers.nodes, LibrariesAndIndexes::of_node))
     }
 }
 
-fn same(summary: Option<Summary>, count: usize) -> Vec<KeyReading> {
+fn same(summary: Option<KeySummary>, count: usize) -> Vec<KeyObservation> {
     (0..count)
-        .map(|_| KeyReading { summary: summary.clone(), position: Default::default(), is_large: false })
+        .map(|_| KeyObservation { summary: summary.clone(), position: Default::default(), is_large: false })
         .collect()
 }
 
-fn read_in(node: &mut Node, db: u64, names: &[&[u8]]) -> Result<Vec<KeyReading>, Error> {
+fn read_in(node: &mut ScannedNode, db: u64, names: &[&[u8]]) -> Result<Vec<KeyObservation>, Error> {
     match node.reader.select(db) {
         // The node may not support this database, for example in cluster mode. Treat the keys as absent, unless INFO
         // shows that the database has keys.
         Err(Error::Node(error)) if error.cause.is_unavailable() => {
             let has_keys = node.reader.client.info()?.databases().any(|(number, _)| number == db);
-            Ok(same(has_keys.then(|| Summary::unreadable(format!("SELECT {db} was rejected"))), names.len()))
+            Ok(same(
+                has_keys.then(|| KeySummary::unreadable(format!("SELECT {db} was rejected"))),
+                names.len(),
+            ))
         }
         selected => selected.and_then(|()| records::read_summaries(&mut node.reader, names)),
     }

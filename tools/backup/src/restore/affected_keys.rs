@@ -2,7 +2,7 @@
 //! This includes keys written by an earlier, interrupted run.
 
 use super::indexes::IndexRestorePlan;
-use super::target::{Master, Target};
+use super::target::{RestoreTarget, TargetMaster};
 use super::{ExistingKeysPolicy, RestoreJob, compare};
 use client::Value;
 use common::parallel::in_parallel;
@@ -21,26 +21,26 @@ pub(super) struct KeyTotals {
     pub documents: u64,
 }
 
-pub(super) struct AffectedKeys {
+pub(super) struct AffectedKeyTotals {
     /// Totals per slot. Unused if all keys are replaced, because INFO then provides the totals.
     slots: Vec<KeyTotals>,
     /// The number of keys in each database.
     pub databases: BTreeMap<u64, u64>,
 }
 
-impl AffectedKeys {
+impl AffectedKeyTotals {
     pub(super) fn take(
-        target: &mut Target,
+        target: &mut RestoreTarget,
         job: &RestoreJob,
         indexes: &IndexRestorePlan,
-    ) -> Result<AffectedKeys, Error> {
-        let mut census = AffectedKeys::new();
+    ) -> Result<AffectedKeyTotals, Error> {
+        let mut census = AffectedKeyTotals::new();
         if job.replaces_all() {
             for (db, keys) in target.masters.iter().flat_map(|master| master.info.databases()) {
                 *census.databases.entry(db).or_default() += keys;
             }
         } else if job.mode == ExistingKeysPolicy::Replace {
-            census = target.retry(|target| AffectedKeys::of_scope(target, job, indexes))?;
+            census = target.retry(|target| AffectedKeyTotals::of_scope(target, job, indexes))?;
         } else if target.keys_in(job.selection.db) > 0 {
             let size_command = size_command(&mut target.masters[0]);
             compare::ask_for_keys(target, job, "planning", size_command, |key, reply| {
@@ -50,16 +50,16 @@ impl AffectedKeys {
         Ok(census)
     }
 
-    fn new() -> AffectedKeys {
-        AffectedKeys { slots: vec![KeyTotals::default(); SLOT_COUNT], databases: BTreeMap::new() }
+    fn new() -> AffectedKeyTotals {
+        AffectedKeyTotals { slots: vec![KeyTotals::default(); SLOT_COUNT], databases: BTreeMap::new() }
     }
 
     fn of_scope(
-        target: &mut Target,
+        target: &mut RestoreTarget,
         job: &RestoreJob,
         indexes: &IndexRestorePlan,
-    ) -> Result<AffectedKeys, Error> {
-        let census = Mutex::new(AffectedKeys::new());
+    ) -> Result<AffectedKeyTotals, Error> {
+        let census = Mutex::new(AffectedKeyTotals::new());
         let slots = job.scope.with_doubtful();
         in_parallel(&mut target.masters, |master| {
             let keys = job.scope.keys_in(&slots.and(&master.slots));
@@ -97,7 +97,7 @@ impl KeyTotals {
 
 /// Returns the command that measures a key's memory usage. If MEMORY is renamed or forbidden, falls back to EXISTS, so
 /// each key counts as one byte.
-fn size_command(master: &mut Master) -> &'static [&'static [u8]] {
+fn size_command(master: &mut TargetMaster) -> &'static [&'static [u8]] {
     match master.client.request(&[&b"MEMORY"[..], b"USAGE", CHECKPOINT_KEY]) {
         Err(error) if error.cause.is_unavailable() => &[b"EXISTS"],
         _ => &[b"MEMORY", b"USAGE"],

@@ -1,26 +1,26 @@
 //! Works out the changes that a restore will make to its target, and which data the files and options permit it to
 //! destroy.
 
-use super::affected_keys::AffectedKeys;
+use super::affected_keys::AffectedKeyTotals;
 use super::indexes::IndexRestorePlan;
 use super::libraries::LibraryRestorePlan;
-use super::target::Target;
+use super::target::RestoreTarget;
 use super::{ExistingKeysPolicy, RestoreJob};
-use common::approval::{AffectedData, Loss, LossKind, LossPermit, Plan};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, LossKind};
 use common::progress::counted;
 use survey::Error;
 
 pub(super) struct RestoreChanges {
-    pub census: AffectedKeys,
+    pub census: AffectedKeyTotals,
     pub libraries: LibraryRestorePlan,
     pub indexes: IndexRestorePlan,
 }
 
 impl RestoreChanges {
-    pub(super) fn find(target: &mut Target, job: &RestoreJob) -> Result<RestoreChanges, Error> {
+    pub(super) fn find(target: &mut RestoreTarget, job: &RestoreJob) -> Result<RestoreChanges, Error> {
         let libraries = target.retry(|target| LibraryRestorePlan::compare(target, job))?;
         let indexes = target.retry(|target| IndexRestorePlan::compare(target, job))?;
-        Ok(RestoreChanges { census: AffectedKeys::take(target, job, &indexes)?, libraries, indexes })
+        Ok(RestoreChanges { census: AffectedKeyTotals::take(target, job, &indexes)?, libraries, indexes })
     }
 
     /// Returns the restore's effect on existing keys. `Refuse` mode requires an empty target only when the restore
@@ -33,11 +33,11 @@ impl RestoreChanges {
         }
     }
 
-    pub(super) fn plan(&self, target: &Target, job: &RestoreJob) -> Plan {
+    pub(super) fn plan(&self, target: &RestoreTarget, job: &RestoreJob) -> ChangePlan {
         let keys = |count| counted(count, "key", "keys");
         let present = keys(target.keys());
         let new = keys(job.contents.keys);
-        let mut plan = Plan::default();
+        let mut plan = ChangePlan::default();
         plan.steps.push(format!("The target has {present}. The files provide {new}."));
         if job.contents.other_keys > 0 {
             plan.steps.push(format!("Skips {} in other databases or slots.", keys(job.contents.other_keys)));
@@ -59,7 +59,7 @@ impl RestoreChanges {
     /// The `doubtful` slots are those that the files probably do not cover. `--replace` can neither keep the target's
     /// keys in these slots, because it promises that no old key remains, nor safely delete them. Any such keys are
     /// therefore listed as a loss that `permit` does not allow, which rejects the plan.
-    fn lost_keys(&self, target: &Target, job: &RestoreJob, effect: LossKind) -> Vec<Loss> {
+    fn lost_keys(&self, target: &RestoreTarget, job: &RestoreJob, effect: LossKind) -> Vec<DataLoss> {
         let mut losses = Vec::new();
         for master in &target.masters {
             let loss = |slots| {
@@ -67,7 +67,7 @@ impl RestoreChanges {
                 let counted = self.census.of(keys.slots.iter().copied()).keys;
                 let count = if job.replaces_all() { master.info.keys() } else { counted };
                 let node = master.address().clone();
-                (!keys.slots.is_empty()).then_some(Loss {
+                (!keys.slots.is_empty()).then_some(DataLoss {
                     node,
                     effect,
                     data: AffectedData::Keys(keys),
@@ -80,7 +80,7 @@ impl RestoreChanges {
         losses
     }
 
-    pub(super) fn permit(&self, job: &RestoreJob) -> LossPermit {
+    pub(super) fn permit(&self, job: &RestoreJob) -> AllowedDataLoss {
         let keys = AffectedData::Keys(job.scope.keys_in(&job.scope.slots));
         let mut allowed = Vec::from_iter(self.effect(job).map(|effect| (effect, keys)));
         if job.scope.is_whole {
@@ -96,6 +96,6 @@ impl RestoreChanges {
         } else {
             "Pass --replace to use the definitions in the files, or --merge to keep the target's"
         };
-        LossPermit { allowed, advice }
+        AllowedDataLoss { allowed, advice }
     }
 }

@@ -6,18 +6,18 @@
 
 use super::RestoreJob;
 use super::raised_limit::OriginalMaxmemory;
-use super::target::{Master, Target};
+use super::target::{RestoreTarget, TargetMaster};
 use crate::contents::ValuePosition;
 use crate::deployment::with_short_timeout;
 use client::{Client, Value};
 use common::parallel::in_parallel;
 use protocol::Slot;
-use records::{Batch, CHECKPOINT_KEY};
+use records::{CHECKPOINT_KEY, CommandBatch};
 use serde::{Deserialize, Serialize};
 use survey::Error;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
+pub(super) struct RestoreCheckpoint {
     /// A hash of the restore's files and options. Only a restore with the same hash can resume from this checkpoint.
     pub job: String,
     /// A hash of the restore's scope: the database, slots and key pattern that it covers.
@@ -35,18 +35,18 @@ pub(super) struct Checkpoint {
     pub limits: Vec<OriginalMaxmemory>,
     /// The checkpoint of an earlier restore with a different scope, which will still be unfinished when this restore
     /// completes.
-    pub other: Option<Box<Checkpoint>>,
+    pub other: Option<Box<RestoreCheckpoint>>,
 }
 
-impl Checkpoint {
+impl RestoreCheckpoint {
     /// Returns the existing checkpoints from the claimed masters and from the checkpoint key.
-    pub(super) fn read(target: &mut Target) -> Result<Vec<Checkpoint>, Error> {
-        let in_key = Checkpoint::in_key(target)?;
+    pub(super) fn read(target: &mut RestoreTarget) -> Result<Vec<RestoreCheckpoint>, Error> {
+        let in_key = RestoreCheckpoint::in_key(target)?;
         Ok(target.claimed().filter_map(|master| master.checkpoint.clone()).chain(in_key).collect())
     }
 
     /// Reads the checkpoint key. Returns `None` if the key is missing or holds something other than a checkpoint.
-    pub(super) fn in_key(target: &mut Target) -> Result<Option<Checkpoint>, Error> {
+    pub(super) fn in_key(target: &mut RestoreTarget) -> Result<Option<RestoreCheckpoint>, Error> {
         // Use MGET because, unlike GET, it does not fail if the key is not a string.
         let reply = call(target, &[b"MGET", CHECKPOINT_KEY])?;
         Ok(reply.items().first().and_then(Value::bytes).and_then(|text| serde_json::from_slice(text).ok()))
@@ -54,18 +54,18 @@ impl Checkpoint {
 
     /// Returns the checkpoints in this chain (`self`, `self.other`, and so on) whose restores will still be unfinished
     /// after `job` completes. Their progress is reset, because `job` may change keys that they had already restored.
-    pub(super) fn left_by(&self, job: &RestoreJob) -> Option<Box<Checkpoint>> {
+    pub(super) fn left_by(&self, job: &RestoreJob) -> Option<Box<RestoreCheckpoint>> {
         let other = self.other.as_ref().and_then(|other| other.left_by(job));
         if self.job == job.id() || self.scope == job.scope.id() || job.scope.has_all_keys() {
             return other;
         }
-        Some(Box::new(Checkpoint { done: ValuePosition::default(), keys: 0, other, ..self.clone() }))
+        Some(Box::new(RestoreCheckpoint { done: ValuePosition::default(), keys: 0, other, ..self.clone() }))
     }
 
-    pub(super) fn write(&mut self, target: &mut Target) -> Result<(), Error> {
+    pub(super) fn write(&mut self, target: &mut RestoreTarget) -> Result<(), Error> {
         self.unix_ms = target.now_ms();
         let text = self.text();
-        let set = |master: &mut Master| Ok(master.client.request(&["RESTORE-STATE", "SET", &text])?);
+        let set = |master: &mut TargetMaster| Ok(master.client.request(&["RESTORE-STATE", "SET", &text])?);
         target.retry(|target| in_parallel(target.claimed().filter(|master| master.has_state()), set))?;
         if target.needs_key() { self.write_key(|command| call(target, command)) } else { Ok(()) }
     }
@@ -94,9 +94,12 @@ impl Checkpoint {
     /// Deletes the checkpoint key, and clears the RESTORE-STATE checkpoint on claimed masters and on any master whose
     /// checkpoint satisfies `is_over`. Also tries masters without slots, which may have had slots when the checkpoint
     /// was written.
-    pub(super) fn remove(target: &mut Target, is_over: impl Fn(&Checkpoint) -> bool) -> Result<(), Error> {
+    pub(super) fn remove(
+        target: &mut RestoreTarget,
+        is_over: impl Fn(&RestoreCheckpoint) -> bool,
+    ) -> Result<(), Error> {
         const END: [&str; 2] = ["RESTORE-STATE", "END"];
-        if Checkpoint::in_key(target)?.is_some() {
+        if RestoreCheckpoint::in_key(target)?.is_some() {
             call(target, &[b"DEL", CHECKPOINT_KEY])?;
         }
         for node in &target.without_slots {
@@ -112,8 +115,8 @@ impl Checkpoint {
     }
 }
 
-fn call(target: &mut Target, command: &[&[u8]]) -> Result<Value, Error> {
-    let mut batch = Batch::default();
+fn call(target: &mut RestoreTarget, command: &[&[u8]]) -> Result<Value, Error> {
+    let mut batch = CommandBatch::default();
     batch.push(Slot::of(CHECKPOINT_KEY), command);
     Ok(target.exchange(&batch)?.swap_remove(0))
 }

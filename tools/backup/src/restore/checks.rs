@@ -1,6 +1,6 @@
 //! Checks that run before a restore changes anything.
 
-use super::target::{Master, Target};
+use super::target::{RestoreTarget, TargetMaster};
 use super::{ExistingKeysPolicy, RestoreJob};
 use crate::contents::ArchiveContents;
 use client::printable;
@@ -13,7 +13,7 @@ use survey::{Error, InSyncStatus, SyncReplicationInfo};
 /// Fails if `mode` requires an empty target but the target has keys. `is_unfinished` says whether the target has an
 /// unfinished restore with different files or options, which the error then mentions.
 pub(super) fn no_keys(
-    target: &Target,
+    target: &RestoreTarget,
     db: Option<u64>,
     mode: ExistingKeysPolicy,
     is_unfinished: bool,
@@ -30,7 +30,7 @@ pub(super) fn no_keys(
 }
 
 /// Checks that the target supports the slots, databases, types and sizes of the keys to restore.
-pub(super) fn can_hold(target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
+pub(super) fn can_hold(target: &mut RestoreTarget, job: &RestoreJob) -> Result<(), Error> {
     let contents = &job.contents;
     if contents.other_keys > 0 && contents.keys + contents.expired_keys == 0 {
         let mut wanted = job.scope.keys_in(&job.selection.slots);
@@ -40,7 +40,7 @@ pub(super) fn can_hold(target: &mut Target, job: &RestoreJob) -> Result<(), Erro
             counted(contents.other_keys, "key", "keys")
         )));
     }
-    target.retry(Target::check_no_open_slots)?;
+    target.retry(RestoreTarget::check_no_open_slots)?;
     let mut used = Slot::all().filter(|slot| contents.slots[slot.index()].keys > 0);
     used.try_for_each(|slot| target.owner_of(slot).map(drop))?;
     for master in &mut target.masters {
@@ -52,16 +52,17 @@ pub(super) fn can_hold(target: &mut Target, job: &RestoreJob) -> Result<(), Erro
 }
 
 /// Checks that the masters accept writes. Otherwise, `--replace` could empty some of them and then fail.
-pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
-    let may_refuse = |Master { info, .. }: &Master| {
+pub(super) fn accepts_writes(target: &mut RestoreTarget) -> Result<(), Error> {
+    let may_refuse = |TargetMaster { info, .. }: &TargetMaster| {
         info.number("min_slaves_good_slaves").is_some()
             || SyncReplicationInfo::of(info).status == InSyncStatus::TooFew
             || [info.text("aof_last_write_status"), info.text("rdb_last_bgsave_status")].contains(&"err")
     };
     let is_cluster = target.is_cluster();
     let needs_key = target.needs_key();
-    let is_needed =
-        |master: &Master| master.is_claimed || needs_key && master.slots.contains(Slot::of(CHECKPOINT_KEY));
+    let is_needed = |master: &TargetMaster| {
+        master.is_claimed || needs_key && master.slots.contains(Slot::of(CHECKPOINT_KEY))
+    };
     for master in target.masters.iter_mut().filter(|master| is_needed(master)) {
         if is_cluster && master.client.cluster_info()?.text("cluster_state") != "ok" {
             return Err(Error::not_ready(
@@ -83,12 +84,12 @@ pub(super) fn accepts_writes(target: &mut Target) -> Result<(), Error> {
 
 /// Whether the master is known to lack a command. Returns false if COMMAND INFO is denied; missing support then only
 /// shows up when the first key that needs it is restored.
-fn lacks_command(master: &mut Master, name: &str) -> bool {
+fn lacks_command(master: &mut TargetMaster, name: &str) -> bool {
     let known = master.client.request(&["COMMAND", "INFO", name]);
     known.is_ok_and(|known| known.items().iter().all(|command| command.items().is_empty()))
 }
 
-fn refusal(master: &mut Master, job: &RestoreJob) -> Result<Option<String>, Error> {
+fn refusal(master: &mut TargetMaster, job: &RestoreJob) -> Result<Option<String>, Error> {
     let ArchiveContents { forms, last_db, longest_payload: (len, longest), libraries, .. } = &job.contents;
     let unfit = forms.iter().find_map(|(form, key)| Some((key, form.refusal(master.recipient)?)));
     if let Some((key, reason)) = unfit {

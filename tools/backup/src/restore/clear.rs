@@ -2,11 +2,11 @@
 //! detect the unfinished restore.
 
 use super::RestoreJob;
-use super::checkpoint::Checkpoint;
-use super::target::{Master, Target};
+use super::checkpoint::RestoreCheckpoint;
+use super::target::{RestoreTarget, TargetMaster};
 use crate::timeout::sleep;
-use client::Info;
-use common::approval::{Approval, LossKind};
+use client::InfoReply;
+use common::approval::{LossKind, PlanApproval};
 use common::parallel::in_parallel;
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
@@ -17,11 +17,11 @@ use survey::clock::{POLL_MS, Stopwatch};
 const FREEING_MS_MAX: u64 = 600_000;
 
 pub(super) fn run(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
-    checkpoint: &Checkpoint,
+    checkpoint: &RestoreCheckpoint,
     may_flush: bool,
-    approval: &Approval,
+    approval: &PlanApproval,
 ) -> Result<(), Error> {
     job.require(target, LossKind::Delete, approval)?;
     let in_key = target.needs_key().then_some(checkpoint);
@@ -36,7 +36,7 @@ pub(super) fn run(
 }
 
 /// Runs FLUSHALL, and recreates the checkpoint key if needed. Returns false if FLUSHALL is renamed or forbidden.
-fn flush(master: &mut Master, in_key: Option<&Checkpoint>) -> Result<bool, Error> {
+fn flush(master: &mut TargetMaster, in_key: Option<&RestoreCheckpoint>) -> Result<bool, Error> {
     master.select(0)?;
     match master.client.request(&["FLUSHALL", "ASYNC"]) {
         Err(error) if error.cause.is_unavailable() => return Ok(false),
@@ -49,10 +49,10 @@ fn flush(master: &mut Master, in_key: Option<&Checkpoint>) -> Result<bool, Error
 }
 
 /// Waits for lazy freeing to finish, because the old and new keys may not fit in memory together.
-fn wait_until_freed(master: &mut Master) -> Result<(), Error> {
+fn wait_until_freed(master: &mut TargetMaster) -> Result<(), Error> {
     let watch = Stopwatch::start();
     while watch.elapsed_ms() < FREEING_MS_MAX {
-        let info = Info::parse(&master.client.request(&["INFO", "memory"])?.text());
+        let info = InfoReply::parse(&master.client.request(&["INFO", "memory"])?.text());
         if info.number("lazyfree_pending_objects").unwrap_or(0) == 0 {
             break;
         }

@@ -1,16 +1,16 @@
 //! Compares the keys on the target with the keys in the backup files.
 
-use super::checkpoint::Checkpoint;
-use super::target::{CLOCK_MARGIN_MS, Target};
+use super::checkpoint::RestoreCheckpoint;
+use super::target::{CLOCK_MARGIN_MS, RestoreTarget};
 use super::{ExistingKeysPolicy, RestoreJob};
 use client::{Value, printable};
 use common::print_line;
 use common::progress::{self, counted};
-use records::Batch;
+use records::CommandBatch;
 use survey::Error;
 
 #[derive(Default)]
-struct AbsentKeys {
+struct AbsentKeyCounts {
     expired: u64,
     missing: u64,
     first_missing: Option<Vec<u8>>,
@@ -18,14 +18,14 @@ struct AbsentKeys {
 
 /// Checks that every restored key exists, and prints a summary. Skips the per-key lookups if the target started out
 /// empty and now has exactly as many keys as were sent.
-pub(super) fn run(target: &mut Target, job: &RestoreJob, libraries: u64) -> Result<(), Error> {
+pub(super) fn run(target: &mut RestoreTarget, job: &RestoreJob, libraries: u64) -> Result<(), Error> {
     target.reconnect()?;
-    let checkpoints = u64::from(Checkpoint::in_key(target)?.is_some());
+    let checkpoints = u64::from(RestoreCheckpoint::in_key(target)?.is_some());
     let sent = job.contents.keys;
     let present = target.keys().saturating_sub(checkpoints);
     let was_empty = job.mode == ExistingKeysPolicy::Refuse && job.scope.db.is_none() || job.replaces_all();
     let absent =
-        if was_empty && sent == present { AbsentKeys::default() } else { look_for_keys(target, job)? };
+        if was_empty && sent == present { AbsentKeyCounts::default() } else { look_for_keys(target, job)? };
     if let Some(key) = absent.first_missing {
         return Err(Error::Unhealthy(format!(
             "the target is missing {} of the {sent} keys, such as '{}'. They were evicted, or deleted by clients",
@@ -50,8 +50,8 @@ pub(super) fn run(target: &mut Target, job: &RestoreJob, libraries: u64) -> Resu
     Ok(())
 }
 
-fn look_for_keys(target: &mut Target, job: &RestoreJob) -> Result<AbsentKeys, Error> {
-    let mut absent = AbsentKeys::default();
+fn look_for_keys(target: &mut RestoreTarget, job: &RestoreJob) -> Result<AbsentKeyCounts, Error> {
+    let mut absent = AbsentKeyCounts::default();
     ask_for_keys(target, job, "comparing", &[b"EXISTS"], |key, reply| match reply {
         Value::Integer(0) if key.may_have_expired => absent.expired += 1,
         Value::Integer(0) => {
@@ -71,17 +71,17 @@ pub(super) struct QueriedKey {
 
 /// Runs `command` with each restored key as its last argument, and passes the replies to `take`.
 pub(super) fn ask_for_keys(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
     activity: &'static str,
     command: &[&[u8]],
     mut take: impl FnMut(QueriedKey, Value),
 ) -> Result<(), Error> {
     let bar = progress::of_keys(activity, job.contents.keys);
-    let mut batch = Batch::default();
+    let mut batch = CommandBatch::default();
     let mut keys = Vec::new();
     // Each key is paired with the earliest time at which it may have expired.
-    let mut ask = |batch: Batch, keys: &mut Vec<(Vec<u8>, i64)>| {
+    let mut ask = |batch: CommandBatch, keys: &mut Vec<(Vec<u8>, i64)>| {
         let replies = target.exchange(&batch)?;
         let now_ms = target.now_ms() + CLOCK_MARGIN_MS;
         bar.inc(replies.len() as u64);

@@ -2,11 +2,13 @@
 //! strings.
 
 use super::RestoreJob;
-use super::target::{Master, Target};
-use keyspace::compression::{DictionaryContent, Reservoir, SizeMeter, TRAINING_BYTES, train};
+use super::target::{RestoreTarget, TargetMaster};
+use keyspace::compression::{
+    CompressedSizeCalculator, DictionaryContent, ReservoirSample, TRAINING_BYTES, train,
+};
 use keyspace::types::allocated;
 use keyspace::{Entry, NewValue};
-use records::Key;
+use records::KeyRecord;
 use std::collections::BTreeMap;
 use survey::Error;
 
@@ -33,17 +35,17 @@ pub(super) struct CompressedSizes {
 pub(super) struct CompressedSizesByMaster(BTreeMap<u16, CompressedSizes>);
 
 impl CompressedSizesByMaster {
-    pub(super) fn of(&self, master: &Master) -> Option<&CompressedSizes> {
+    pub(super) fn of(&self, master: &TargetMaster) -> Option<&CompressedSizes> {
         self.0.get(&master.slots.numbers().next()?)
     }
 }
 
-fn is_enabled(master: &Master) -> bool {
+fn is_enabled(master: &TargetMaster) -> bool {
     master.is_claimed && master.info.number("compression_enabled") == Some(1)
 }
 
 /// Returns the dictionary saved in the file that contributes the most data to `master`.
-fn saved_dictionary<'j>(master: &Master, job: &'j RestoreJob) -> Option<&'j DictionaryContent> {
+fn saved_dictionary<'j>(master: &TargetMaster, job: &'j RestoreJob) -> Option<&'j DictionaryContent> {
     let mut bytes_by_file = BTreeMap::<usize, u64>::new();
     for slot in master.slots.iter().map(|slot| &job.contents.slots[slot.index()]) {
         *bytes_by_file.entry(slot.file).or_default() += slot.memory.bytes;
@@ -71,7 +73,7 @@ pub(super) enum DictionarySource {
 }
 
 impl DictionarySource {
-    pub(super) fn ask(master: &mut Master, keeps_keys: bool) -> Result<DictionarySource, Error> {
+    pub(super) fn ask(master: &mut TargetMaster, keeps_keys: bool) -> Result<DictionarySource, Error> {
         if !master.has_state() {
             return Ok(DictionarySource::Unknown);
         }
@@ -89,11 +91,11 @@ impl DictionarySource {
 
 /// Trains a dictionary for each master whose sample size is not `None`.
 fn train_dictionaries(
-    masters: &[&Master],
+    masters: &[&TargetMaster],
     sample_sizes: &[Option<usize>],
     job: &RestoreJob,
 ) -> Result<Vec<Option<DictionaryContent>>, Error> {
-    let mut samples = Vec::from_iter(sample_sizes.iter().map(|bytes| bytes.map(Reservoir::new)));
+    let mut samples = Vec::from_iter(sample_sizes.iter().map(|bytes| bytes.map(ReservoirSample::new)));
     for_each_string(masters, job, |master, key, text| {
         if let Some(sample) = &mut samples[master] {
             sample.add((key.db, &key.raw.key), 1.0, text.len(), || text.to_vec());
@@ -104,10 +106,10 @@ fn train_dictionaries(
 
 /// Compresses every string with each candidate. Returns the best result for each master, or `None` without a new candidate.
 pub(super) fn measure(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
     candidates: DictionaryCandidates,
-    source_of: impl Fn(&mut Master) -> Result<DictionarySource, Error>,
+    source_of: impl Fn(&mut TargetMaster) -> Result<DictionarySource, Error>,
 ) -> Result<Option<CompressedSizesByMaster>, Error> {
     let trains = candidates == DictionaryCandidates::SavedAndTrained;
     let enabled = Vec::from_iter(target.masters.iter_mut().filter(|master| is_enabled(master)));
@@ -133,7 +135,10 @@ pub(super) fn measure(
     let trained =
         if trains { train_dictionaries(&masters, &sample_sizes, job)? } else { vec![None; masters.len()] };
     let candidate = |dictionary: DictionaryContent| {
-        (SizeMeter::new(dictionary.clone()), CompressedSizes { dictionary, ..CompressedSizes::default() })
+        (
+            CompressedSizeCalculator::new(dictionary.clone()),
+            CompressedSizes { dictionary, ..CompressedSizes::default() },
+        )
     };
     let mut candidates = Vec::from_iter(
         existing
@@ -160,9 +165,9 @@ pub(super) fn measure(
 
 /// Calls `visit` for each compressible string that will be restored to one of `masters`, passing that master's index.
 fn for_each_string(
-    masters: &[&Master],
+    masters: &[&TargetMaster],
     job: &RestoreJob,
-    mut visit: impl FnMut(usize, &Key<'_>, &[u8]),
+    mut visit: impl FnMut(usize, &KeyRecord<'_>, &[u8]),
 ) -> Result<(), Error> {
     job.for_each_saved_key(|key, is_restored| {
         if let Some(master) = masters.iter().position(|master| is_restored && master.slots.contains(key.slot))
@@ -175,8 +180,8 @@ fn for_each_string(
 
 /// Sends a dictionary to each master that has compression enabled and keeps none of its existing keys. Prefers the
 /// dictionary chosen by `measure` to the one saved in the backup.
-pub(super) fn send_dictionaries(target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
-    let Target { masters, room, .. } = target;
+pub(super) fn send_dictionaries(target: &mut RestoreTarget, job: &RestoreJob) -> Result<(), Error> {
+    let RestoreTarget { masters, room, .. } = target;
     for master in
         masters.iter_mut().filter(|master| is_enabled(master) && master.has_state() && room.empties(master))
     {

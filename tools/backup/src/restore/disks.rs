@@ -1,16 +1,16 @@
 //! Waits for the masters to persist the restored data. `--replace` may have run FLUSHALL, which leaves an empty RDB
 //! file, so a crash before the next save could lose both the old and the restored keys.
 
-use super::target::{Master, Target};
+use super::target::{RestoreTarget, TargetMaster};
 use crate::timeout::sleep;
-use client::{Info, RestoreState};
+use client::{InfoReply, RestoreState};
 use common::print_error;
 use survey::Error;
 use survey::clock::POLL_MS;
 
 /// Waits until every master has saved. Redis and Valkey masters save one at a time, because a machine may have memory
 /// for only one fork.
-pub(super) fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
+pub(super) fn wait_until_saved(target: &mut RestoreTarget) -> Result<(), Error> {
     for master in target.claimed() {
         let saved = if master.has_state() {
             wait_while(master, |info| info.restore() == Some(RestoreState::Saving) && !has_failed(info))
@@ -32,21 +32,21 @@ pub(super) fn wait_until_saved(target: &mut Target) -> Result<(), Error> {
     Ok(())
 }
 
-fn save(master: &mut Master) -> Result<bool, Error> {
-    if Info::from_pairs(&master.client.request(&["CONFIG", "GET", "save"])?).text("save").is_empty() {
+fn save(master: &mut TargetMaster) -> Result<bool, Error> {
+    if InfoReply::from_pairs(&master.client.request(&["CONFIG", "GET", "save"])?).text("save").is_empty() {
         return Ok(true);
     }
-    wait_while(master, Info::has_snapshot)?;
+    wait_while(master, InfoReply::has_snapshot)?;
     // BGSAVE fails if a save point has just triggered a snapshot. In that case, wait for that snapshot instead.
     if let Err(error) = master.client.request(&["BGSAVE"])
         && master.client.info()?.text("rdb_bgsave_in_progress") != "1"
     {
         return Err(error.into());
     }
-    Ok(!has_failed(&wait_while(master, Info::has_snapshot)?))
+    Ok(!has_failed(&wait_while(master, InfoReply::has_snapshot)?))
 }
 
-fn has_failed(info: &Info) -> bool {
+fn has_failed(info: &InfoReply) -> bool {
     let lacks_aof =
         info.text("aof_rewrite_scheduled") == "1" && info.text("aof_last_bgrewrite_status") == "err";
     !info.has_snapshot()
@@ -54,7 +54,7 @@ fn has_failed(info: &Info) -> bool {
             || [info.text("rdb_last_bgsave_status"), info.text("aof_last_write_status")].contains(&"err"))
 }
 
-fn wait_while(master: &mut Master, goes_on: impl Fn(&Info) -> bool) -> Result<Info, Error> {
+fn wait_while(master: &mut TargetMaster, goes_on: impl Fn(&InfoReply) -> bool) -> Result<InfoReply, Error> {
     loop {
         match master.client.info()? {
             info if goes_on(&info) => sleep(POLL_MS),

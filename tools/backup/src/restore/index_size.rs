@@ -2,17 +2,17 @@
 //! master.
 
 use super::indexes::IndexRestorePlan;
-use super::target::Target;
+use super::target::RestoreTarget;
 use super::{ExistingKeysPolicy, RestoreJob, compare};
 use common::approval::KeySelection;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
-use persistence::rdb::{RawKey, ValueBody};
+use persistence::rdb::{RawKeyRecord, ValueBody};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::ReadError;
-use search::{Definition, Document, Index, KeyType, SourceValue};
+use search::{Document, Index, IndexDefinition, KeyType, SourceValue};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use survey::Error;
@@ -27,11 +27,11 @@ type ShardId = u16;
 
 /// Returns the estimated memory usage of the indexes on each master, in bytes.
 pub(super) fn measure(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
     indexes: &IndexRestorePlan,
 ) -> Result<BTreeMap<ShardId, u64>, Error> {
-    let definitions: Vec<Arc<Definition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
+    let definitions: Vec<Arc<IndexDefinition>> = indexes.resulting.iter().cloned().map(Arc::new).collect();
     if definitions.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -43,18 +43,18 @@ pub(super) fn measure(
     // the backup.
     let new =
         definitions.iter().filter(|index| job.may_keep_documents(target) && indexes.is_new(index.name()));
-    let mut of_kept: Vec<SampleIndex> = new.map(SampleIndex::new).collect();
+    let mut of_kept: Vec<IndexSizeEstimator> = new.map(IndexSizeEstimator::new).collect();
     let mut of_restored = BTreeMap::new();
     let bytes_max = SAMPLES_BYTES_MAX / (definitions.len() * firsts.len() + of_kept.len());
     job.for_each_saved_key(|key, is_restored| {
         let type_name = key.raw.form.value_type().map_or("", |of| of.name());
-        let has_key = |index: &Definition| is_document(index, key.db, &key.raw.key, type_name);
+        let has_key = |index: &IndexDefinition| is_document(index, key.db, &key.raw.key, type_name);
         for (number, index) in
             definitions.iter().enumerate().filter(|(_, index)| is_restored && has_key(index))
         {
             let sample = of_restored
                 .entry((shards[key.slot.index()], number))
-                .or_insert_with(|| SampleIndex::new(index));
+                .or_insert_with(|| IndexSizeEstimator::new(index));
             sample.add(&key.raw, bytes_max)?;
         }
         of_kept
@@ -74,7 +74,7 @@ pub(super) fn measure(
     Ok(sizes)
 }
 
-fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool {
+fn is_document(index: &IndexDefinition, db: u64, key: &[u8], type_name: &str) -> bool {
     let of = if index.key_type() == KeyType::Hash { Type::Hash } else { Type::Json };
     db == 0 && type_name == of.name() && index.covers(key)
 }
@@ -82,9 +82,9 @@ fn is_document(index: &Definition, db: u64, key: &[u8], type_name: &str) -> bool
 /// Counts the existing documents that the target will keep, keyed by `(shard, position in samples)`. `shards` maps each
 /// slot to its shard.
 fn count_kept(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
-    samples: &[SampleIndex],
+    samples: &[IndexSizeEstimator],
     shards: &[ShardId],
 ) -> Result<BTreeMap<(ShardId, usize), i64>, Error> {
     if samples.is_empty() {
@@ -121,8 +121,8 @@ fn count_kept(
     Ok(counts)
 }
 
-struct SampleIndex {
-    definition: Arc<Definition>,
+struct IndexSizeEstimator {
+    definition: Arc<IndexDefinition>,
     index: Index,
     /// The growth curve: pairs of cumulative document bytes and index memory, starting at zero.
     growth: Vec<(u64, u64)>,
@@ -133,10 +133,10 @@ struct SampleIndex {
     bytes: u64,
 }
 
-impl SampleIndex {
-    fn new(definition: &Arc<Definition>) -> SampleIndex {
+impl IndexSizeEstimator {
+    fn new(definition: &Arc<IndexDefinition>) -> IndexSizeEstimator {
         let index = Index::new(definition.clone(), 0);
-        SampleIndex {
+        IndexSizeEstimator {
             definition: definition.clone(),
             index,
             growth: vec![(0, 0)],
@@ -146,7 +146,7 @@ impl SampleIndex {
         }
     }
 
-    fn add(&mut self, raw: &RawKey<'_>, bytes_max: usize) -> Result<(), ReadError> {
+    fn add(&mut self, raw: &RawKeyRecord<'_>, bytes_max: usize) -> Result<(), ReadError> {
         (self.count, self.bytes) = (self.count + 1, self.bytes + raw.bytes);
         let (sampled, memory) = self.growth[self.growth.len() - 1];
         let has_room =

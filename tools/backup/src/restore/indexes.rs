@@ -2,24 +2,24 @@
 //! master, which propagates the changes to the other masters. A *saved* index is one that is defined in the backup
 //! files.
 
-use super::target::Target;
+use super::target::RestoreTarget;
 use super::{ExistingKeysPolicy, RestoreJob};
 use crate::index_info;
 use client::{Value, field, printable};
-use common::approval::{AffectedData, Approval, Loss, LossKind, Plan};
+use common::approval::{AffectedData, ChangePlan, DataLoss, LossKind, PlanApproval};
 use common::print_line;
-use persistence::index_catalog::{Catalog, RecordKind};
+use persistence::index_catalog::{IndexCatalog, RecordKind};
 use persistence::rdb::TargetServer;
-use search::Definition;
+use search::IndexDefinition;
 use std::collections::{BTreeMap, BTreeSet};
 use survey::Error;
 
 #[derive(Default)]
 pub(super) struct IndexRestorePlan {
     /// The target's existing indexes, keyed by name. The definitions include only the options that FT.INFO reports.
-    present: BTreeMap<Vec<u8>, Option<Definition>>,
+    present: BTreeMap<Vec<u8>, Option<IndexDefinition>>,
     /// The indexes that the target has after the restore.
-    pub resulting: Vec<Definition>,
+    pub resulting: Vec<IndexDefinition>,
     /// Whether `--replace` must delete keys individually, because FLUSHALL could also drop indexes or aliases whose
     /// loss the user has not approved.
     pub forbid_flush: bool,
@@ -28,11 +28,11 @@ pub(super) struct IndexRestorePlan {
     /// The saved TEMPORARY indexes that are not created.
     left_out: BTreeSet<Vec<u8>>,
     notes: Vec<String>,
-    losses: Vec<Loss>,
+    losses: Vec<DataLoss>,
 }
 
 impl IndexRestorePlan {
-    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<IndexRestorePlan, Error> {
+    pub(super) fn compare(target: &mut RestoreTarget, job: &RestoreJob) -> Result<IndexRestorePlan, Error> {
         let mut indexes = IndexRestorePlan::default();
         let saved = &job.contents.indexes;
         let are_wanted = job.scope.pattern.is_none() && job.scope.has_db(0);
@@ -62,7 +62,7 @@ impl IndexRestorePlan {
                 "Keeps any index that is not in the files, because the user may not run FT._LIST.".into(),
             );
         }
-        let mut missing: BTreeMap<&[u8], Option<Definition>> =
+        let mut missing: BTreeMap<&[u8], Option<IndexDefinition>> =
             wanted.map(|(name, _)| (name, definition_in(saved, name))).collect();
         for name in names.iter().map(Vec::as_slice) {
             let info = call(target, &[b"FT.INFO", name])?.ok();
@@ -92,7 +92,7 @@ impl IndexRestorePlan {
             };
             if let Some(effect) = IndexRestorePlan::effect_on(name, is_equal, drops_others, job) {
                 let node = target.masters[0].address().clone();
-                indexes.losses.push(Loss { node, effect, data: data(name), keys: None });
+                indexes.losses.push(DataLoss { node, effect, data: data(name), keys: None });
             } else {
                 indexes.forbid_flush |= flush_drops;
                 let saved = missing.remove(name).flatten().filter(|_| is_equal == Some(true));
@@ -170,7 +170,7 @@ impl IndexRestorePlan {
         self.present.values().flatten().filter(|index| index.covers(key)).count() as u64
     }
 
-    pub(super) fn declare(&self, plan: &mut Plan) {
+    pub(super) fn declare(&self, plan: &mut ChangePlan) {
         plan.steps.extend(self.notes.iter().cloned());
         plan.losses.extend(self.losses.iter().cloned());
     }
@@ -179,9 +179,9 @@ impl IndexRestorePlan {
     /// keys matters more. [`IndexRestorePlan::check_created`] returns the error later.
     pub(super) fn create(
         &self,
-        target: &mut Target,
+        target: &mut RestoreTarget,
         job: &RestoreJob,
-        approval: &Approval,
+        approval: &PlanApproval,
     ) -> Result<(), Error> {
         if !self.are_restored {
             return Ok(());
@@ -223,7 +223,7 @@ impl IndexRestorePlan {
     }
 
     /// Restores the search dictionaries, and the synonyms of each index whose definition matches the backup.
-    fn add_word_lists(&self, target: &mut Target, saved: &Catalog) -> Result<(), Error> {
+    fn add_word_lists(&self, target: &mut RestoreTarget, saved: &IndexCatalog) -> Result<(), Error> {
         let mut add = |what, command: Vec<&[u8]>| {
             let reply = call(target, &command)?;
             reply.err().inspect(|refusal| print_line!("{}", not_created(what, command[1], refusal)));
@@ -233,12 +233,12 @@ impl IndexRestorePlan {
             let list = saved.list(RecordKind::Dictionary, name);
             add("dictionary", [b"FT.DICTADD", name].into_iter().chain(list.terms()).collect())?;
         }
-        let is_saved = |index: &&Definition| {
+        let is_saved = |index: &&IndexDefinition| {
             saved
                 .get(RecordKind::Index, index.name())
                 .is_some_and(|record| record.words == index.arguments()[1..])
         };
-        for name in self.resulting.iter().filter(is_saved).map(Definition::name) {
+        for name in self.resulting.iter().filter(is_saved).map(IndexDefinition::name) {
             for (group, terms) in saved.list(RecordKind::Synonyms, name).terms_by_group() {
                 add("synonym group of", [&[b"FT.SYNUPDATE", name, group], &terms[..]].concat())?;
             }
@@ -248,7 +248,7 @@ impl IndexRestorePlan {
 
     /// Fails if the target supports search but lacks a saved index, or still has an old definition that should have
     /// been replaced.
-    pub(super) fn check_created(&self, target: &mut Target, job: &RestoreJob) -> Result<(), Error> {
+    pub(super) fn check_created(&self, target: &mut RestoreTarget, job: &RestoreJob) -> Result<(), Error> {
         let replaces = job.replaces_documents();
         let names = job.contents.indexes.iter(RecordKind::Index).map(|(name, _)| name);
         for name in names.filter(|name| self.are_restored && !self.left_out.contains(*name)) {
@@ -275,7 +275,7 @@ impl IndexRestorePlan {
 
 /// Returns the index and alias names from the backup that are in use as index names on the target. This is a fallback
 /// for FT._LIST, which requires `@admin`.
-fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u8>>, Error> {
+fn saved_names_in_use(target: &mut RestoreTarget, job: &RestoreJob) -> Result<Vec<Vec<u8>>, Error> {
     let mut names = Vec::new();
     for (name, _) in
         [RecordKind::Index, RecordKind::Alias].into_iter().flat_map(|kind| job.contents.indexes.iter(kind))
@@ -287,7 +287,7 @@ fn saved_names_in_use(target: &mut Target, job: &RestoreJob) -> Result<Vec<Vec<u
 
 /// Returns the target's aliases that will be overwritten, because the backup uses the same name for an index or for an
 /// alias to a different index.
-fn replaced_aliases(target: &mut Target, job: &RestoreJob) -> Result<Vec<Loss>, Error> {
+fn replaced_aliases(target: &mut RestoreTarget, job: &RestoreJob) -> Result<Vec<DataLoss>, Error> {
     let mut losses = Vec::new();
     for kind in [RecordKind::Index, RecordKind::Alias] {
         for (name, record) in job.contents.indexes.iter(kind) {
@@ -295,7 +295,7 @@ fn replaced_aliases(target: &mut Target, job: &RestoreJob) -> Result<Vec<Loss>, 
             if resolve(target, name)?.is_some_and(|index| index != name && Some(&index) != saved) {
                 let node = target.masters[0].address().clone();
                 let data = AffectedData::Alias(name.to_vec());
-                losses.push(Loss { node, effect: LossKind::Overwrite, data, keys: None });
+                losses.push(DataLoss { node, effect: LossKind::Overwrite, data, keys: None });
             }
         }
     }
@@ -303,13 +303,13 @@ fn replaced_aliases(target: &mut Target, job: &RestoreJob) -> Result<Vec<Loss>, 
 }
 
 /// Returns the name of the index that has this name or alias.
-fn resolve(target: &mut Target, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+fn resolve(target: &mut RestoreTarget, name: &[u8]) -> Result<Option<Vec<u8>>, Error> {
     let info = call(target, &[b"FT.INFO", name])?.ok();
     Ok(info.and_then(|info| field(&info, "index_name")?.bytes().map(Vec::from)))
 }
 
-fn definition_in(catalog: &Catalog, name: &[u8]) -> Option<Definition> {
-    Definition::parse(&with_words(&[name], &catalog.get(RecordKind::Index, name)?.words)).ok()
+fn definition_in(catalog: &IndexCatalog, name: &[u8]) -> Option<IndexDefinition> {
+    IndexDefinition::parse(&with_words(&[name], &catalog.get(RecordKind::Index, name)?.words)).ok()
 }
 
 fn is_forbidden(error: &Error) -> bool {
@@ -329,7 +329,7 @@ fn not_created(what: &str, name: &[u8], refusal: &Error) -> String {
 }
 
 /// Runs a command in database 0, which holds all indexes. The inner error is a permanent error reply.
-fn call(target: &mut Target, command: &[&[u8]]) -> Result<Result<Value, Error>, Error> {
+fn call(target: &mut RestoreTarget, command: &[&[u8]]) -> Result<Result<Value, Error>, Error> {
     let master = &mut target.masters[0];
     master.select(0)?;
     match master.client.request(command).map_err(Error::from) {

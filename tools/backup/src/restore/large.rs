@@ -1,14 +1,14 @@
 //! Sends a value that is too large to keep in memory. After a transient error, the whole value is resent.
 
 use super::load::UNREPLICATED_BYTES_MAX;
-use super::target::{CLOCK_MARGIN_MS, Master, Target};
+use super::target::{CLOCK_MARGIN_MS, RestoreTarget, TargetMaster};
 use crate::archive::RdbFile;
 use client::{Value, printable};
 use keyspace::Type;
-use persistence::rdb::{RawEncoding, RawKey, ValueBody};
+use persistence::rdb::{RawEncoding, RawKeyRecord, ValueBody};
 use persistence::rebuild;
-use protocol::{Reply, Resp};
-use records::{Key, PAYLOAD_AT, ReadError, with_command};
+use protocol::{ReplyWriter, RespVersion};
+use records::{KeyRecord, PAYLOAD_AT, ReadError, with_command};
 use std::io::{self, Read, Write};
 use survey::Error;
 
@@ -19,10 +19,10 @@ const SENDING_MS_MAX: i64 = 600_000;
 /// Streams up to this size are buffered and sent whole, which is faster and preserves their consumers' idle times.
 pub(super) const BUFFERED_BYTES_MAX: u64 = 16 << 20;
 
-type SendFn = fn(&mut Master, &RdbFile, &RawKey<'_>) -> Result<(), ReadError>;
+type SendFn = fn(&mut TargetMaster, &RdbFile, &RawKeyRecord<'_>) -> Result<(), ReadError>;
 
-pub(super) fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result<(), Error> {
-    let send_by = |target: &mut Target, way: SendFn| {
+pub(super) fn send(target: &mut RestoreTarget, file: &RdbFile, key: &KeyRecord<'_>) -> Result<(), Error> {
+    let send_by = |target: &mut RestoreTarget, way: SendFn| {
         target.retry(|target| {
             let owner = target.owner_of(key.slot)?;
             target.masters[owner].select(key.db)?;
@@ -49,12 +49,12 @@ pub(super) fn send(target: &mut Target, file: &RdbFile, key: &Key<'_>) -> Result
     }
 }
 
-fn unlink(master: &mut Master, raw: &RawKey<'_>) -> Result<(), ReadError> {
+fn unlink(master: &mut TargetMaster, raw: &RawKeyRecord<'_>) -> Result<(), ReadError> {
     Ok(master.client.request(&[&b"UNLINK"[..], &raw.key]).map(drop).map_err(Error::from)?)
 }
 
 /// Builds a collection with many small commands, which keeps the server responsive and avoids per-command size limits.
-fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
+fn send_parts(master: &mut TargetMaster, file: &RdbFile, raw: &RawKeyRecord<'_>) -> Result<(), ReadError> {
     unlink(master, raw)?;
     let mut running = 0;
     let mut unreplicated_bytes = 0;
@@ -80,7 +80,12 @@ fn send_parts(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
 
 /// Verifies the element count to detect eviction: if the key was evicted between two parts, the next part recreated it
 /// without the earlier elements. An incomplete key is deleted.
-fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: usize) -> Result<(), Error> {
+fn check_complete(
+    master: &mut TargetMaster,
+    key: &[u8],
+    of: Option<Type>,
+    elements: usize,
+) -> Result<(), Error> {
     let command = match of.map_or("", |of| of.name()) {
         "list" => "LLEN",
         "set" => "SCARD",
@@ -103,7 +108,7 @@ fn check_complete(master: &mut Master, key: &[u8], of: Option<Type>, elements: u
 }
 
 /// Reads `count` replies, continuing past error replies so that no command is left in flight.
-fn read_replies(master: &mut Master, count: usize) -> Result<(), Error> {
+fn read_replies(master: &mut TargetMaster, count: usize) -> Result<(), Error> {
     let mut outcome = Ok(());
     for _ in 0..count {
         match master.reply() {
@@ -115,7 +120,7 @@ fn read_replies(master: &mut Master, count: usize) -> Result<(), Error> {
 }
 
 /// Sends one RESTORE, whose payload comes straight from the file unless it must be converted.
-fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(), ReadError> {
+fn send_whole(master: &mut TargetMaster, file: &RdbFile, raw: &RawKeyRecord<'_>) -> Result<(), ReadError> {
     let mut value = file.section(raw.range.clone());
     let mut bytes = Vec::new();
     let unread = |error| Error::file("read", &file.path, error);
@@ -130,8 +135,8 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
     let mut head = Vec::new();
     let mut tail = b"\r\n".to_vec();
     with_command(raw, &[], |command| {
-        let mut head = Reply::new(&mut head, Resp::V2);
-        let mut tail = Reply::new(&mut tail, Resp::V2);
+        let mut head = ReplyWriter::new(&mut head, RespVersion::V2);
+        let mut tail = ReplyWriter::new(&mut tail, RespVersion::V2);
         head.array(command.len());
         command[..PAYLOAD_AT].iter().for_each(|word| head.bulk(word));
         head.bulk_head(RawEncoding::payload_len(raw.range.end - raw.range.start, &raw.supplement) as usize);
@@ -148,7 +153,7 @@ fn send_whole(master: &mut Master, file: &RdbFile, raw: &RawKey<'_>) -> Result<(
 
 /// A writer that records connection errors separately, to distinguish them from file errors.
 struct MasterWriter<'m> {
-    master: &'m mut Master,
+    master: &'m mut TargetMaster,
     error: Option<Error>,
 }
 

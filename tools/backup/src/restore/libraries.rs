@@ -1,9 +1,9 @@
 //! Restores function libraries. They are global, so a partial restore never replaces one.
 
 use super::RestoreJob;
-use super::target::{Master, Target};
+use super::target::{RestoreTarget, TargetMaster};
 use client::printable;
-use common::approval::{AffectedData, Approval, Loss, LossKind, Plan};
+use common::approval::{AffectedData, ChangePlan, DataLoss, LossKind, PlanApproval};
 use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
 use survey::Error;
@@ -16,11 +16,11 @@ pub(super) struct LibraryRestorePlan {
     slots: SlotSet,
     /// The libraries for which the target keeps its own, different version.
     kept: Vec<Vec<u8>>,
-    losses: Vec<Loss>,
+    losses: Vec<DataLoss>,
 }
 
 impl LibraryRestorePlan {
-    pub(super) fn compare(target: &mut Target, job: &RestoreJob) -> Result<LibraryRestorePlan, Error> {
+    pub(super) fn compare(target: &mut RestoreTarget, job: &RestoreJob) -> Result<LibraryRestorePlan, Error> {
         let mut libraries =
             LibraryRestorePlan { slots: job.scope.with_doubtful(), ..LibraryRestorePlan::default() };
         if job.scope.pattern.is_some() || job.contents.libraries.is_empty() {
@@ -29,7 +29,7 @@ impl LibraryRestorePlan {
         if target.keys() == 0 {
             libraries.slots = SlotSet::all();
         }
-        let list = |master: &mut Master| {
+        let list = |master: &mut TargetMaster| {
             master.client.request(&["FUNCTION", "LIST", "WITHCODE"]).map(|reply| client::libraries(&reply))
         };
         let present: Vec<_> = target.masters.iter_mut().map(list).collect::<Result<_, _>>()?;
@@ -44,14 +44,14 @@ impl LibraryRestorePlan {
                 }
                 let node = master.address().clone();
                 let data = AffectedData::Library(name.clone());
-                libraries.losses.push(Loss { node, effect: LossKind::Overwrite, data, keys: None });
+                libraries.losses.push(DataLoss { node, effect: LossKind::Overwrite, data, keys: None });
             }
             libraries.codes.push(code.clone());
         }
         Ok(libraries)
     }
 
-    pub(super) fn declare(&self, plan: &mut Plan, job: &RestoreJob) {
+    pub(super) fn declare(&self, plan: &mut ChangePlan, job: &RestoreJob) {
         let reason = if job.scope.may_be_whole {
             "the files may cover only some shards. To replace it, pass --slots 0-16383"
         } else {
@@ -70,9 +70,9 @@ impl LibraryRestorePlan {
 
     pub(super) fn load(
         &self,
-        target: &mut Target,
+        target: &mut RestoreTarget,
         job: &RestoreJob,
-        approval: &Approval,
+        approval: &PlanApproval,
     ) -> Result<(), Error> {
         approval.require(&self.losses)?;
         let all = functions::dump(self.codes.iter().map(Vec::as_slice));
@@ -84,7 +84,7 @@ impl LibraryRestorePlan {
             self.codes.iter().map(|code| vec![&b"FUNCTION"[..], b"LOAD", code]).collect()
         };
         for command in commands {
-            let load = |target: &mut Target| {
+            let load = |target: &mut RestoreTarget| {
                 for master in
                     target.masters.iter_mut().filter(|master| !master.slots.and(&self.slots).is_empty())
                 {

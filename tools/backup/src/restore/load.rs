@@ -1,49 +1,49 @@
 //! Sends the keys with RESTORE. The masters work on one batch while the next one is read from the file.
 
-use super::checkpoint::Checkpoint;
-use super::target::{SentBatch, Target};
+use super::checkpoint::RestoreCheckpoint;
+use super::target::{RestoreTarget, SentBatch};
 use super::{ExistingKeysPolicy, RestoreJob, large};
 use crate::archive::RdbFile;
 use crate::contents::ValuePosition;
-use common::approval::{Approval, LossKind};
+use common::approval::{LossKind, PlanApproval};
 use common::progress;
 use indicatif::ProgressBar;
 use persistence::rdb::ValueBody;
-use records::{Batch, Key, ReadError, Record};
+use records::{CommandBatch, KeyRecord, RdbRecord, ReadError};
 use survey::Error;
 
 /// Number of bytes sent between waits for the replicas to catch up.
 pub(super) const UNREPLICATED_BYTES_MAX: usize = 32 << 20;
 
-struct Loader<'l> {
-    target: &'l mut Target,
-    checkpoint: &'l mut Checkpoint,
-    batch: Batch,
+struct KeyRestorer<'l> {
+    target: &'l mut RestoreTarget,
+    checkpoint: &'l mut RestoreCheckpoint,
+    batch: CommandBatch,
     /// The position of the last key in `batch`.
     last: ValuePosition,
-    running: Option<(Batch, SentBatch, ValuePosition)>,
+    running: Option<(CommandBatch, SentBatch, ValuePosition)>,
     unreplicated_bytes: usize,
     payload: Vec<u8>,
 }
 
 pub(super) fn run(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
-    checkpoint: &mut Checkpoint,
-    approval: &Approval,
+    checkpoint: &mut RestoreCheckpoint,
+    approval: &PlanApproval,
 ) -> Result<(), Error> {
     if job.mode == ExistingKeysPolicy::Merge {
         job.require(target, LossKind::Overwrite, approval)?;
     }
     target.timeout.bar = progress::of_keys("restoring", job.contents.keys).with_position(checkpoint.keys);
     let done = checkpoint.done;
-    let batch = Batch::default();
+    let batch = CommandBatch::default();
     let payload = Vec::new();
     let mut loader =
-        Loader { target, checkpoint, batch, last: done, running: None, unreplicated_bytes: 0, payload };
+        KeyRestorer { target, checkpoint, batch, last: done, running: None, unreplicated_bytes: 0, payload };
     let result = job.archive.files.iter().enumerate().skip(done.0).try_for_each(|(number, file)| {
         file.read_without(&job.contents.large[number], |record| match record {
-            Record::Key(key)
+            RdbRecord::Key(key)
                 if (number, key.raw.range.start) > done && job.contents.has(number, &key, &job.selection) =>
             {
                 loader.add(file, &key, (number, key.raw.range.start))
@@ -56,8 +56,8 @@ pub(super) fn run(
     result
 }
 
-impl Loader<'_> {
-    fn add(&mut self, file: &RdbFile, key: &Key<'_>, position: ValuePosition) -> Result<(), ReadError> {
+impl KeyRestorer<'_> {
+    fn add(&mut self, file: &RdbFile, key: &KeyRecord<'_>, position: ValuePosition) -> Result<(), ReadError> {
         let (raw, ValueBody::Small(value)) = (&key.raw, key.raw.body) else {
             self.drain()?;
             large::send(self.target, file, key)?;

@@ -1,13 +1,13 @@
 //! Checks that each master has enough memory for the restored data.
 
 use super::changes::RestoreChanges;
-use super::checkpoint::Checkpoint;
+use super::checkpoint::RestoreCheckpoint;
 use super::compression::{CompressedSizesByMaster, DictionaryCandidates, DictionarySource};
 use super::large::BUFFERED_BYTES_MAX;
-use super::target::{Master, Target};
+use super::target::{RestoreTarget, TargetMaster};
 use super::{ExistingKeysPolicy, RestoreJob, compression, index_size};
 use crate::contents::SlotUsage;
-use client::Info;
+use client::InfoReply;
 use common::print_error;
 use common::progress::counted;
 use persistence::Dialect;
@@ -44,12 +44,12 @@ pub(super) struct MemoryAllowance {
 }
 
 impl MemoryAllowance {
-    pub(super) fn spare_bytes(&self, master: &Master) -> u64 {
+    pub(super) fn spare_bytes(&self, master: &TargetMaster) -> u64 {
         let limit = master.info.number("maxmemory").filter(|_| self.is_unchecked || self.empties(master));
         self.value_bytes.saturating_add(limit.map_or(0, overshoot_bytes))
     }
 
-    pub(super) fn empties(&self, master: &Master) -> bool {
+    pub(super) fn empties(&self, master: &TargetMaster) -> bool {
         master.slots.without(&self.emptied).is_empty()
     }
 }
@@ -61,7 +61,7 @@ pub(super) fn overshoot_bytes(limit: u64) -> u64 {
 }
 
 pub(super) fn check(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
     changes: &RestoreChanges,
     is_unchecked: bool,
@@ -83,13 +83,13 @@ pub(super) fn check(
 }
 
 fn measure_compressed(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
     changes: &RestoreChanges,
     candidates: DictionaryCandidates,
 ) -> Result<Option<CompressedSizesByMaster>, Error> {
-    let has_checkpoint = Checkpoint::in_key(target)?.is_some();
-    let loses_keys = |master: &Master| {
+    let has_checkpoint = RestoreCheckpoint::in_key(target)?.is_some();
+    let loses_keys = |master: &TargetMaster| {
         (job.empties(master) && master.info.keys() > 0) || changes.census.of(master.slots.numbers()).keys > 0
     };
     let deletes_keys = job.mode == ExistingKeysPolicy::Replace && target.masters.iter().any(loses_keys);
@@ -104,7 +104,12 @@ fn measure_compressed(
 }
 
 /// Whether any of the master's existing keys remain after the restore. The checkpoint key does not count.
-fn keeps_keys(master: &Master, job: &RestoreJob, changes: &RestoreChanges, has_checkpoint: bool) -> bool {
+fn keeps_keys(
+    master: &TargetMaster,
+    job: &RestoreJob,
+    changes: &RestoreChanges,
+    has_checkpoint: bool,
+) -> bool {
     let checkpoints = u64::from(has_checkpoint && master.slots.contains(Slot::of(CHECKPOINT_KEY)));
     !job.empties(master) && master.info.keys() > changes.census.of(master.slots.numbers()).keys + checkpoints
 }
@@ -112,14 +117,14 @@ fn keeps_keys(master: &Master, job: &RestoreJob, changes: &RestoreChanges, has_c
 /// Computes the memory allowance, or fails with [`Error::Usage`] if a master has too little memory. `indexes` maps each
 /// shard's first slot to the size of its search indexes in bytes.
 fn find_room(
-    target: &mut Target,
+    target: &mut RestoreTarget,
     job: &RestoreJob,
     changes: &RestoreChanges,
     indexes: &BTreeMap<u16, u64>,
     measurements: CompressedSizesByMaster,
     is_unchecked: bool,
 ) -> Result<MemoryAllowance, Error> {
-    let has_checkpoint = Checkpoint::in_key(target)?.is_some();
+    let has_checkpoint = RestoreCheckpoint::in_key(target)?.is_some();
     let mut room = MemoryAllowance {
         is_unchecked,
         measurements,
@@ -186,7 +191,7 @@ fn find_room(
 }
 
 /// Fails if the restored keys exceed `maxmemory` by more than a small tolerance.
-pub(super) fn check_result(target: &Target) -> Result<(), Error> {
+pub(super) fn check_result(target: &RestoreTarget) -> Result<(), Error> {
     for master in target.masters.iter().filter(|master| master.is_claimed && target.room.empties(master)) {
         let limit = master.info.number("maxmemory").unwrap_or(0);
         let excess = master.info.counted_bytes().saturating_sub(limit);
@@ -204,14 +209,16 @@ pub(super) fn check_result(target: &Target) -> Result<(), Error> {
 /// Returns the eviction count of each master that lacks RESTORE-STATE, keyed by run ID. That Balas command lets a
 /// restore exceed `maxmemory` temporarily. Masters without it may evict keys during the restore if the memory estimate
 /// was too low.
-pub(super) fn evictions(target: &Target) -> BTreeMap<String, u64> {
+pub(super) fn evictions(target: &RestoreTarget) -> BTreeMap<String, u64> {
     let masters = target.masters.iter().filter(|master| master.is_claimed && !master.has_state());
     masters
-        .filter_map(|Master { info, .. }| Some((info.text("run_id").into(), info.number("evicted_keys")?)))
+        .filter_map(|TargetMaster { info, .. }| {
+            Some((info.text("run_id").into(), info.number("evicted_keys")?))
+        })
         .collect()
 }
 
-pub(super) fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>) {
+pub(super) fn warn_of_evictions(target: &RestoreTarget, before: &BTreeMap<String, u64>) {
     let keys = evictions(target).iter().filter_map(|(id, now)| now.checked_sub(*before.get(id)?)).sum();
     if keys > 0 {
         print_error!("Warning: the target evicted {} during the restore.", counted(keys, "key", "keys"));
@@ -219,13 +226,13 @@ pub(super) fn warn_of_evictions(target: &Target, before: &BTreeMap<String, u64>)
 }
 
 /// Returns the container's memory limit or the machine's memory size, whichever is lower.
-pub fn usable_bytes(info: &Info) -> u64 {
+pub fn usable_bytes(info: &InfoReply) -> u64 {
     lowest_limit(info, &LIMITS[1..]).map_or(u64::MAX, |(_, limit)| limit)
 }
 
 /// Returns the memory freed by deleting or overwriting keys, including their share of the search indexes and expiration
 /// times.
-fn freed_bytes(master: &Master, changes: &RestoreChanges) -> u64 {
+fn freed_bytes(master: &TargetMaster, changes: &RestoreChanges) -> u64 {
     let (lost, number) =
         (changes.census.of(master.slots.numbers()), |name| master.info.number(name).unwrap_or(0));
     let share =
@@ -248,7 +255,7 @@ fn allocated(index_bytes: u64) -> u64 {
 
 /// Returns the overhead in bytes per key, per expiration time and per element of a large collection, on top of the size
 /// of a Balas entry.
-fn overheads(master: &Master) -> (u64, u64, u64) {
+fn overheads(master: &TargetMaster) -> (u64, u64, u64) {
     match master.recipient {
         TargetServer::Balas => (18, 12, 0),
         TargetServer::Stock(Dialect::Redis70 | Dialect::Redis72 | Dialect::Redis74) => (64, 40, 48),
@@ -258,12 +265,12 @@ fn overheads(master: &Master) -> (u64, u64, u64) {
 }
 
 /// Returns the fixed cost of a small hash or set with a long value. Only Balas 0.5 and later need no table for it.
-fn small_table_bytes(info: &Info) -> u64 {
+fn small_table_bytes(info: &InfoReply) -> u64 {
     let version = info.text("balas_version").split('.').map_while(|number| number.parse::<u64>().ok());
     if version.ge([0, 5]) { 0 } else { 160 }
 }
 
-fn needed_bytes(slot: &SlotUsage, master: &Master, is_rounded: bool) -> u64 {
+fn needed_bytes(slot: &SlotUsage, master: &TargetMaster, is_rounded: bool) -> u64 {
     let (per_key, per_expiry, per_element) = overheads(master);
     let overhead = slot.keys * per_key
         + slot.expiring_keys * per_expiry
@@ -272,7 +279,7 @@ fn needed_bytes(slot: &SlotUsage, master: &Master, is_rounded: bool) -> u64 {
     slot.memory.bytes.saturating_add(overhead + if is_rounded { slot.rounding_bytes } else { 0 })
 }
 
-fn lowest_limit(info: &Info, names: &[&'static str]) -> Option<(&'static str, u64)> {
+fn lowest_limit(info: &InfoReply, names: &[&'static str]) -> Option<(&'static str, u64)> {
     let limits = names.iter().filter_map(|&name| Some((name, info.number(name)?)));
     limits.filter(|(_, limit)| *limit > 0).min_by_key(|(_, limit)| *limit)
 }

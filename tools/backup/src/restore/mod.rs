@@ -22,28 +22,28 @@ mod replicas;
 mod scope;
 mod target;
 
-use crate::archive::Archive;
+use crate::archive::BackupArchive;
 use crate::args::RestoreArgs;
 use crate::contents::ArchiveContents;
 use crate::deployment::Deployment;
-use crate::lease::Stage;
+use crate::lease::RestoreStage;
 use crate::manifest::hex;
 use crate::series;
 use changes::RestoreChanges;
-use checkpoint::Checkpoint;
+use checkpoint::RestoreCheckpoint;
 use client::RestoreState;
-use common::approval::{AffectedData, Approval, Loss, LossKind, LossPermit, Plan};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, LossKind, PlanApproval};
 use common::progress::counted;
 use common::{print_error, print_line};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
-use records::{DatabaseMap, Key, ReadError, Record, Selection};
-use scope::Scope;
+use records::{DatabaseMap, KeyFilter, KeyRecord, RdbRecord, ReadError};
+use scope::RestoreScope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
 use survey::Error;
 use survey::clock::Stopwatch;
-use target::{Master, Target};
+use target::{RestoreTarget, TargetMaster};
 
 pub use memory::usable_bytes;
 
@@ -61,10 +61,10 @@ enum ExistingKeysPolicy {
 
 /// The input of a restore: the files, the selected keys, and how to apply them to the target.
 struct RestoreJob {
-    archive: Archive,
-    selection: Selection,
+    archive: BackupArchive,
+    selection: KeyFilter,
     contents: ArchiveContents,
-    scope: Scope,
+    scope: RestoreScope,
     mode: ExistingKeysPolicy,
     map: Option<DatabaseMap>,
 }
@@ -93,7 +93,7 @@ impl RestoreJob {
     /// Whether this job can resume from `checkpoint`. `--merge` needs a recent checkpoint, because resuming skips keys
     /// that clients may have changed since, and the backup's values must win. `--replace` never resumes, because it
     /// must also delete any keys that clients have written since.
-    fn continues(&self, checkpoint: &Checkpoint) -> bool {
+    fn continues(&self, checkpoint: &RestoreCheckpoint) -> bool {
         let is_recent = self.selection.now_ms.saturating_sub(checkpoint.unix_ms) < CHECKPOINT_AGE_MS_MAX;
         checkpoint.job == self.id()
             && self.mode != ExistingKeysPolicy::Replace
@@ -106,7 +106,7 @@ impl RestoreJob {
     }
 
     /// Whether all of this master's keys are deleted.
-    fn empties(&self, master: &Master) -> bool {
+    fn empties(&self, master: &TargetMaster) -> bool {
         self.mode == ExistingKeysPolicy::Replace
             && self.scope.pattern.is_none()
             && master.slots.without(&self.scope.slots).is_empty()
@@ -123,28 +123,33 @@ impl RestoreJob {
     }
 
     /// Fails unless the approved plan includes `effect` for the keys in scope.
-    fn require(&self, target: &Target, effect: LossKind, approval: &Approval) -> Result<(), Error> {
+    fn require(
+        &self,
+        target: &RestoreTarget,
+        effect: LossKind,
+        approval: &PlanApproval,
+    ) -> Result<(), Error> {
         for master in target.masters.iter().filter(|master| master.slots.count_common(&self.scope.slots) > 0)
         {
             let data = AffectedData::Keys(self.scope.keys_in(&self.scope.slots.and(&master.slots)));
-            approval.require(&[Loss { node: master.address().clone(), effect, data, keys: None }])?;
+            approval.require(&[DataLoss { node: master.address().clone(), effect, data, keys: None }])?;
         }
         Ok(())
     }
 
     /// Whether the target may keep existing keys that a new search index would cover.
-    fn may_keep_documents(&self, target: &Target) -> bool {
+    fn may_keep_documents(&self, target: &RestoreTarget) -> bool {
         target.keys_in(Some(0)) > 0 && !self.replaces_documents()
     }
 
     /// Calls `visit` for each key in the files, with a flag that says whether the key is selected for the restore.
     fn for_each_saved_key(
         &self,
-        mut visit: impl FnMut(Key<'_>, bool) -> Result<(), ReadError>,
+        mut visit: impl FnMut(KeyRecord<'_>, bool) -> Result<(), ReadError>,
     ) -> Result<(), Error> {
         for (number, file) in self.archive.files.iter().enumerate() {
             file.read_without(&self.contents.large[number], |record| match record {
-                Record::Key(key) => {
+                RdbRecord::Key(key) => {
                     let is_restored = self.contents.has(number, &key, &self.selection);
                     visit(key, is_restored)
                 }
@@ -167,7 +172,7 @@ fn database(args: &RestoreArgs) -> Result<Option<u64>, Error> {
     }
 }
 
-fn open(args: &RestoreArgs) -> Result<Archive, Error> {
+fn open(args: &RestoreArgs) -> Result<BackupArchive, Error> {
     let sources: Vec<_> =
         args.sources.iter().map(|path| args.access.location(path)).collect::<Result<_, _>>()?;
     let mut archive = series::open(&sources, args.latest, args.access.series.as_deref())?;
@@ -179,7 +184,7 @@ fn open(args: &RestoreArgs) -> Result<Archive, Error> {
 }
 
 /// Verifies the files, connects to the target, and determines which slots and databases the restore covers.
-fn prepare(args: &RestoreArgs) -> Result<(Target, RestoreJob), Error> {
+fn prepare(args: &RestoreArgs) -> Result<(RestoreTarget, RestoreJob), Error> {
     let db = database(args)?;
     let archive = open(args)?;
     print_line!("{}", archive.description());
@@ -188,7 +193,7 @@ fn prepare(args: &RestoreArgs) -> Result<(Target, RestoreJob), Error> {
     if !args.slots.is_empty() {
         slots = slots.and(&SlotSet::of(args.slots.iter().copied()));
     }
-    let mut target = Target::open(deployment, args.access.wait)?;
+    let mut target = RestoreTarget::open(deployment, args.access.wait)?;
     print_line!("The target is {}.", args.access.node);
     if let Some(DatabaseMap { from, to }) = args.map_db {
         print_line!("Database {from} is restored into database {to}.");
@@ -199,11 +204,11 @@ fn prepare(args: &RestoreArgs) -> Result<(Target, RestoreJob), Error> {
         _ => ExistingKeysPolicy::Refuse,
     };
     // Reject a nonempty target early, because verifying the files can take a long time.
-    if Checkpoint::read(&mut target)?.is_empty() {
+    if RestoreCheckpoint::read(&mut target)?.is_empty() {
         checks::no_keys(&target, db, mode, false)?;
     }
     let pattern = args.pattern.as_ref().map(|pattern| pattern.as_bytes().to_vec());
-    let selection = Selection { db, slots, pattern, now_ms: target.now_ms() };
+    let selection = KeyFilter { db, slots, pattern, now_ms: target.now_ms() };
     let contents = ArchiveContents::verify(&archive, &selection)?;
     contents.notes.iter().for_each(|note| print_line!("{note}"));
     let written = match mode {
@@ -214,7 +219,7 @@ fn prepare(args: &RestoreArgs) -> Result<(Target, RestoreJob), Error> {
     };
     target.reconnect()?;
     target.claim(written, args.consent.dry_run)?;
-    let scope = Scope::new(&archive, &contents, &selection, args, &target);
+    let scope = RestoreScope::new(&archive, &contents, &selection, args, &target);
     Ok((target, RestoreJob { archive, selection, contents, scope, mode, map: args.map_db }))
 }
 
@@ -224,7 +229,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), Error> {
     }
     let watch = Stopwatch::start();
     let (mut target, job) = prepare(args)?;
-    let earlier = Checkpoint::read(&mut target)?;
+    let earlier = RestoreCheckpoint::read(&mut target)?;
     let own = earlier.iter().filter(|found| job.continues(found)).min_by_key(|found| found.keys);
     if own.is_none() {
         checks::no_keys(&target, job.selection.db, job.mode, !earlier.is_empty())?;
@@ -240,7 +245,7 @@ pub fn run(args: &RestoreArgs) -> Result<(), Error> {
     target.room = room;
     target.reconnect()?;
     target.retry(checks::accepts_writes)?;
-    let checkpoint = Checkpoint {
+    let checkpoint = RestoreCheckpoint {
         job: job.id(),
         scope: job.scope.id(),
         limits: earlier.iter().map(|found| found.limits.clone()).max_by_key(Vec::len).unwrap_or_default(),
@@ -259,24 +264,24 @@ pub fn run(args: &RestoreArgs) -> Result<(), Error> {
 fn abandon(args: &RestoreArgs) -> Result<(), Error> {
     let mut deployment = Deployment::find(&args.access)?;
     deployment.enter_cluster()?;
-    let mut target = Target::open(deployment, args.access.wait)?;
+    let mut target = RestoreTarget::open(deployment, args.access.wait)?;
     if let Some(master) =
         target.claimed().find(|master| !master.has_state() && master.info.restore().is_some())
     {
         return Err(Error::refused(master.address(), "does not let this user run RESTORE-STATE"));
     }
-    let earlier = Checkpoint::read(&mut target)?;
+    let earlier = RestoreCheckpoint::read(&mut target)?;
     let step = if earlier.is_empty() {
         "There is no unfinished restore."
     } else {
         "Abandons the unfinished restore. Keys are left unchanged."
     };
-    if Plan::of_steps([step.into()]).approve(&LossPermit::of(&[]), args.consent)?.is_some() {
+    if ChangePlan::of_steps([step.into()]).approve(&AllowedDataLoss::of(&[]), args.consent)?.is_some() {
         earlier.iter().try_for_each(|found| raised_limit::set_back(&target, &found.limits))?;
-        Checkpoint::remove(&mut target, |_| true)?;
+        RestoreCheckpoint::remove(&mut target, |_| true)?;
         target.wait_for_replicas()?;
         target.reconnect()?;
-        if !Checkpoint::read(&mut target)?.is_empty() {
+        if !RestoreCheckpoint::read(&mut target)?.is_empty() {
             return Err(Error::refused(
                 &args.access.node,
                 "still has an unfinished restore. Stop the tool that is running it first",
@@ -288,16 +293,16 @@ fn abandon(args: &RestoreArgs) -> Result<(), Error> {
 
 /// An approved restore.
 struct ApprovedRestore {
-    target: Target,
+    target: RestoreTarget,
     job: RestoreJob,
     changes: RestoreChanges,
-    approval: Approval,
-    checkpoint: Checkpoint,
+    approval: PlanApproval,
+    checkpoint: RestoreCheckpoint,
 }
 
 impl ApprovedRestore {
     fn complete(&mut self) -> Result<(), Error> {
-        self.job.archive.tell_leases(Stage::Writing);
+        self.job.archive.tell_leases(RestoreStage::Writing);
         for _ in 0..PASSES_MAX {
             let is_continued = !self.checkpoint.masters.is_empty() && self.has_same_masters();
             match self.write(is_continued).map(|()| self.has_same_masters().then(|| self.compare())) {
@@ -307,7 +312,7 @@ impl ApprovedRestore {
                 Ok(Some(Err(Error::Unhealthy(_)))) if is_continued => self.checkpoint.masters.clear(),
                 Ok(Some(outcome @ (Ok(()) | Err(Error::Unhealthy(_))))) => {
                     if self.has_same_masters() && self.end()? {
-                        return outcome.inspect(|()| self.job.archive.tell_leases(Stage::Ended));
+                        return outcome.inspect(|()| self.job.archive.tell_leases(RestoreStage::Ended));
                     }
                 }
                 Ok(Some(Err(error))) | Err(error) => {
@@ -375,7 +380,7 @@ impl ApprovedRestore {
         if let Err(error) = raised_limit::set_back(target, &checkpoint.limits) {
             print_error!("Warning: maxmemory may still be raised on {error}");
         }
-        Checkpoint::remove(target, |found| found.left_by(job).is_none())?;
+        RestoreCheckpoint::remove(target, |found| found.left_by(job).is_none())?;
         if let Some(other) = &mut checkpoint.other {
             other.write(target)?;
         }

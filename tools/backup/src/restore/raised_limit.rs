@@ -1,7 +1,7 @@
 //! Cleans up after older releases, which raised `maxmemory` during a restore and left it raised if interrupted.
 
 use super::memory::{overshoot_bytes, usable_bytes};
-use super::target::Target;
+use super::target::RestoreTarget;
 use crate::deployment::online_replicas;
 use client::Client;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub(super) struct OriginalMaxmemory {
 
 /// Restores the original limits. Any client could forge a checkpoint, so a node is changed only if it belongs to the
 /// target and its `maxmemory` is exactly the value that an older release would have set.
-pub(super) fn set_back(target: &Target, limits: &[OriginalMaxmemory]) -> Result<(), Error> {
+pub(super) fn set_back(target: &RestoreTarget, limits: &[OriginalMaxmemory]) -> Result<(), Error> {
     let replicas = target.masters.iter().flat_map(|master| online_replicas(&master.info));
     for node in replicas.chain(target.masters.iter().map(|master| master.address().clone())) {
         let Some(limit) = limits.iter().find(|limit| limit.node == node.to_string()) else { continue };

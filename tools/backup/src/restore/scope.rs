@@ -1,7 +1,7 @@
 //! The part of the target that the files cover and the options select. A restore changes no keys outside this scope.
 
-use super::target::Target;
-use crate::archive::Archive;
+use super::target::RestoreTarget;
+use crate::archive::BackupArchive;
 use crate::args::RestoreArgs;
 use crate::contents::ArchiveContents;
 use crate::manifest::hex;
@@ -9,14 +9,14 @@ use client::topology::SlotRange;
 use common::approval::KeySelection;
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
-use records::Selection;
+use records::KeyFilter;
 use sha2::{Digest, Sha256};
 
 /// Keys hash evenly across slots, so a long run of slots without keys in the files probably belongs to a shard whose
 /// file was not provided. A run counts as long if it is at least this many times the mean gap between used slots.
 const GAP_FACTOR: usize = 20;
 
-pub(super) struct Scope {
+pub(super) struct RestoreScope {
     /// `None` means all databases.
     pub db: Option<u64>,
     pub slots: SlotSet,
@@ -30,14 +30,14 @@ pub(super) struct Scope {
     pub may_be_whole: bool,
 }
 
-impl Scope {
+impl RestoreScope {
     pub(super) fn new(
-        archive: &Archive,
+        archive: &BackupArchive,
         contents: &ArchiveContents,
-        selection: &Selection,
+        selection: &KeyFilter,
         args: &RestoreArgs,
-        target: &Target,
-    ) -> Scope {
+        target: &RestoreTarget,
+    ) -> RestoreScope {
         let claimed = archive.slots().and(&selection.slots);
         let doubtful = if !args.slots.is_empty() || !target.is_cluster() {
             SlotSet::default()
@@ -55,7 +55,7 @@ impl Scope {
         // keys in those slots. Files without keys still count as whole, because their only purpose is to restore
         // functions.
         let is_whole = may_be_whole && (doubtful.is_empty() || !args.merge || contents.used_slots.is_empty());
-        Scope { db, slots, pattern, doubtful, is_whole, may_be_whole }
+        RestoreScope { db, slots, pattern, doubtful, is_whole, may_be_whole }
     }
 
     /// Returns a hash of the scope's database, pattern and slots.

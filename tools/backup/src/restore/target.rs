@@ -4,14 +4,14 @@
 //! A restore *claims* each master that it writes to with RESTORE-STATE CLAIM, which locks out other restores and
 //! requests extra memory.
 
-use super::checkpoint::Checkpoint;
+use super::checkpoint::RestoreCheckpoint;
 use super::memory::MemoryAllowance;
 use crate::deployment::{
-    Deployment, Kind, ShardLayout, check_is_master, check_no_open_slot, online_replicas,
+    Deployment, DeploymentKind, ShardLayout, check_is_master, check_no_open_slot, online_replicas,
 };
 use crate::timeout::{RetryDeadline, unix_ms};
 use client::topology::SlotRange;
-use client::{Address, Auth, Client, ClientError, Info, Value, field};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, Value, field};
 use common::approval::KeySelection;
 use common::parallel::in_parallel;
 use operations::cluster::view_of;
@@ -20,7 +20,7 @@ use persistence::{Dialect, ServerFamily};
 use protocol::reply::write_command;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
-use records::{Batch, CHECKPOINT_KEY};
+use records::{CHECKPOINT_KEY, CommandBatch};
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::time::Duration;
@@ -32,10 +32,10 @@ const REPLICA_WAIT_MS: &str = "5000";
 /// The margin of error in our estimate of the masters' clocks.
 pub(super) const CLOCK_MARGIN_MS: i64 = 1000;
 
-pub(super) struct Master {
+pub(super) struct TargetMaster {
     pub client: Client,
     /// The INFO reply from when the connection was opened.
-    pub info: Info,
+    pub info: InfoReply,
     pub slots: SlotSet,
     pub recipient: TargetServer,
     /// Whether the restore writes to this master.
@@ -43,14 +43,14 @@ pub(super) struct Master {
     /// How far a restore may exceed this master's `maxmemory`. `None` if RESTORE-STATE is unsupported or denied.
     pub claimable_bytes: Option<u64>,
     /// The checkpoint that RESTORE-STATE GET returned when the connection was opened.
-    pub checkpoint: Option<Checkpoint>,
+    pub checkpoint: Option<RestoreCheckpoint>,
     /// How far the master's clock is ahead of the local clock.
     ahead_ms: i64,
     db: u64,
 }
 
-impl Master {
-    fn connect(address: &Address, slots: &[SlotRange], auth: &Auth) -> Result<Master, Error> {
+impl TargetMaster {
+    fn connect(address: &Address, slots: &[SlotRange], auth: &ConnectConfig) -> Result<TargetMaster, Error> {
         let mut client = Client::open(address, auth)?;
         let info = client.info()?;
         check_is_master(address, &info)?;
@@ -67,7 +67,7 @@ impl Master {
             state => state?,
         };
         let told = |name| field(state.as_ref()?, name);
-        Ok(Master {
+        Ok(TargetMaster {
             is_claimed: true,
             claimable_bytes: told("claimable-bytes").and_then(Value::integer).map(i64::unsigned_abs),
             checkpoint: told("note")
@@ -103,7 +103,10 @@ impl Master {
     /// `u64::MAX` if CONFIG GET is denied.
     pub(super) fn command_limit(&mut self) -> (u64, &'static str) {
         let limit = |name| {
-            Some((Info::from_pairs(&self.client.request(&["CONFIG", "GET", name]).ok()?).number(name)?, name))
+            Some((
+                InfoReply::from_pairs(&self.client.request(&["CONFIG", "GET", name]).ok()?).number(name)?,
+                name,
+            ))
         };
         ["proto-max-bulk-len", "client-query-buffer-limit"]
             .into_iter()
@@ -172,7 +175,7 @@ impl Master {
 
     /// Waits briefly for the replicas to catch up, so that they do not fall far enough behind to need a full sync.
     pub(super) fn wait_for_replicas(&mut self) -> Result<(), Error> {
-        let info = Info::parse(&self.client.request(&["INFO", "replication"])?.text());
+        let info = InfoReply::parse(&self.client.request(&["INFO", "replication"])?.text());
         let count = online_replicas(&info).len().to_string();
         match self.client.request(&["WAIT", &count, REPLICA_WAIT_MS]).map_err(Error::from) {
             Err(error) if !error.is_reply() => Err(error),
@@ -189,7 +192,7 @@ impl Master {
     }
 }
 
-fn recipient(address: &Address, info: &Info) -> Result<TargetServer, Error> {
+fn recipient(address: &Address, info: &InfoReply) -> Result<TargetServer, Error> {
     if info.is_balas() {
         return Ok(TargetServer::Balas);
     }
@@ -210,9 +213,9 @@ pub(super) struct SentBatch {
     commands: Result<Vec<Vec<usize>>, Error>,
 }
 
-pub(super) struct Target {
+pub(super) struct RestoreTarget {
     pub deployment: Deployment,
-    pub masters: Vec<Master>,
+    pub masters: Vec<TargetMaster>,
     /// For each slot, its owner's index in `masters`.
     owners: Vec<Option<usize>>,
     pub timeout: RetryDeadline,
@@ -226,10 +229,10 @@ pub(super) struct Target {
     pub room: MemoryAllowance,
 }
 
-impl Target {
+impl RestoreTarget {
     /// Connects to the masters. Fails immediately if the target is not ready.
-    pub(super) fn open(deployment: Deployment, wait_s: u32) -> Result<Target, Error> {
-        let mut target = Target {
+    pub(super) fn open(deployment: Deployment, wait_s: u32) -> Result<RestoreTarget, Error> {
+        let mut target = RestoreTarget {
             deployment,
             masters: Vec::new(),
             owners: Vec::new(),
@@ -247,7 +250,7 @@ impl Target {
     /// Claims the masters of `slots`, first waiting for any other restore to release them.
     pub(super) fn claim(&mut self, slots: SlotSet, is_dry_run: bool) -> Result<(), Error> {
         let run = (!is_dry_run).then(|| RandomState::new().hash_one(unix_ms()).to_string());
-        self.retry(|Target { masters, room, .. }| {
+        self.retry(|RestoreTarget { masters, room, .. }| {
             masters.iter_mut().try_for_each(|master| match master.claim(&slots, run.as_deref(), room) {
                 Err(Error::Node(error)) if error.cause.code() == "RESTORING" => {
                     Err(Error::not_ready(master.address(), format!("is busy: {}", error.cause)))
@@ -260,7 +263,7 @@ impl Target {
         self.reconnect()
     }
 
-    pub(super) fn claimed(&mut self) -> impl Iterator<Item = &mut Master> {
+    pub(super) fn claimed(&mut self) -> impl Iterator<Item = &mut TargetMaster> {
         self.masters.iter_mut().filter(|master| master.is_claimed)
     }
 
@@ -284,7 +287,7 @@ impl Target {
     fn connect_beside(&mut self) -> Result<(), Error> {
         let ShardLayout { shards, view } = self.deployment.layout()?;
         self.masters = in_parallel(&shards, |shard| {
-            let mut master = Master::connect(&shard.master, &shard.slots, self.deployment.auth())?;
+            let mut master = TargetMaster::connect(&shard.master, &shard.slots, self.deployment.auth())?;
             master.claim(&self.slots, self.run.as_deref(), &self.room).map(|()| master)
         })?;
         let nodes = view.iter().flat_map(|view| view.members());
@@ -326,7 +329,7 @@ impl Target {
     /// Runs `step`, reconnecting and retrying after transient errors until the timeout expires.
     pub(super) fn retry<T>(
         &mut self,
-        mut step: impl FnMut(&mut Target) -> Result<T, Error>,
+        mut step: impl FnMut(&mut RestoreTarget) -> Result<T, Error>,
     ) -> Result<T, Error> {
         loop {
             match step(self) {
@@ -346,7 +349,7 @@ impl Target {
 
     /// Returns the Unix time of the master whose clock is furthest ahead.
     pub(super) fn now_ms(&self) -> i64 {
-        self.masters.iter().map(Master::now_ms).max().unwrap_or_else(unix_ms)
+        self.masters.iter().map(TargetMaster::now_ms).max().unwrap_or_else(unix_ms)
     }
 
     /// Returns the total key count as of the last reconnect.
@@ -354,18 +357,18 @@ impl Target {
         self.keys_in(None)
     }
 
-    /// Like [`Target::keys`], but counts only the database `wanted`, if specified.
+    /// Like [`RestoreTarget::keys`], but counts only the database `wanted`, if specified.
     pub(super) fn keys_in(&self, wanted: Option<u64>) -> u64 {
         let databases = self.masters.iter().flat_map(|master| master.info.databases());
         databases.filter(|(db, _)| wanted.is_none_or(|wanted| wanted == *db)).map(|(_, keys)| keys).sum()
     }
 
-    pub(super) fn auth(&self) -> &Auth {
+    pub(super) fn auth(&self) -> &ConnectConfig {
         self.deployment.auth()
     }
 
     pub(super) fn is_cluster(&self) -> bool {
-        self.deployment.kind == Kind::Cluster
+        self.deployment.kind == DeploymentKind::Cluster
     }
 
     pub(super) fn run_ids(&self) -> Vec<String> {
@@ -378,31 +381,31 @@ impl Target {
     }
 
     pub(super) fn check_no_open_slots(&mut self) -> Result<(), Error> {
-        let mut masters = self.masters.iter_mut().filter(|_| self.deployment.kind == Kind::Cluster);
+        let mut masters = self.masters.iter_mut().filter(|_| self.deployment.kind == DeploymentKind::Cluster);
         masters.try_for_each(|master| {
             view_of(&mut master.client).and_then(|view| check_no_open_slot(master.address(), &view))
         })
     }
 
     pub(super) fn wait_for_replicas(&mut self) -> Result<(), Error> {
-        self.retry(|target| in_parallel(&mut target.masters, Master::wait_for_replicas).map(drop))
+        self.retry(|target| in_parallel(&mut target.masters, TargetMaster::wait_for_replicas).map(drop))
     }
 
     /// Runs the commands and returns their replies, retrying after transient errors.
-    pub(super) fn exchange(&mut self, batch: &Batch) -> Result<Vec<Value>, Error> {
+    pub(super) fn exchange(&mut self, batch: &CommandBatch) -> Result<Vec<Value>, Error> {
         let sent = self.send(batch);
         self.complete(batch, sent)
     }
 
-    /// Sends the commands without waiting for replies. The next call must be [`Target::complete`], which reads the
+    /// Sends the commands without waiting for replies. The next call must be [`RestoreTarget::complete`], which reads the
     /// replies and handles any send error.
-    pub(super) fn send(&mut self, batch: &Batch) -> SentBatch {
+    pub(super) fn send(&mut self, batch: &CommandBatch) -> SentBatch {
         SentBatch { commands: self.send_some(batch, 0..batch.len()) }
     }
 
     fn send_some(
         &mut self,
-        batch: &Batch,
+        batch: &CommandBatch,
         numbers: impl Iterator<Item = usize>,
     ) -> Result<Vec<Vec<usize>>, Error> {
         let mut by_master = vec![Vec::new(); self.masters.len()];
@@ -418,7 +421,11 @@ impl Target {
         Ok(by_master)
     }
 
-    pub(super) fn complete(&mut self, batch: &Batch, mut sent: SentBatch) -> Result<Vec<Value>, Error> {
+    pub(super) fn complete(
+        &mut self,
+        batch: &CommandBatch,
+        mut sent: SentBatch,
+    ) -> Result<Vec<Value>, Error> {
         let mut replies = vec![None; batch.len()];
         while let Err(error) = sent.commands.and_then(|commands| self.receive(&commands, &mut replies)) {
             self.recover(error)?;

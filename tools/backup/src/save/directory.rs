@@ -1,7 +1,7 @@
 //! The directory of a new backup. Files get their final names only once all are complete, with the manifest last.
 
 use crate::manifest::{self, Manifest};
-use crate::storage::{Location, NewFile, UNFINISHED};
+use crate::storage::{PendingFile, StorageLocation, UNFINISHED};
 use crate::timeout;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
@@ -10,8 +10,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use survey::Error;
 
-pub(super) struct Directory {
-    pub location: Location,
+pub(super) struct BackupDirectory {
+    pub location: StorageLocation,
     exclusion: OverwriteProtection,
 }
 
@@ -27,7 +27,7 @@ fn is_of_backup(name: &str) -> bool {
     name == manifest::NAME || manifest::is_of_shard(name)
 }
 
-fn lock(location: &Location) -> Result<OverwriteProtection, Error> {
+fn lock(location: &StorageLocation) -> Result<OverwriteProtection, Error> {
     let path = &location.path;
     let handle = fs::create_dir_all(path).and_then(|()| File::open(path));
     match Flock::lock(
@@ -41,16 +41,16 @@ fn lock(location: &Location) -> Result<OverwriteProtection, Error> {
     }
 }
 
-impl Directory {
+impl BackupDirectory {
     /// Creates the directory if it is missing, and removes the unfinished files of an earlier attempt.
-    pub(super) fn claim(location: &Location) -> Result<Directory, Error> {
+    pub(super) fn claim(location: &StorageLocation) -> Result<BackupDirectory, Error> {
         let exclusion = match location.is_local() {
             true => lock(location)?,
             false => OverwriteProtection::Tag(RandomState::new().hash_one(0) as u32),
         };
         remove_uncommitted(location).map_err(|error| location.error("write to", error))?;
         check_is_free(location)?;
-        let directory = Directory { location: location.clone(), exclusion };
+        let directory = BackupDirectory { location: location.clone(), exclusion };
         directory.remove_unfinished().map_err(|error| location.error("write to", error))?;
         // Test write access before the nodes do any work.
         directory.create(manifest::NAME, 0)?;
@@ -64,19 +64,20 @@ impl Directory {
         }
     }
 
-    pub(super) fn create(&self, name: &str, expected_bytes: u64) -> Result<NewFile, Error> {
+    pub(super) fn create(&self, name: &str, expected_bytes: u64) -> Result<PendingFile, Error> {
         let file = self.location.join(name);
         file.create(expected_bytes).map_err(|error| file.error("create", error))
     }
 
     /// Publishes the files and then the manifest. Requires: `files` match the manifest and are fully written.
-    pub(super) fn commit(&self, manifest: &Manifest, files: Vec<NewFile>) -> Result<(), Error> {
+    pub(super) fn commit(&self, manifest: &Manifest, files: Vec<PendingFile>) -> Result<(), Error> {
         let location = &self.location;
         check_is_free(location)?;
         timeout::check_signal()?;
         let commit = || {
             let text = serde_json::to_string_pretty(manifest)? + "\n";
-            let publish = || files.into_iter().try_for_each(NewFile::publish).and_then(|()| location.sync());
+            let publish =
+                || files.into_iter().try_for_each(PendingFile::publish).and_then(|()| location.sync());
             location.join(manifest::NAME).write_after(publish, text.as_bytes())?;
             location.sync()
         };
@@ -109,7 +110,7 @@ impl Directory {
 
 /// Cleans up after a backup process that was killed while giving its files their final names. Removes the files listed
 /// in its unfinished manifest.
-fn remove_uncommitted(location: &Location) -> io::Result<()> {
+fn remove_uncommitted(location: &StorageLocation) -> io::Result<()> {
     if location.is_local()
         && !location.path.join(manifest::NAME).try_exists()?
         && let Ok(text) = location.join(&[manifest::NAME, UNFINISHED].concat()).read(manifest::BYTES_MAX)
@@ -121,7 +122,7 @@ fn remove_uncommitted(location: &Location) -> io::Result<()> {
 }
 
 /// Fails if a backup would overwrite a file.
-fn check_is_free(location: &Location) -> Result<(), Error> {
+fn check_is_free(location: &StorageLocation) -> Result<(), Error> {
     let files = location.list().map_err(|error| location.error("write to", error))?.files;
     match files.keys().find(|name| *name == manifest::NAME || location.is_local() && is_of_backup(name)) {
         Some(name) => Err(Error::Usage(format!(
@@ -132,7 +133,7 @@ fn check_is_free(location: &Location) -> Result<(), Error> {
     }
 }
 
-impl Drop for Directory {
+impl Drop for BackupDirectory {
     fn drop(&mut self) {
         let _ = self.remove_unfinished();
     }

@@ -1,17 +1,17 @@
 //! Downloads a node's snapshot with PSYNC, as a replica would, validating it while writing it to a file.
 
-use super::directory::Directory;
+use super::directory::BackupDirectory;
 use super::source::{Deadline, ReplicationPosition, SyncSource};
 use crate::manifest::{ManifestFile, hex};
-use crate::storage::NewFile;
+use crate::storage::PendingFile;
 use crate::timeout;
-use client::snapshot::{self, Payload};
+use client::snapshot::{self, SnapshotRemainder};
 use client::topology::SlotRange;
 use client::{Address, ClientError, Connection, printable};
 use indicatif::ProgressBar;
-use persistence::rdb::{RdbError, ScanMode};
+use persistence::rdb::{LargeValueMode, RdbError};
 use protocol::slot_set::SlotSet;
-use records::{ReadError, Record};
+use records::{RdbRecord, ReadError};
 use ring::digest::{Context, SHA256};
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -28,13 +28,13 @@ const BYTES_PER_UPDATE: u64 = 64 << 10;
 
 /// State shared by all downloads in one attempt.
 pub(super) struct DownloadContext<'t> {
-    directory: &'t Directory,
+    directory: &'t BackupDirectory,
     bar: ProgressBar,
     has_failed: AtomicBool,
 }
 
 impl<'t> DownloadContext<'t> {
-    pub(super) fn new(directory: &'t Directory, bar: ProgressBar) -> DownloadContext<'t> {
+    pub(super) fn new(directory: &'t BackupDirectory, bar: ProgressBar) -> DownloadContext<'t> {
         DownloadContext { directory, bar, has_failed: AtomicBool::new(false) }
     }
 
@@ -68,25 +68,25 @@ impl<'t> DownloadContext<'t> {
 }
 
 /// A snapshot download in progress.
-pub(super) struct Download<'d> {
-    link: Link<'d>,
+pub(super) struct SnapshotDownload<'d> {
+    link: DownloadConnection<'d>,
     position: ReplicationPosition,
 }
 
-struct Link<'l> {
+struct DownloadConnection<'l> {
     source: SyncSource,
     node: Address,
     transfers: &'l DownloadContext<'l>,
 }
 
-impl<'d> Download<'d> {
+impl<'d> SnapshotDownload<'d> {
     /// Sends PSYNC, and waits until the node reports the snapshot's replication offset.
     pub(super) fn begin(
         source: SyncSource,
         transfers: &'d DownloadContext<'d>,
         deadline: Option<Deadline>,
     ) -> Result<Self, Error> {
-        let mut link = Link { node: source.address().clone(), source, transfers };
+        let mut link = DownloadConnection { node: source.address().clone(), source, transfers };
         let connection = link.source.client.connection();
         connection.queue(&["PSYNC", "?", "-1"]);
         connection.flush().map_err(|error| error.at(&link.node))?;
@@ -98,7 +98,7 @@ impl<'d> Download<'d> {
         });
         let position = position.ok_or_else(|| link.unexpected(&line))?;
         link.source.check_snapshot(&position)?;
-        Ok(Download { link, position })
+        Ok(SnapshotDownload { link, position })
     }
 
     pub(super) fn address(&self) -> &Address {
@@ -106,10 +106,14 @@ impl<'d> Download<'d> {
     }
 
     /// Downloads the snapshot to the file for shard `number`. The file does not get its final name yet.
-    pub(super) fn save(self, number: usize, slots: &[SlotRange]) -> Result<(ManifestFile, NewFile), Error> {
-        let Download { mut link, position } = self;
+    pub(super) fn save(
+        self,
+        number: usize,
+        slots: &[SlotRange],
+    ) -> Result<(ManifestFile, PendingFile), Error> {
+        let SnapshotDownload { mut link, position } = self;
         let line = link.line(None)?;
-        let payload = Payload::parse(&line).ok_or_else(|| link.unexpected(&line))?;
+        let payload = SnapshotRemainder::parse(&line).ok_or_else(|| link.unexpected(&line))?;
         let directory = link.transfers.directory;
         let node = link.node.to_string();
         let name = directory.file_name(number);
@@ -138,7 +142,7 @@ impl<'d> Download<'d> {
     }
 }
 
-impl Link<'_> {
+impl DownloadConnection<'_> {
     fn unexpected(&self, line: &str) -> Error {
         match line.strip_prefix('-') {
             Some(error) => ClientError::Reply(error.to_owned()).at(&self.node).into(),
@@ -154,9 +158,9 @@ impl Link<'_> {
 
 /// A reader that copies the snapshot to a file as it is read.
 struct TeeReader<'c> {
-    link: Link<'c>,
-    payload: Payload,
-    file: NewFile,
+    link: DownloadConnection<'c>,
+    payload: SnapshotRemainder,
+    file: PendingFile,
     path: PathBuf,
     hash: Context,
     bytes: u64,
@@ -173,9 +177,9 @@ impl TeeReader<'_> {
         let mut keys = 0;
         let mut shown_keys = 0;
         let mut next_offset = 0;
-        let end = records::read(self, ScanMode::Skipping, slots, &mut |record| {
-            has_checkpoint |= matches!(record, Record::UnfinishedRestore);
-            if let Record::Key(key) = record {
+        let end = records::read(self, LargeValueMode::Skipping, slots, &mut |record| {
+            has_checkpoint |= matches!(record, RdbRecord::UnfinishedRestore);
+            if let RdbRecord::Key(key) = record {
                 keys += 1;
                 has_checkpoint |= key.is_checkpoint();
                 if key.raw.range.end >= next_offset {
@@ -203,7 +207,7 @@ impl TeeReader<'_> {
     }
 
     fn copy(&mut self, buffer: &mut [u8]) -> Result<usize, Error> {
-        let Link { source, node, transfers } = &mut self.link;
+        let DownloadConnection { source, node, transfers } = &mut self.link;
         let receive = |from: &mut Connection| transfers.receive(from, node, None);
         let piece = self.payload.read(source.client.connection(), buffer.len(), receive)?.unwrap_or_default();
         self.file.write(&piece).map_err(|error| Error::file("write", &self.path, error))?;

@@ -1,8 +1,8 @@
 //! Sends the time of the last backup to the nodes, which expose it as a metric.
 
 use crate::args::BackupArgs;
-use crate::deployment::{Deployment, Kind, online_replicas, with_short_timeout};
-use client::{Address, Auth, Client};
+use crate::deployment::{Deployment, DeploymentKind, online_replicas, with_short_timeout};
+use client::{Address, Client, ConnectConfig};
 use common::parallel::in_parallel;
 use survey::Error;
 
@@ -15,7 +15,7 @@ pub(super) fn report(deployment: &mut Deployment, args: &BackupArgs, unix_ms: i6
     let Ok(layout) = deployment.layout() else { return };
     // Do not report a backup of only one shard of a cluster, because that would silence the overdue-backup alert for
     // the whole cluster.
-    if layout.view.is_some() && (args.only_node || deployment.kind == Kind::Sentinel) {
+    if layout.view.is_some() && (args.only_node || deployment.kind == DeploymentKind::Sentinel) {
         return;
     }
     let auth = deployment.auth();
@@ -27,7 +27,7 @@ pub(super) fn report(deployment: &mut Deployment, args: &BackupArgs, unix_ms: i6
 }
 
 /// Sends the backup time to one node, and returns its replicas.
-fn tell(node: &Address, auth: &Auth, unix_ms: i64) -> Result<Vec<Address>, Error> {
+fn tell(node: &Address, auth: &ConnectConfig, unix_ms: i64) -> Result<Vec<Address>, Error> {
     let mut client = Client::open(node, auth)?;
     let info = client.info()?;
     if info.is_balas() {

@@ -10,16 +10,16 @@ mod scan;
 mod source;
 
 use crate::args::BackupArgs;
-use crate::deployment::{Deployment, Kind, Shard, ShardLayout, with_short_timeout};
+use crate::deployment::{Deployment, DeploymentKind, Shard, ShardLayout, with_short_timeout};
 use crate::manifest::{self, Manifest, ManifestFile};
-use crate::storage::{Location, NewFile};
+use crate::storage::{PendingFile, StorageLocation};
 use crate::timeout::{self, RetryDeadline};
 use client::{Address, Client};
 use common::parallel::in_parallel;
 use common::progress::{self, counted};
 use common::{print_error, print_line};
-use directory::Directory;
-use download::{Download, DownloadContext};
+use directory::BackupDirectory;
+use download::{DownloadContext, SnapshotDownload};
 use operations::cluster::require_one_node;
 use owners::SlotOwnership;
 use protocol::slot_set::SlotSet;
@@ -34,7 +34,7 @@ use survey::{Error, interrupt_message};
 /// The maximum number of attempts that get as far as pausing writes or starting snapshots.
 const ATTEMPTS_MAX: usize = 4;
 
-enum Failure {
+enum BackupAttemptError {
     /// A node is writing another snapshot, which the backup would have to wait for.
     Busy(Address),
     /// The attempt failed before it put any load on the nodes.
@@ -44,26 +44,26 @@ enum Failure {
 
 #[derive(Default)]
 struct SavedBackup {
-    files: Vec<(ManifestFile, NewFile)>,
+    files: Vec<(ManifestFile, PendingFile)>,
     /// How long writes were paused, if they were.
     paused_ms: Option<u64>,
     lacks_functions: bool,
     lacks_indexes: bool,
 }
 
-struct Saver<'s> {
+struct BackupRunner<'s> {
     args: &'s BackupArgs,
     deployment: Deployment,
-    directory: Directory,
+    directory: BackupDirectory,
     choice: SourceSelector,
     is_cluster: bool,
 }
 
-pub(crate) fn run(args: &BackupArgs, location: &Location) -> Result<(), Error> {
+pub(crate) fn run(args: &BackupArgs, location: &StorageLocation) -> Result<(), Error> {
     interrupt_message::set("No backup was saved, and the nodes are unchanged. Run the same command again.");
     let seed = &args.access.node;
     let mut deployment = Deployment::find(&args.access)?;
-    if args.only_node && deployment.kind == Kind::Sentinel {
+    if args.only_node && deployment.kind == DeploymentKind::Sentinel {
         return Err(Error::Usage(format!("--only-node requires a server, but {seed} is a Sentinel")));
     }
     if args.only_node {
@@ -76,12 +76,13 @@ pub(crate) fn run(args: &BackupArgs, location: &Location) -> Result<(), Error> {
         metric::report(&mut deployment, args, metric::EXPECTED);
     }
     let choice = SourceSelector::new(&deployment, args);
-    let is_cluster = deployment.kind == Kind::Cluster;
-    let is_of_one_shard = args.only_node || deployment.kind == Kind::Sentinel;
+    let is_cluster = deployment.kind == DeploymentKind::Cluster;
+    let is_of_one_shard = args.only_node || deployment.kind == DeploymentKind::Sentinel;
     let had_checkpoint =
         (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
     timeout::catch_signals()?;
-    let mut saver = Saver { args, deployment, directory: Directory::claim(location)?, choice, is_cluster };
+    let mut saver =
+        BackupRunner { args, deployment, directory: BackupDirectory::claim(location)?, choice, is_cluster };
     let mut timeout = RetryDeadline::new(args.access.wait);
     let mut attempts = 0;
     let watch = Stopwatch::start();
@@ -90,17 +91,18 @@ pub(crate) fn run(args: &BackupArgs, location: &Location) -> Result<(), Error> {
         let now_ms = timeout::unix_ms();
         match saver.attempt() {
             Ok(saved) => break (now_ms, saved),
-            Err(Failure::Busy(node)) => {
+            Err(BackupAttemptError::Busy(node)) => {
                 timeout.wait_without_limit(&Error::not_ready(&node, "is writing another snapshot"));
             }
-            Err(Failure::Early(error)) => timeout.wait(error).inspect_err(|error| {
-                if saver.deployment.kind == Kind::Cluster && !args.only_node && error.is_temporary() {
+            Err(BackupAttemptError::Early(error)) => timeout.wait(error).inspect_err(|error| {
+                if saver.deployment.kind == DeploymentKind::Cluster && !args.only_node && error.is_temporary()
+                {
                     print_error!("With --only-node, each reachable node can be saved on its own.");
                 }
                 advise_on_refusal(error, args);
             })?,
-            Err(Failure::Late(error)) if location.adapt_to(&error) => {}
-            Err(Failure::Late(error)) => {
+            Err(BackupAttemptError::Late(error)) if location.adapt_to(&error) => {}
+            Err(BackupAttemptError::Late(error)) => {
                 attempts += 1;
                 if attempts == ATTEMPTS_MAX || !error.is_temporary() || args.access.wait == 0 {
                     advise_on_lost_master(&error, args);
@@ -111,7 +113,7 @@ pub(crate) fn run(args: &BackupArgs, location: &Location) -> Result<(), Error> {
             }
         }
     };
-    let (listed, files): (Vec<ManifestFile>, Vec<NewFile>) = saved.files.into_iter().unzip();
+    let (listed, files): (Vec<ManifestFile>, Vec<PendingFile>) = saved.files.into_iter().unzip();
     let mut manifest = Manifest {
         format: manifest::FORMAT,
         created_unix_ms,
@@ -191,14 +193,14 @@ fn advise_on_lost_master(error: &Error, args: &BackupArgs) {
     }
 }
 
-impl Saver<'_> {
-    fn attempt(&mut self) -> Result<SavedBackup, Failure> {
+impl BackupRunner<'_> {
+    fn attempt(&mut self) -> Result<SavedBackup, BackupAttemptError> {
         if self.args.scan {
             let (saved, is_cluster) = scan::attempt(&mut self.deployment, &self.directory, self.args)?;
             self.is_cluster = is_cluster;
             return Ok(saved);
         }
-        let (layout, owners) = self.survey().map_err(Failure::Early)?;
+        let (layout, owners) = self.survey().map_err(BackupAttemptError::Early)?;
         let shards = &layout.shards;
         let transfers = DownloadContext::new(&self.directory, progress::of_keys("saving", 0));
         if self.args.one_by_one {
@@ -207,26 +209,33 @@ impl Saver<'_> {
                 transfers.expect(&source);
                 self.save(&transfers, number, shard, source)
             };
-            let files =
-                shards.iter().enumerate().map(save).collect::<Result<_, _>>().map_err(Failure::Late)?;
-            owners.check_again().map_err(Failure::Late)?;
+            let files = shards
+                .iter()
+                .enumerate()
+                .map(save)
+                .collect::<Result<_, _>>()
+                .map_err(BackupAttemptError::Late)?;
+            owners.check_again().map_err(BackupAttemptError::Late)?;
             return Ok(SavedBackup { files, ..SavedBackup::default() });
         }
         let is_paused = shards.len() > 1 && owners.can_pause;
-        let sources =
-            in_parallel(shards, |shard| self.choice.source(shard, is_paused)).map_err(Failure::Early)?;
+        let sources = in_parallel(shards, |shard| self.choice.source(shard, is_paused))
+            .map_err(BackupAttemptError::Early)?;
         sources.iter().for_each(|source| transfers.expect(source));
         if !is_paused {
             let all = shards.iter().zip(sources).enumerate();
             let files =
                 in_parallel(all, |(number, (shard, source))| self.save(&transfers, number, shard, source));
-            let files =
-                files.and_then(|files| owners.check_again().map(|()| files)).map_err(Failure::Late)?;
+            let files = files
+                .and_then(|files| owners.check_again().map(|()| files))
+                .map_err(BackupAttemptError::Late)?;
             return Ok(SavedBackup { files, ..SavedBackup::default() });
         }
         match sources.iter().find(|source| source.is_busy()) {
-            Some(source) => Err(Failure::Busy(source.address().clone())),
-            None => self.save_one_moment(&transfers, shards, sources, &owners).map_err(Failure::Late),
+            Some(source) => Err(BackupAttemptError::Busy(source.address().clone())),
+            None => {
+                self.save_one_moment(&transfers, shards, sources, &owners).map_err(BackupAttemptError::Late)
+            }
         }
     }
 
@@ -246,9 +255,9 @@ impl Saver<'_> {
         number: usize,
         shard: &Shard,
         source: SyncSource,
-    ) -> Result<(ManifestFile, NewFile), Error> {
+    ) -> Result<(ManifestFile, PendingFile), Error> {
         self.choice.avoid_on_failure(source.address().clone(), || {
-            transfers.run(|| Download::begin(source, transfers, None)?.save(number, &shard.slots))
+            transfers.run(|| SnapshotDownload::begin(source, transfers, None)?.save(number, &shard.slots))
         })
     }
 
@@ -259,12 +268,12 @@ impl Saver<'_> {
         sources: Vec<SyncSource>,
         owners: &SlotOwnership,
     ) -> Result<SavedBackup, Error> {
-        let pause = pause::Pause::begin(shards, self.deployment.auth(), self.args.max_pause)?;
+        let pause = pause::WritePause::begin(shards, self.deployment.auth(), self.args.max_pause)?;
         let deadline = Some(pause.deadline);
         let downloads = in_parallel(sources.into_iter().zip(&pause.positions), |(mut source, position)| {
             self.choice.avoid_on_failure(source.address().clone(), || {
                 source.catch_up(position.clone(), pause.deadline)?;
-                transfers.run(|| Download::begin(source, transfers, deadline))
+                transfers.run(|| SnapshotDownload::begin(source, transfers, deadline))
             })
         })?;
         let paused_ms = pause.end()?;

@@ -3,10 +3,11 @@
 
 use super::source::can_pause;
 use crate::deployment::{
-    ALL_SLOTS, Deployment, Kind, Shard, ShardLayout, check_is_master, check_no_open_slot, with_short_timeout,
+    ALL_SLOTS, Deployment, DeploymentKind, Shard, ShardLayout, check_is_master, check_no_open_slot,
+    with_short_timeout,
 };
-use client::topology::{Direction, SlotRange, View};
-use client::{Address, Auth, Client};
+use client::topology::{MigrationDirection, SlotRange, TopologyView};
+use client::{Address, Client, ConnectConfig};
 use common::parallel::in_parallel;
 use operations::cluster::view_of;
 use survey::Error;
@@ -14,9 +15,9 @@ use survey::Error;
 /// A record of slot ownership, used to detect changes. The default value checks nothing.
 #[derive(Default)]
 pub(crate) struct SlotOwnership {
-    auth: Auth,
+    auth: ConnectConfig,
     masters: Vec<Address>,
-    view: Option<View>,
+    view: Option<TopologyView>,
     /// The state that each master reported at the first check.
     claims: Vec<MasterState>,
     /// Whether to probe the masters for pause support. Probing requires permission to run REPLCONF.
@@ -39,7 +40,7 @@ impl SlotOwnership {
         layout: &ShardLayout,
         wants_pause: bool,
     ) -> Result<SlotOwnership, Error> {
-        if deployment.kind == Kind::Server {
+        if deployment.kind == DeploymentKind::Server {
             return Ok(SlotOwnership::default());
         }
         let masters = layout.shards.iter().map(|shard| shard.master.clone()).collect();
@@ -89,7 +90,7 @@ impl SlotOwnership {
     /// Fails if a master that was listed without slots reports having some. Each is asked directly, because a
     /// migration's target learns of its new slots before the other nodes do.
     fn check_masters_without_slots(&self) -> Result<(), Error> {
-        let nodes = self.view.iter().flat_map(View::members);
+        let nodes = self.view.iter().flat_map(TopologyView::members);
         let masters = nodes.filter(|node| node.is_master() && node.slots.is_empty() && !node.is_suspected());
         in_parallel(masters, |node| {
             let view = Client::open(&node.address, &with_short_timeout(&self.auth))
@@ -114,10 +115,11 @@ fn disagrees(address: &Address) -> Error {
 pub(crate) fn of_one_node(deployment: &Deployment) -> Result<ShardLayout, Error> {
     let master = deployment.seed.clone();
     let mut slots = vec![ALL_SLOTS];
-    if deployment.kind == Kind::Cluster {
+    if deployment.kind == DeploymentKind::Cluster {
         let view = view_of(&mut Client::open(&master, deployment.auth())?)?;
         let myself = view.myself().ok_or_else(|| Error::invalid_view(&master))?;
-        let imported = myself.open_slots.iter().filter(|open| open.direction == Direction::Importing);
+        let imported =
+            myself.open_slots.iter().filter(|open| open.direction == MigrationDirection::Importing);
         let owned = view.master_of(myself).unwrap_or(myself).each_slot();
         slots = SlotRange::join(
             owned.chain(imported.map(|open| open.slot)).collect::<std::collections::BTreeSet<_>>(),

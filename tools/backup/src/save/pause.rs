@@ -3,7 +3,7 @@
 
 use super::source::{Deadline, ReplicationPosition};
 use crate::deployment::Shard;
-use client::{Auth, Client, Value};
+use client::{Client, ConnectConfig, Value};
 use common::parallel::in_parallel;
 use std::time::Duration;
 use survey::Error;
@@ -11,15 +11,15 @@ use survey::Error;
 /// The command that ends the pause requested on the same connection.
 pub(super) const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];
 
-pub(super) struct Pause {
+pub(super) struct WritePause {
     masters: Vec<Client>,
     /// The replication position at which each master paused.
     pub positions: Vec<ReplicationPosition>,
     pub deadline: Deadline,
 }
 
-impl Pause {
-    pub(super) fn begin(shards: &[Shard], auth: &Auth, limit_ms: u64) -> Result<Pause, Error> {
+impl WritePause {
+    pub(super) fn begin(shards: &[Shard], auth: &ConnectConfig, limit_ms: u64) -> Result<WritePause, Error> {
         let mut masters = in_parallel(shards, |shard| Ok(Client::open(&shard.master, auth)?))?;
         let deadline = Deadline::after(limit_ms);
         let positions = in_parallel(&mut masters, |master| {
@@ -34,7 +34,7 @@ impl Pause {
                 },
             }
         })?;
-        Ok(Pause { masters, positions, deadline })
+        Ok(WritePause { masters, positions, deadline })
     }
 
     /// Resumes writes, and returns the pause duration in milliseconds. Fails if any pause expired early.

@@ -1,13 +1,13 @@
 //! `balas backup --scan`: saves shards key by key, for servers that refuse a full sync.
 
-use super::directory::Directory;
+use super::directory::BackupDirectory;
 use super::owners::{self, SlotOwnership};
-use super::{Failure, SavedBackup};
+use super::{BackupAttemptError, SavedBackup};
 use crate::args::BackupArgs;
 use crate::deployment::{Deployment, ShardLayout, with_short_timeout};
 use crate::manifest::{ManifestFile, hex};
-use crate::scanning::{AbortFlag, Node, check_layout, in_few_threads};
-use crate::storage::NewFile;
+use crate::scanning::{AbortFlag, ScannedNode, check_layout, in_few_threads};
+use crate::storage::PendingFile;
 use crate::timeout;
 use client::RestoreState;
 use common::parallel::in_parallel;
@@ -26,7 +26,7 @@ type ProgressFn<'p> = &'p dyn Fn(u64) -> Result<(), Error>;
 /// A node with its function libraries.
 struct ScanSource<'s> {
     number: usize,
-    node: &'s mut Node,
+    node: &'s mut ScannedNode,
     libraries: Vec<Vec<u8>>,
 }
 
@@ -37,13 +37,14 @@ fn layout(deployment: &mut Deployment, args: &BackupArgs) -> Result<ShardLayout,
 /// Makes one backup attempt. The returned flag says whether the nodes belong to a cluster.
 pub(super) fn attempt(
     deployment: &mut Deployment,
-    directory: &Directory,
+    directory: &BackupDirectory,
     args: &BackupArgs,
-) -> Result<(SavedBackup, bool), Failure> {
-    let (owners, mut nodes) = connect(deployment, args).map_err(Failure::Early)?;
+) -> Result<(SavedBackup, bool), BackupAttemptError> {
+    let (owners, mut nodes) = connect(deployment, args).map_err(BackupAttemptError::Early)?;
     let mut saved = SavedBackup::default();
     let sources = nodes.iter_mut().enumerate().map(|(number, node)| prepare(number, node, args, &mut saved));
-    let sources: Vec<ScanSource<'_>> = sources.collect::<Result<_, _>>().map_err(Failure::Early)?;
+    let sources: Vec<ScanSource<'_>> =
+        sources.collect::<Result<_, _>>().map_err(BackupAttemptError::Early)?;
     let bar = progress::of_keys("saving", sources.iter().map(|source| source.node.info.keys()).sum());
     let abort = AbortFlag::default();
     let progress = |keys| {
@@ -60,18 +61,21 @@ pub(super) fn attempt(
     } else {
         in_few_threads(sources, &abort, save_into)
     };
-    for warning in nodes.iter_mut().filter_map(Node::eviction_warning) {
+    for warning in nodes.iter_mut().filter_map(ScannedNode::eviction_warning) {
         bar.suspend(|| print_error!("Warning: {warning}"));
     }
-    let mut files = Vec::from_iter(files.map_err(Failure::Late)?.into_iter().flatten());
+    let mut files = Vec::from_iter(files.map_err(BackupAttemptError::Late)?.into_iter().flatten());
     let now = owners.check_again().and_then(|()| layout(deployment, args));
-    now.and_then(|now| check_layout(&nodes, &now, &deployment.seed)).map_err(Failure::Late)?;
+    now.and_then(|now| check_layout(&nodes, &now, &deployment.seed)).map_err(BackupAttemptError::Late)?;
     files.sort_by_key(|(number, _)| *number);
     saved.files = files.into_iter().map(|(_, file)| file).collect();
     Ok((saved, nodes.iter().any(|node| node.info.is_in_cluster())))
 }
 
-fn connect(deployment: &mut Deployment, args: &BackupArgs) -> Result<(SlotOwnership, Vec<Node>), Error> {
+fn connect(
+    deployment: &mut Deployment,
+    args: &BackupArgs,
+) -> Result<(SlotOwnership, Vec<ScannedNode>), Error> {
     let layout = layout(deployment, args)?;
     let pace = Arc::new(RateLimiter::new(args.rate));
     let owners = if args.only_node {
@@ -79,10 +83,11 @@ fn connect(deployment: &mut Deployment, args: &BackupArgs) -> Result<(SlotOwners
     } else {
         SlotOwnership::check(deployment, &layout, false)?
     };
-    let mut nodes =
-        in_parallel(&layout.shards, |shard| Node::open(shard, deployment.auth(), &pace, args.access.wait))?;
+    let mut nodes = in_parallel(&layout.shards, |shard| {
+        ScannedNode::open(shard, deployment.auth(), &pace, args.access.wait)
+    })?;
     if layout.view.is_none() && !args.only_node {
-        nodes.iter_mut().try_for_each(Node::require_all_keys)?;
+        nodes.iter_mut().try_for_each(ScannedNode::require_all_keys)?;
     }
     Ok((owners, nodes))
 }
@@ -91,7 +96,7 @@ fn connect(deployment: &mut Deployment, args: &BackupArgs) -> Result<(SlotOwners
 /// indexes.
 fn prepare<'n>(
     number: usize,
-    node: &'n mut Node,
+    node: &'n mut ScannedNode,
     args: &BackupArgs,
     saved: &mut SavedBackup,
 ) -> Result<ScanSource<'n>, Error> {
@@ -119,9 +124,9 @@ fn prepare<'n>(
 
 fn save(
     source: ScanSource<'_>,
-    directory: &Directory,
+    directory: &BackupDirectory,
     progress: ProgressFn<'_>,
-) -> Result<(ManifestFile, NewFile), Error> {
+) -> Result<(ManifestFile, PendingFile), Error> {
     let ScanSource { number, node, libraries } = source;
     let name = directory.file_name(number);
     let mut dialect = dialect_of(&node.info);
@@ -167,7 +172,7 @@ fn save(
 }
 
 fn add_databases(
-    node: &mut Node,
+    node: &mut ScannedNode,
     export: &mut RdbExporter<'_>,
     progress: ProgressFn<'_>,
 ) -> Result<(), Error> {
@@ -178,7 +183,7 @@ fn add_databases(
 }
 
 struct HashingWriter {
-    file: NewFile,
+    file: PendingFile,
     hash: Context,
     bytes: u64,
 }

@@ -2,9 +2,9 @@
 
 use super::pause;
 use crate::args::BackupArgs;
-use crate::deployment::{Deployment, Kind, Shard, online_replicas, with_short_timeout};
+use crate::deployment::{Deployment, DeploymentKind, Shard, online_replicas, with_short_timeout};
 use crate::timeout::sleep;
-use client::{Address, Auth, Client, Info, MasterLink, RestoreState};
+use client::{Address, Client, ConnectConfig, InfoReply, MasterLinkStatus, RestoreState};
 use common::print_line;
 use operations::restarted;
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub(super) struct ReplicationPosition {
 }
 
 impl ReplicationPosition {
-    fn of(info: &Info) -> ReplicationPosition {
+    fn of(info: &InfoReply) -> ReplicationPosition {
         ReplicationPosition { id: info.text("master_replid").to_owned(), offset: info.offset().unwrap_or(0) }
     }
 
@@ -66,14 +66,14 @@ impl Deadline {
 /// A connection that is ready for PSYNC.
 pub(super) struct SyncSource {
     pub client: Client,
-    info: Info,
+    info: InfoReply,
     is_replica: bool,
     /// The replication position up to which the snapshot must include all writes.
     needed: ReplicationPosition,
 }
 
 pub(super) struct SourceSelector {
-    auth: Auth,
+    auth: ConnectConfig,
     uses_replicas: bool,
     accepts_stale: bool,
     has_sentinel: bool,
@@ -81,7 +81,7 @@ pub(super) struct SourceSelector {
     avoided: Mutex<BTreeSet<Address>>,
 }
 
-pub(super) fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error> {
+pub(super) fn can_pause(client: &mut Client, info: &InfoReply) -> Result<bool, Error> {
     if !info.is_balas() {
         return Ok(false);
     }
@@ -91,7 +91,7 @@ pub(super) fn can_pause(client: &mut Client, info: &Info) -> Result<bool, Error>
     }
 }
 
-fn refuses_backups(info: &Info) -> bool {
+fn refuses_backups(info: &InfoReply) -> bool {
     info.restore().is_some_and(|state| state != RestoreState::Saving)
 }
 
@@ -101,7 +101,7 @@ impl SourceSelector {
             auth: deployment.auth().clone(),
             uses_replicas: !args.from_masters && !args.only_node,
             accepts_stale: args.only_node,
-            has_sentinel: deployment.kind == Kind::Sentinel,
+            has_sentinel: deployment.kind == DeploymentKind::Sentinel,
             avoided: Mutex::default(),
         }
     }
@@ -191,7 +191,8 @@ impl SyncSource {
     /// sync would replace their dump.rdb, and they would refuse writes if saving it failed.
     fn introduce(&mut self, choice: &SourceSelector) -> Result<(), Error> {
         // Accept a disconnected replica only if it has keys, because an empty one may never have synced.
-        let is_stale = choice.accepts_stale && self.info.link() == Some(MasterLink::Down) && self.keys() > 0;
+        let is_stale =
+            choice.accepts_stale && self.info.link() == Some(MasterLinkStatus::Down) && self.keys() > 0;
         if is_stale {
             print_line!("{} has no link to its master, so it may be missing recent writes.", self.address());
         }
@@ -238,10 +239,9 @@ impl SyncSource {
         self.client.set_timeout(Some(Duration::from_millis(deadline.limit_ms)))?;
         while self.is_replica {
             let reply = self.client.request(&["INFO", "replication"]);
-            if reply
-                .as_ref()
-                .is_ok_and(|text| ReplicationPosition::of(&Info::parse(&text.text())).includes(&self.needed))
-            {
+            if reply.as_ref().is_ok_and(|text| {
+                ReplicationPosition::of(&InfoReply::parse(&text.text())).includes(&self.needed)
+            }) {
                 break;
             }
             if deadline.is_over() {

@@ -1,7 +1,7 @@
 //! A blocking interface to an S3 bucket.
 
 use super::retry::element;
-use super::{Listing, if_found, settings};
+use super::{DirectoryListing, if_found, settings};
 use crate::args::StorageArgs;
 use crate::timeout;
 use client::printable;
@@ -30,7 +30,7 @@ pub(super) static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     handle
 });
 
-struct Bucket {
+struct S3Bucket {
     plain: AmazonS3,
     settings: AmazonS3Builder,
     /// The client used instead of `plain` once the bucket has required checksums. It is not the default, because some
@@ -41,14 +41,14 @@ struct Bucket {
 
 /// An S3 object, or a key prefix that acts as a directory.
 #[derive(Clone)]
-pub struct Object {
-    bucket: Arc<Bucket>,
+pub struct S3Object {
+    bucket: Arc<S3Bucket>,
     pub key: Path,
 }
 
-impl Object {
+impl S3Object {
     /// Parses `BUCKET/KEY`.
-    pub fn parse(text: &str, storage: StorageArgs, wait_s: u32) -> Result<Object, Error> {
+    pub fn parse(text: &str, storage: StorageArgs, wait_s: u32) -> Result<S3Object, Error> {
         let (name, key) = text.split_once('/').unwrap_or((text, ""));
         let Some(key) =
             Path::parse(key).ok().filter(|_| settings::is_word(name, "-._") && !key.contains('?'))
@@ -64,16 +64,16 @@ impl Object {
         let unusable = |error| Error::Usage(format!("invalid S3 settings: {}", cause(&error).1));
         let plain = settings.clone().build().map_err(unusable)?;
         let with_checksums = OnceLock::new();
-        Ok(Object { bucket: Arc::new(Bucket { plain, settings, with_checksums, endpoint }), key })
+        Ok(S3Object { bucket: Arc::new(S3Bucket { plain, settings, with_checksums, endpoint }), key })
     }
 
-    pub fn join(&self, name: &str) -> Object {
+    pub fn join(&self, name: &str) -> S3Object {
         let part = PathPart::parse(name).unwrap_or_else(|_| name.into());
-        Object { bucket: self.bucket.clone(), key: self.key.clone().join(part) }
+        S3Object { bucket: self.bucket.clone(), key: self.key.clone().join(part) }
     }
 
-    pub fn parent(&self) -> Option<Object> {
-        Some(Object { bucket: self.bucket.clone(), key: self.key.parent()? })
+    pub fn parent(&self) -> Option<S3Object> {
+        Some(S3Object { bucket: self.bucket.clone(), key: self.key.parent()? })
     }
 
     pub fn store(&self) -> &AmazonS3 {
@@ -117,11 +117,11 @@ impl Object {
         self.wait(self.store().head(&self.key))
     }
 
-    pub fn list(&self) -> io::Result<Listing> {
+    pub fn list(&self) -> io::Result<DirectoryListing> {
         let found = self.wait(self.store().list_with_delimiter(Some(&self.key)))?;
         // Skip the empty placeholder object that some programs create for the directory itself.
         let name = |key: &Path| key.filename().filter(|_| *key != self.key).map(str::to_owned);
-        Ok(Listing {
+        Ok(DirectoryListing {
             files: found.objects.iter().filter_map(|file| Some((name(&file.location)?, file.size))).collect(),
             directories: found.common_prefixes.iter().filter_map(name).collect(),
         })

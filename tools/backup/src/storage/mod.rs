@@ -7,7 +7,7 @@ mod settings;
 mod upload;
 
 use crate::args::StorageArgs;
-use bucket::Object;
+use bucket::S3Object;
 use client::{Uri, UriError, printable};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -16,39 +16,39 @@ use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use survey::Error;
-use upload::Upload;
+use upload::S3Upload;
 
 /// The suffix of a local file that is still being written and has not been renamed to its final name.
 pub(crate) const UNFINISHED: &str = ".partial";
 
 /// A file or a directory, which need not exist.
 #[derive(Clone, Default)]
-pub struct Location {
+pub struct StorageLocation {
     /// The path or the URL.
     pub path: PathBuf,
-    object: Option<Object>,
+    object: Option<S3Object>,
 }
 
 #[derive(Default)]
-pub struct Listing {
+pub struct DirectoryListing {
     /// The size in bytes of each file, keyed by name.
     pub files: BTreeMap<String, u64>,
     /// The subdirectories. Symbolic links are excluded, so that no backup is counted twice.
     pub directories: Vec<String>,
 }
 
-impl Location {
+impl StorageLocation {
     /// Parses a path or `s3://` URL, without sending a request. Rejects other URLs, which would be mistaken for a
     /// directory such as `gs:`. Failed requests are retried for `wait_s` seconds.
-    pub fn parse(path: &Path, storage: StorageArgs, wait_s: u32) -> Result<Location, Error> {
+    pub fn parse(path: &Path, storage: StorageArgs, wait_s: u32) -> Result<StorageLocation, Error> {
         let text = path.to_string_lossy();
         let Some((scheme, _)) = text.split_once(":/").filter(|(scheme, _)| !scheme.contains('/')) else {
-            return Ok(Location { path: path.to_owned(), object: None });
+            return Ok(StorageLocation { path: path.to_owned(), object: None });
         };
         if let Some(rest) = text.strip_prefix("s3://") {
-            return Ok(Location {
+            return Ok(StorageLocation {
                 path: path.to_owned(),
-                object: Some(Object::parse(rest, storage, wait_s)?),
+                object: Some(S3Object::parse(rest, storage, wait_s)?),
             });
         }
         Err(Error::Usage(match text.parse::<Uri>() {
@@ -64,17 +64,23 @@ impl Location {
         self.object.is_none()
     }
 
-    pub fn join(&self, name: &str) -> Location {
-        Location { path: self.path.join(name), object: self.object.as_ref().map(|object| object.join(name)) }
+    pub fn join(&self, name: &str) -> StorageLocation {
+        StorageLocation {
+            path: self.path.join(name),
+            object: self.object.as_ref().map(|object| object.join(name)),
+        }
     }
 
     /// Returns a file's directory and name, resolving symbolic links.
-    pub fn split(&self) -> Option<(Location, String)> {
+    pub fn split(&self) -> Option<(StorageLocation, String)> {
         let (path, object) = match &self.object {
             Some(object) => (self.path.clone(), Some(object.parent()?)),
             None => (self.path.canonicalize().ok()?, None),
         };
-        Some((Location { path: path.parent()?.to_owned(), object }, path.file_name()?.to_str()?.to_owned()))
+        Some((
+            StorageLocation { path: path.parent()?.to_owned(), object },
+            path.file_name()?.to_str()?.to_owned(),
+        ))
     }
 
     pub fn error(&self, action: &str, error: io::Error) -> Error {
@@ -94,11 +100,11 @@ impl Location {
             || if_found(object.head())?.is_none())
     }
 
-    pub fn list(&self) -> io::Result<Listing> {
+    pub fn list(&self) -> io::Result<DirectoryListing> {
         if let Some(object) = &self.object {
             return object.list();
         }
-        let mut listing = Listing::default();
+        let mut listing = DirectoryListing::default();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
@@ -114,7 +120,7 @@ impl Location {
     pub fn open(&self) -> io::Result<OpenFile> {
         if let Some(object) = &self.object {
             let meta = object.head()?;
-            return Ok(OpenFile { bytes: meta.size, handle: Handle::Object(object.clone(), meta.e_tag) });
+            return Ok(OpenFile { bytes: meta.size, handle: FileHandle::Object(object.clone(), meta.e_tag) });
         }
         // Check the file type first, because opening a named pipe would block until it has a writer.
         if !fs::metadata(&self.path)?.is_file() {
@@ -132,14 +138,14 @@ impl Location {
     }
 
     /// Creates a file, using `expected_bytes` as a size hint. A local file is readable only by its owner.
-    pub fn create(&self, expected_bytes: u64) -> io::Result<NewFile> {
+    pub fn create(&self, expected_bytes: u64) -> io::Result<PendingFile> {
         if let Some(object) = &self.object {
-            return Ok(NewFile::Object(Upload::begin(object.clone(), expected_bytes)?));
+            return Ok(PendingFile::Object(S3Upload::begin(object.clone(), expected_bytes)?));
         }
         let unfinished = unfinished(&self.path);
         let _ = fs::remove_file(&unfinished);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(unfinished)?;
-        Ok(NewFile::Local(file, self.path.clone()))
+        Ok(PendingFile::Local(file, self.path.clone()))
     }
 
     /// Writes a small new file, which appears atomically and only after `step` has succeeded.
@@ -165,7 +171,7 @@ impl Location {
 
     /// Removes the file if it exists.
     pub fn remove(&self) -> io::Result<()> {
-        if_found(self.object.as_ref().map_or_else(|| fs::remove_file(&self.path), Object::delete)).map(drop)
+        if_found(self.object.as_ref().map_or_else(|| fs::remove_file(&self.path), S3Object::delete)).map(drop)
     }
 
     /// Removes a local directory if it is empty. Buckets have no empty directories.
@@ -204,13 +210,13 @@ fn unfinished(path: &Path) -> PathBuf {
 /// An open file, pinned to one version: readers never see data from a file that replaces it.
 pub struct OpenFile {
     pub bytes: u64,
-    handle: Handle,
+    handle: FileHandle,
 }
 
-enum Handle {
+enum FileHandle {
     Local(File),
     /// An S3 object and its ETag.
-    Object(Object, Option<String>),
+    Object(S3Object, Option<String>),
 }
 
 /// A reader for a byte range of a file, with its own read position.
@@ -218,13 +224,15 @@ pub(crate) type SectionReader<'f> = Box<dyn Read + Send + 'f>;
 
 impl OpenFile {
     pub fn local(file: File) -> io::Result<OpenFile> {
-        Ok(OpenFile { bytes: file.metadata()?.len(), handle: Handle::Local(file) })
+        Ok(OpenFile { bytes: file.metadata()?.len(), handle: FileHandle::Local(file) })
     }
 
     pub fn section(&self, range: Range<u64>) -> SectionReader<'_> {
         match &self.handle {
-            Handle::Local(file) => Box::new(LocalReader { file, range }),
-            Handle::Object(object, e_tag) => Box::new(reader::Reader::new(object, e_tag.as_deref(), range)),
+            FileHandle::Local(file) => Box::new(LocalReader { file, range }),
+            FileHandle::Object(object, e_tag) => {
+                Box::new(reader::S3ObjectReader::new(object, e_tag.as_deref(), range))
+            }
         }
     }
 }
@@ -244,32 +252,32 @@ impl Read for LocalReader<'_> {
 }
 
 /// A file that is being written, and is not yet visible under its final name.
-pub enum NewFile {
+pub enum PendingFile {
     Local(File, PathBuf),
-    Object(Upload),
+    Object(S3Upload),
 }
 
-impl NewFile {
+impl PendingFile {
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            NewFile::Local(file, _) => file.write_all(bytes),
-            NewFile::Object(upload) => upload.write(bytes),
+            PendingFile::Local(file, _) => file.write_all(bytes),
+            PendingFile::Object(upload) => upload.write(bytes),
         }
     }
 
     /// Blocks until all bytes are stored.
     pub fn finish(&mut self) -> io::Result<()> {
         match self {
-            NewFile::Local(file, _) => file.sync_all(),
-            NewFile::Object(upload) => upload.finish(),
+            PendingFile::Local(file, _) => file.sync_all(),
+            PendingFile::Object(upload) => upload.finish(),
         }
     }
 
     /// Makes the file visible under its final name. Requires: `finish` has succeeded.
     pub fn publish(self) -> io::Result<()> {
         match self {
-            NewFile::Local(_, path) => fs::rename(unfinished(&path), path),
-            NewFile::Object(upload) => upload.publish(),
+            PendingFile::Local(_, path) => fs::rename(unfinished(&path), path),
+            PendingFile::Object(upload) => upload.publish(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Reads an S3 object in blocks. Each block is a separate request, so it can be retried individually and a slow
 //! consumer cannot cause a request timeout.
 
-use super::bucket::{Object, RUNTIME};
+use super::bucket::{RUNTIME, S3Object};
 use bytes::{Buf, Bytes};
 use object_store::{GetOptions, ObjectStore};
 use std::collections::VecDeque;
@@ -12,8 +12,8 @@ use tokio::task::JoinHandle;
 const BLOCK_BYTES: u64 = 2 << 20;
 const REQUESTS_MAX: usize = 4;
 
-pub(super) struct Reader<'o> {
-    object: &'o Object,
+pub(super) struct S3ObjectReader<'o> {
+    object: &'o S3Object,
     e_tag: Option<&'o str>,
     /// The unread part of the current block.
     block: Bytes,
@@ -22,9 +22,9 @@ pub(super) struct Reader<'o> {
     unrequested: Range<u64>,
 }
 
-impl<'o> Reader<'o> {
-    pub(super) fn new(object: &'o Object, e_tag: Option<&'o str>, range: Range<u64>) -> Reader<'o> {
-        Reader { object, e_tag, block: Bytes::new(), requests: VecDeque::new(), unrequested: range }
+impl<'o> S3ObjectReader<'o> {
+    pub(super) fn new(object: &'o S3Object, e_tag: Option<&'o str>, range: Range<u64>) -> S3ObjectReader<'o> {
+        S3ObjectReader { object, e_tag, block: Bytes::new(), requests: VecDeque::new(), unrequested: range }
     }
 
     fn request(&mut self) {
@@ -38,7 +38,7 @@ impl<'o> Reader<'o> {
     }
 }
 
-impl Read for Reader<'_> {
+impl Read for S3ObjectReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.block.is_empty() {
             while self.requests.len() < REQUESTS_MAX && !self.unrequested.is_empty() {

@@ -3,7 +3,7 @@
 //! **Invariant:** all uploads share one memory budget. An upload holds no unsent part while it waits for memory, so
 //! uploads cannot deadlock.
 
-use super::bucket::{Object, RUNTIME};
+use super::bucket::{RUNTIME, S3Object};
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayloadMut};
 use std::io;
 use std::time::Duration;
@@ -22,8 +22,8 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 static BUDGET: Semaphore = Semaphore::const_new(BUDGET_BYTES);
 
-pub struct Upload {
-    object: Object,
+pub struct S3Upload {
+    object: S3Object,
     parts: Box<dyn MultipartUpload>,
     /// The part size. It is fixed for the whole upload, because some stores require equal-sized parts.
     part_bytes: usize,
@@ -33,9 +33,9 @@ pub struct Upload {
     is_published: bool,
 }
 
-impl Upload {
-    pub fn begin(object: Object, expected_bytes: u64) -> io::Result<Upload> {
-        Ok(Upload {
+impl S3Upload {
+    pub fn begin(object: S3Object, expected_bytes: u64) -> io::Result<S3Upload> {
+        Ok(S3Upload {
             parts: object.wait(object.store().put_multipart(&object.key))?,
             object,
             part_bytes: PART_BYTES_MIN.max(expected_bytes / PARTS_MAX * GROWTH_MAX) as usize,
@@ -104,7 +104,7 @@ impl Upload {
     }
 }
 
-impl Drop for Upload {
+impl Drop for S3Upload {
     fn drop(&mut self) {
         if !self.is_published {
             self.requests.abort_all();

@@ -1,6 +1,6 @@
 //! The `help` command, and a way to test argument hints without a terminal.
 
-use super::{Command, Docs, EmbedderConfig, syntax};
+use super::{CommandDoc, CommandDocTable, EmbedderConfig, syntax};
 use crate::error::{Error, Result};
 use crate::output::Console;
 use crate::words::{self, is_any};
@@ -24,11 +24,11 @@ pub(crate) fn print_overview(console: &mut Console, builtin: EmbedderConfig) -> 
     console.println(OVERVIEW)
 }
 
-impl Docs {
+impl CommandDocTable {
     /// Prints help for `topic`, which is either a group such as `@list` or the leading words of a command name.
     pub(crate) fn print_help(&self, console: &mut Console, topic: &[Vec<u8>]) -> Result {
         let group = topic.first().and_then(|word| word.strip_prefix(b"@"));
-        let fits = |command: &&Command| {
+        let fits = |command: &&CommandDoc| {
             let mut name = command.name.split(' ');
             match group {
                 Some(group) => is_any(group, &[&command.group]),
@@ -42,7 +42,7 @@ impl Docs {
     }
 }
 
-impl Command {
+impl CommandDoc {
     fn print(&self, console: &mut Console, shows_group: bool) -> Result {
         console.print("\r\n  ")?;
         console.styled(BOLD, &self.name)?;
@@ -64,7 +64,12 @@ impl Command {
 
 /// Runs the hint test cases in a file. Each line has two quoted strings: the input and the expected hint. The exit code
 /// is the number of failures, capped at 255.
-pub(crate) fn check_hints(console: &mut Console, docs: &Docs, path: &Path, is_verbose: bool) -> Result {
+pub(crate) fn check_hints(
+    console: &mut Console,
+    docs: &CommandDocTable,
+    path: &Path,
+    is_verbose: bool,
+) -> Result {
     let file = std::fs::read(path).map_err(Error::local(format!("Can't open file '{}'", path.display())))?;
     let lines = file.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#"));
     let mut cases = 0;

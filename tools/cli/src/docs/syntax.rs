@@ -2,49 +2,49 @@
 
 use crate::words::leading_number;
 
-pub(super) struct Argument {
+pub(super) struct ArgumentSpec {
     /// The placeholder for the value, such as `seconds`.
     pub name: String,
     /// The keyword before the value, such as `EX`.
     pub token: Option<String>,
-    pub kind: Kind,
+    pub kind: ArgumentKind,
     pub is_optional: bool,
     pub is_multiple: bool,
     /// Whether `token` is repeated before each value.
     pub repeats_token: bool,
 }
 
-pub(super) enum Kind {
+pub(super) enum ArgumentKind {
     Text,
     Integer,
     Double,
     /// A keyword without a value.
     Token,
-    OneOf(Vec<Argument>),
-    Block(Vec<Argument>),
+    OneOf(Vec<ArgumentSpec>),
+    Block(Vec<ArgumentSpec>),
 }
 
 /// The result of matching arguments against the leading words of a line.
-struct Match {
+struct SyntaxMatch {
     words: usize,
     /// The syntax of the part of these arguments that can still be typed. Empty if they are complete.
     hint: String,
 }
 
 /// Returns the syntax of the arguments that can follow `words`, or an empty string if `words` do not match `arguments`.
-pub(super) fn hint(arguments: &[Argument], words: &[Vec<u8>]) -> String {
+pub(super) fn hint(arguments: &[ArgumentSpec], words: &[Vec<u8>]) -> String {
     let found = match_sequence(arguments, words).filter(|found| found.words == words.len());
     found.map(|found| found.hint).unwrap_or_default()
 }
 
-fn match_sequence(arguments: &[Argument], words: &[Vec<u8>]) -> Option<Match> {
+fn match_sequence(arguments: &[ArgumentSpec], words: &[Vec<u8>]) -> Option<SyntaxMatch> {
     let mut used = 0;
     let mut hints = Vec::new();
     for group in arguments.chunk_by(|a, b| a.is_optional && b.is_optional) {
         let rest = &words[used..];
         let found = match group {
             [required] if !required.is_optional && rest.is_empty() => {
-                Match { words: 0, hint: required.syntax() }
+                SyntaxMatch { words: 0, hint: required.syntax() }
             }
             [required] if !required.is_optional => required.match_all(rest)?,
             options => match_options(options, rest),
@@ -55,28 +55,28 @@ fn match_sequence(arguments: &[Argument], words: &[Vec<u8>]) -> Option<Match> {
             hints.push(found.hint);
         }
     }
-    Some(Match { words: used, hint: join(hints, " ") })
+    Some(SyntaxMatch { words: used, hint: join(hints, " ") })
 }
 
 /// Matches consecutive optional arguments, which may be typed in any order.
-fn match_options(options: &[Argument], words: &[Vec<u8>]) -> Match {
-    let mut unused: Vec<&Argument> = options.iter().collect();
-    let mut last = Match { words: 0, hint: String::new() };
+fn match_options(options: &[ArgumentSpec], words: &[Vec<u8>]) -> SyntaxMatch {
+    let mut unused: Vec<&ArgumentSpec> = options.iter().collect();
+    let mut last = SyntaxMatch { words: 0, hint: String::new() };
     while let Some((index, found)) = unused
         .iter()
         .enumerate()
         .find_map(|(index, option)| Some((index, option.match_all(&words[last.words..])?)))
     {
         unused.remove(index);
-        last = Match { words: last.words + found.words, hint: found.hint };
+        last = SyntaxMatch { words: last.words + found.words, hint: found.hint };
     }
-    let hints = [last.hint].into_iter().chain(unused.into_iter().map(Argument::syntax));
-    Match { words: last.words, hint: join(hints, " ") }
+    let hints = [last.hint].into_iter().chain(unused.into_iter().map(ArgumentSpec::syntax));
+    SyntaxMatch { words: last.words, hint: join(hints, " ") }
 }
 
-impl Argument {
+impl ArgumentSpec {
     /// Matches this argument and its repetitions. A successful match consumes at least one word.
-    fn match_all(&self, words: &[Vec<u8>]) -> Option<Match> {
+    fn match_all(&self, words: &[Vec<u8>]) -> Option<SyntaxMatch> {
         let mut found = self.match_once(words)?;
         if !self.is_multiple {
             return Some(found);
@@ -85,36 +85,38 @@ impl Argument {
             let rest = &words[found.words..];
             let next = if self.repeats_token { self.match_once(rest) } else { self.match_value(rest) };
             let Some(next) = next else { break };
-            found = Match { words: found.words + next.words, hint: next.hint };
+            found = SyntaxMatch { words: found.words + next.words, hint: next.hint };
         }
         // Keep the closing bracket of a partly typed optional list, to match redis-cli.
         let end = if self.is_optional { "]" } else { "" };
-        Some(Match { words: found.words, hint: join([found.hint, self.repetition()], " ") + end })
+        Some(SyntaxMatch { words: found.words, hint: join([found.hint, self.repetition()], " ") + end })
     }
 
-    fn match_once(&self, words: &[Vec<u8>]) -> Option<Match> {
+    fn match_once(&self, words: &[Vec<u8>]) -> Option<SyntaxMatch> {
         let Some(token) = &self.token else { return self.match_value(words) };
         let (first, rest) = words.split_first()?;
         if !first.eq_ignore_ascii_case(token.as_bytes()) {
             return None;
         }
-        if rest.is_empty() || matches!(self.kind, Kind::Token) {
-            return Some(Match { words: 1, hint: self.value_syntax() });
+        if rest.is_empty() || matches!(self.kind, ArgumentKind::Token) {
+            return Some(SyntaxMatch { words: 1, hint: self.value_syntax() });
         }
-        self.match_value(rest).map(|found| Match { words: found.words + 1, hint: found.hint })
+        self.match_value(rest).map(|found| SyntaxMatch { words: found.words + 1, hint: found.hint })
     }
 
-    fn match_value(&self, words: &[Vec<u8>]) -> Option<Match> {
+    fn match_value(&self, words: &[Vec<u8>]) -> Option<SyntaxMatch> {
         let word = words.first()?;
         let fits = match &self.kind {
-            Kind::OneOf(choices) => return choices.iter().find_map(|choice| choice.match_all(words)),
-            Kind::Block(parts) => return match_sequence(parts, words).filter(|found| found.words > 0),
-            Kind::Text => true,
-            Kind::Integer => leading_number::<i128>(word).is_some(),
-            Kind::Double => leading_number::<f64>(word).is_some() || word.ends_with(b"inf"),
-            Kind::Token => false,
+            ArgumentKind::OneOf(choices) => return choices.iter().find_map(|choice| choice.match_all(words)),
+            ArgumentKind::Block(parts) => {
+                return match_sequence(parts, words).filter(|found| found.words > 0);
+            }
+            ArgumentKind::Text => true,
+            ArgumentKind::Integer => leading_number::<i128>(word).is_some(),
+            ArgumentKind::Double => leading_number::<f64>(word).is_some() || word.ends_with(b"inf"),
+            ArgumentKind::Token => false,
         };
-        fits.then(|| Match { words: 1, hint: String::new() })
+        fits.then(|| SyntaxMatch { words: 1, hint: String::new() })
     }
 
     fn syntax(&self) -> String {
@@ -134,10 +136,10 @@ impl Argument {
 
     fn value_syntax(&self) -> String {
         match &self.kind {
-            Kind::OneOf(choices) => join(choices.iter().map(Argument::syntax), "|"),
-            Kind::Block(parts) => join(parts.iter().map(Argument::syntax), " "),
-            Kind::Token => String::new(),
-            Kind::Text | Kind::Integer | Kind::Double => visible(&self.name),
+            ArgumentKind::OneOf(choices) => join(choices.iter().map(ArgumentSpec::syntax), "|"),
+            ArgumentKind::Block(parts) => join(parts.iter().map(ArgumentSpec::syntax), " "),
+            ArgumentKind::Token => String::new(),
+            ArgumentKind::Text | ArgumentKind::Integer | ArgumentKind::Double => visible(&self.name),
         }
     }
 }

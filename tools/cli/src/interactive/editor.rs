@@ -1,7 +1,7 @@
 //! The line editor, with history, completion and hints.
 
 use super::history::{HistoryFile, LINES_MAX, is_secret};
-use crate::docs::Docs;
+use crate::docs::CommandDocTable;
 use crate::options::dotfile;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -32,7 +32,7 @@ impl LineEditor {
         Ok(LineEditor { editor, file })
     }
 
-    pub(super) fn set_docs(&mut self, docs: Rc<Docs>) {
+    pub(super) fn set_docs(&mut self, docs: Rc<CommandDocTable>) {
         if let Some(assistant) = self.editor.helper_mut() {
             assistant.docs = Some(docs);
         }
@@ -89,7 +89,7 @@ fn read(editor: &mut Editor<EditorHelper, MemHistory>, prompt: &str) -> io::Resu
 
 #[derive(Default)]
 struct EditorHelper {
-    docs: Option<Rc<Docs>>,
+    docs: Option<Rc<CommandDocTable>>,
     hides_hints: bool,
     masks_line: bool,
 }

@@ -1,7 +1,7 @@
 //! Line input: from the line editor on a terminal, and otherwise directly from standard input.
 
 use super::editor::{self, LineEditor};
-use crate::docs::Docs;
+use crate::docs::CommandDocTable;
 use crate::error::{Error, Result};
 use std::io::{self, BufRead, BufReader, IsTerminal, Stdin};
 use std::rc::Rc;
@@ -11,41 +11,41 @@ use std::rc::Rc;
 const BUFFER_LEN: usize = 64 << 10;
 const CONTEXT: &str = "Reading from standard input";
 
-pub(super) enum Input {
+pub(super) enum LineSource {
     Terminal(Box<LineEditor>),
     Stream(BufReader<Stdin>),
 }
 
-impl Input {
-    pub(super) fn open() -> Result<Input> {
+impl LineSource {
+    pub(super) fn open() -> Result<LineSource> {
         if io::stdin().is_terminal() {
-            Ok(Input::Terminal(Box::new(LineEditor::new().map_err(Error::local(CONTEXT))?)))
+            Ok(LineSource::Terminal(Box::new(LineEditor::new().map_err(Error::local(CONTEXT))?)))
         } else {
-            Ok(Input::Stream(BufReader::with_capacity(BUFFER_LEN, io::stdin())))
+            Ok(LineSource::Stream(BufReader::with_capacity(BUFFER_LEN, io::stdin())))
         }
     }
 
     pub(super) fn is_terminal(&self) -> bool {
-        matches!(self, Input::Terminal(_))
+        matches!(self, LineSource::Terminal(_))
     }
 
     /// Whether the read buffer contains unconsumed input.
     pub(super) fn has_pending(&self) -> bool {
-        matches!(self, Input::Stream(reader) if !reader.buffer().is_empty())
+        matches!(self, LineSource::Stream(reader) if !reader.buffer().is_empty())
     }
 
     pub(super) fn lacks_docs(&self) -> bool {
-        matches!(self, Input::Terminal(editor) if !editor.has_docs())
+        matches!(self, LineSource::Terminal(editor) if !editor.has_docs())
     }
 
-    pub(super) fn set_docs(&mut self, docs: Rc<Docs>) {
-        if let Input::Terminal(editor) = self {
+    pub(super) fn set_docs(&mut self, docs: Rc<CommandDocTable>) {
+        if let LineSource::Terminal(editor) = self {
             editor.set_docs(docs);
         }
     }
 
     pub(super) fn show_hints(&mut self, is_on: bool) {
-        if let Input::Terminal(editor) = self {
+        if let LineSource::Terminal(editor) = self {
             editor.show_hints(is_on);
         }
     }
@@ -53,8 +53,10 @@ impl Input {
     /// Returns the next line, or `None` on end of input, Ctrl-C or Ctrl-D.
     pub(super) fn read_line(&mut self, prompt: impl FnOnce() -> String) -> Result<Option<Vec<u8>>> {
         let line = match self {
-            Input::Terminal(editor) => editor.read_line(&prompt()).map(|line| line.map(String::into_bytes)),
-            Input::Stream(reader) => reader.split(b'\n').next().transpose(),
+            LineSource::Terminal(editor) => {
+                editor.read_line(&prompt()).map(|line| line.map(String::into_bytes))
+            }
+            LineSource::Stream(reader) => reader.split(b'\n').next().transpose(),
         };
         line.map_err(Error::local(CONTEXT))
     }

@@ -1,8 +1,8 @@
 //! `--bigkeys` and `--memkeys`: the biggest key and the average size of each type.
 
-use super::scan::{KeySearch, ratio};
+use super::scan::{ScanWithProgress, ratio};
 use crate::error::{Error, Result};
-use crate::options::Options;
+use crate::options::CliOptions;
 use crate::output::Console;
 use crate::output::escape::to_quoted;
 use client::Connection;
@@ -39,7 +39,7 @@ pub(crate) struct TypeTotals {
     pub biggest: Option<(u64, String)>,
 }
 
-pub(crate) struct Totals {
+pub(crate) struct KeySizeTotals {
     measure: SizeMetric,
     /// The options of MEMORY USAGE.
     memory_options: Vec<String>,
@@ -50,11 +50,11 @@ pub(crate) struct Totals {
 pub(crate) fn run(
     connection: &mut Connection,
     console: &mut Console,
-    options: &Options,
+    options: &CliOptions,
     measure: SizeMetric,
 ) -> Result {
-    let mut search = KeySearch::start(connection, console, options, "biggest")?;
-    let mut totals = Totals::new(measure, options.scan.memory_samples);
+    let mut search = ScanWithProgress::start(connection, console, options, "biggest")?;
+    let mut totals = KeySizeTotals::new(measure, options.scan.memory_samples);
     while let Some(keys) = search.next_page(connection, console)? {
         let typed = totals.find_types(connection, keys)?;
         for (key, index) in &typed {
@@ -76,11 +76,11 @@ pub(crate) fn run(
     totals.print(console, search.sampled_keys)
 }
 
-impl Totals {
-    pub(crate) fn new(measure: SizeMetric, samples: Option<i64>) -> Totals {
+impl KeySizeTotals {
+    pub(crate) fn new(measure: SizeMetric, samples: Option<i64>) -> KeySizeTotals {
         let memory_options =
             samples.iter().flat_map(|count| ["SAMPLES".to_owned(), count.to_string()]).collect();
-        let mut totals = Totals { measure, memory_options, types: Vec::new(), name_bytes: 0 };
+        let mut totals = KeySizeTotals { measure, memory_options, types: Vec::new(), name_bytes: 0 };
         for (name, command, unit) in TYPES {
             totals.add_type(name.to_owned(), Some(command), unit);
         }

@@ -1,14 +1,14 @@
 //! `--hotkeys`: the keys with the highest LFU counters.
 
-use super::scan::KeySearch;
+use super::scan::ScanWithProgress;
 use crate::error::{Error, Result};
-use crate::options::Options;
+use crate::options::CliOptions;
 use crate::output::Console;
 use crate::output::escape::to_quoted;
 use client::Connection;
 
-pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
-    let mut search = KeySearch::start(connection, console, options, "hot")?;
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &CliOptions) -> Result {
+    let mut search = ScanWithProgress::start(connection, console, options, "hot")?;
     // Pairs of LFU counter and quoted key name, hottest first.
     let mut hottest: Vec<(i64, String)> = Vec::new();
     while let Some(keys) = search.next_page(connection, console)? {

@@ -1,10 +1,10 @@
 //! `--keystats`: reports the memory usage and length of all keys, in the same table format as redis-cli 8.
 
-use super::big_keys::{SizeMetric, Totals, TypeTotals};
-use super::scan::{self, Scan, ratio};
+use super::big_keys::{KeySizeTotals, SizeMetric, TypeTotals};
+use super::scan::{self, KeyScanner, ratio};
 use super::stat::human_bytes as bytes;
 use crate::error::Result;
-use crate::options::Options;
+use crate::options::CliOptions;
 use crate::output::escape::to_quoted;
 use crate::output::{self, Console};
 use client::Connection;
@@ -27,9 +27,9 @@ const NAME_CLASSES: [u64; 7] = [32, 256, 64 << 10, 1 << 20, 16 << 20, 128 << 20,
 /// Number of SCAN pages between progress updates on a terminal.
 const PAGES_PER_PROGRESS: u64 = 200;
 
-struct Stats {
-    memory: Totals,
-    lengths: Totals,
+struct KeyStats {
+    memory: KeySizeTotals,
+    lengths: KeySizeTotals,
     keys: u64,
     /// A min-heap of the largest keys, as (size, type index, name).
     largest: BinaryHeap<Reverse<(u64, usize, Vec<u8>)>>,
@@ -42,12 +42,12 @@ struct Stats {
     longest_name: u64,
 }
 
-pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
-    let mut scan = Scan::new(options, 100)?;
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &CliOptions) -> Result {
+    let mut scan = KeyScanner::new(options, 100)?;
     let all_keys = scan::prepare_reads(connection)?;
     let progress = |keys: u64| format!("{:6.2}% keys scanned", ratio(100 * keys, all_keys).min(100.0));
     console.println(INTRODUCTION)?;
-    let mut stats = Stats::new(options);
+    let mut stats = KeyStats::new(options);
     let mut pages = 0_u64;
     while let Some(keys) = scan.next_page(connection)? {
         stats.measure(connection, console, &mut scan, keys)?;
@@ -69,11 +69,11 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &
     }
 }
 
-impl Stats {
-    fn new(options: &Options) -> Stats {
-        Stats {
-            memory: Totals::new(SizeMetric::Memory, options.scan.memory_samples),
-            lengths: Totals::new(SizeMetric::Length, None),
+impl KeyStats {
+    fn new(options: &CliOptions) -> KeyStats {
+        KeyStats {
+            memory: KeySizeTotals::new(SizeMetric::Memory, options.scan.memory_samples),
+            lengths: KeySizeTotals::new(SizeMetric::Length, None),
             keys: 0,
             largest: BinaryHeap::new(),
             largest_max: options.scan.largest_keys,
@@ -90,7 +90,7 @@ impl Stats {
         &mut self,
         connection: &mut Connection,
         console: &mut Console,
-        scan: &mut Scan,
+        scan: &mut KeyScanner,
         keys: Vec<Vec<u8>>,
     ) -> Result {
         let typed = self.memory.find_types(connection, keys)?;

@@ -4,10 +4,10 @@ use super::sampling::sample;
 use super::scan::ratio;
 use crate::clock;
 use crate::error::Result;
-use crate::interrupt::StopRequest;
-use crate::link::Link;
-use crate::options::Options;
-use crate::output::{Console, Format};
+use crate::interrupt::StopFlag;
+use crate::link::ServerConnection;
+use crate::options::CliOptions;
+use crate::output::{Console, OutputFormat};
 use std::hint::black_box;
 use std::time::Duration;
 
@@ -60,20 +60,20 @@ impl LatencyStats {
     }
 
     /// Prints the statistics in milliseconds. The standard format overwrites the previous result on the same line.
-    fn print(&self, console: &mut Console, format: Format) -> Result {
+    fn print(&self, console: &mut Console, format: OutputFormat) -> Result {
         // Round the minimum down and the maximum up, so that the average always lies between them.
         let min = self.min.unwrap_or_default().as_millis();
         let max = self.max.as_micros().div_ceil(1000);
         let avg = self.total.as_secs_f64() * 1000.0 / self.count as f64;
         let count = self.count;
-        if format == Format::Standard {
+        if format == OutputFormat::Standard {
             console.control("\x1b[0G\x1b[2K");
         }
         console.print(match format {
-            Format::Standard => format!("min: {min}, max: {max}, avg: {avg:.2} ({count} samples)"),
-            Format::Raw => format!("{min} {max} {avg:.2} {count}\n"),
-            Format::Csv => format!("{min},{max},{avg:.2},{count}\n"),
-            Format::Json | Format::QuotedJson => {
+            OutputFormat::Standard => format!("min: {min}, max: {max}, avg: {avg:.2} ({count} samples)"),
+            OutputFormat::Raw => format!("{min} {max} {avg:.2} {count}\n"),
+            OutputFormat::Csv => format!("{min},{max},{avg:.2},{count}\n"),
+            OutputFormat::Json | OutputFormat::QuotedJson => {
                 format!("{{\"min\": {min}, \"max\": {max}, \"avg\": {avg:.2}, \"count\": {count}}}\n")
             }
         })
@@ -82,13 +82,13 @@ impl LatencyStats {
 
 /// Runs `--latency`. With the standard output format, measures indefinitely. With other formats, prints one result and
 /// returns.
-pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn summary(link: &mut ServerConnection, console: &mut Console, options: &CliOptions) -> Result {
     let format = options.style.format;
     let start = clock::now();
     let mut times = LatencyStats::default();
     loop {
         times.add(sample(link, console, "PING")?.1);
-        if format == Format::Standard {
+        if format == OutputFormat::Standard {
             times.print(console, format)?;
         } else if clock::now() - start > options.interval.unwrap_or(SECOND) {
             return times.print(console, format);
@@ -97,7 +97,7 @@ pub(crate) fn summary(link: &mut Link, console: &mut Console, options: &Options)
     }
 }
 
-pub(crate) fn history(link: &mut Link, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn history(link: &mut ServerConnection, console: &mut Console, options: &CliOptions) -> Result {
     let mut start = clock::now();
     let mut times = LatencyStats::default();
     loop {
@@ -118,7 +118,11 @@ fn pause(console: &mut Console) -> Result {
     Ok(())
 }
 
-pub(crate) fn distribution(link: &mut Link, console: &mut Console, options: &Options) -> Result {
+pub(crate) fn distribution(
+    link: &mut ServerConnection,
+    console: &mut Console,
+    options: &CliOptions,
+) -> Result {
     let palette = if options.is_monochrome { GREYS } else { COLORS };
     loop {
         for line in 0..LINES_PER_LEGEND {
@@ -139,7 +143,11 @@ pub(crate) fn distribution(link: &mut Link, console: &mut Console, options: &Opt
     }
 }
 
-fn fill_buckets(link: &mut Link, console: &mut Console, period: Duration) -> Result<[u64; BUCKETS.len()]> {
+fn fill_buckets(
+    link: &mut ServerConnection,
+    console: &mut Console,
+    period: Duration,
+) -> Result<[u64; BUCKETS.len()]> {
     let start = clock::now();
     let mut counts = [0; BUCKETS.len()];
     loop {
@@ -155,7 +163,7 @@ fn fill_buckets(link: &mut Link, console: &mut Console, period: Duration) -> Res
 /// Runs `--intrinsic-latency`: repeatedly times a short computation to measure the operating system's scheduling
 /// delays.
 pub(crate) fn intrinsic(console: &mut Console, duration: Duration) -> Result {
-    let stop = StopRequest::install()?;
+    let stop = StopFlag::install()?;
     let start = clock::now();
     let mut runs = 0_u64;
     let mut worst_us = 0;

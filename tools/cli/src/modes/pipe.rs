@@ -20,7 +20,7 @@ const MARKER_LEN: usize = 20;
 pub(crate) fn run(connection: &mut Connection, console: &mut Console, timeout: Option<Duration>) -> Result {
     connection.socket().set_nonblocking(true).map_err(ClientError::Lost)?;
     let marker: String = std::iter::repeat_with(fastrand::alphanumeric).take(MARKER_LEN).collect();
-    let mut input = Input { chunk: vec![0; CHUNK_LEN], unsent: 0..0, has_ended: false };
+    let mut input = PipeInput { chunk: vec![0; CHUNK_LEN], unsent: 0..0, has_ended: false };
     let mut tally = ReplyCounter::new(&marker);
     let mut last_progress = clock::now();
     loop {
@@ -74,13 +74,13 @@ fn wait(
 }
 
 /// The data to send: standard input, followed by an ECHO of a random marker that identifies the final reply.
-struct Input {
+struct PipeInput {
     chunk: Vec<u8>,
     unsent: Range<usize>,
     has_ended: bool,
 }
 
-impl Input {
+impl PipeInput {
     /// Reads the next chunk from standard input, or prepares the final ECHO at end of input.
     ///
     /// Requires: the previous chunk has been sent completely.

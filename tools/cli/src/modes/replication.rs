@@ -1,10 +1,10 @@
 //! `--rdb`, `--functions-rdb`, `--replica`, SYNC and PSYNC: the CLI acts as a replica.
 
 use crate::error::{Error, Result};
-use crate::link::Link;
-use crate::output::{Console, Format, Style};
+use crate::link::ServerConnection;
+use crate::output::{Console, OutputFormat, ReplyFormatOptions};
 use client::Connection;
-use client::snapshot::{self, MARK_LEN, Payload};
+use client::snapshot::{self, MARK_LEN, SnapshotRemainder};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
@@ -28,8 +28,8 @@ pub(crate) fn save(
     connection.queue(&["SYNC"]);
     let payload = start(connection, console)?.ok_or(Error::Unexpected("SYNC"))?;
     let amount = match payload {
-        Payload::Sized(len) => format!("{len} bytes"),
-        Payload::Marked(_) => "bytes of bulk transfer until EOF marker".to_owned(),
+        SnapshotRemainder::Sized(len) => format!("{len} bytes"),
+        SnapshotRemainder::Marked(_) => "bytes of bulk transfer until EOF marker".to_owned(),
     };
     console.warn(format!("SYNC sent to master, writing {amount} to '{}'", path.display()));
     let len = if path == Path::new("-") {
@@ -40,15 +40,15 @@ pub(crate) fn save(
         replace_file(connection, payload, path)?
     };
     console.warn(match payload {
-        Payload::Sized(_) => "Transfer finished with success.".to_owned(),
-        Payload::Marked(_) => format!("Transfer finished with success after {len} bytes"),
+        SnapshotRemainder::Sized(_) => "Transfer finished with success.".to_owned(),
+        SnapshotRemainder::Marked(_) => format!("Transfer finished with success after {len} bytes"),
     });
     Ok(())
 }
 
 /// Writes the snapshot through a temporary file if possible, so that an existing file at `path` survives a failed
 /// transfer.
-fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> Result<u64> {
+fn replace_file(connection: &mut Connection, payload: SnapshotRemainder, path: &Path) -> Result<u64> {
     let earlier = fs::symlink_metadata(path).ok().filter(Metadata::is_file);
     let beside = |_| NamedTempFile::new_in(path.parent()?).ok();
     let (Some(earlier), Some(new)) = (&earlier, earlier.as_ref().and_then(beside)) else {
@@ -67,7 +67,7 @@ fn replace_file(connection: &mut Connection, payload: Payload, path: &Path) -> R
     Ok(len)
 }
 
-fn write_file(connection: &mut Connection, payload: Payload, path: &Path) -> Result<u64> {
+fn write_file(connection: &mut Connection, payload: SnapshotRemainder, path: &Path) -> Result<u64> {
     let failed = |action: &str| Error::local(format!("{action} '{}'", path.display()));
     let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o644).open(path);
     let mut file = opened.map_err(failed("Error opening"))?;
@@ -81,7 +81,11 @@ fn write_file(connection: &mut Connection, payload: Payload, path: &Path) -> Res
 }
 
 /// Runs `--replica`: requests a sync with an empty snapshot, and prints the replication stream.
-pub(crate) fn replicate(link: &mut Link, console: &mut Console, style: &Style) -> Result {
+pub(crate) fn replicate(
+    link: &mut ServerConnection,
+    console: &mut Console,
+    style: &ReplyFormatOptions,
+) -> Result {
     let connection = link.connection()?;
     configure(connection, console, "capa", "eof")?;
     configure(connection, console, "rdb-filter-only", "")?;
@@ -90,7 +94,11 @@ pub(crate) fn replicate(link: &mut Link, console: &mut Console, style: &Style) -
 }
 
 /// Sends the queued SYNC or PSYNC, skips the snapshot, and prints the commands after it until the connection ends.
-pub(crate) fn follow(link: &mut Link, console: &mut Console, style: &Style) -> Result {
+pub(crate) fn follow(
+    link: &mut ServerConnection,
+    console: &mut Console,
+    style: &ReplyFormatOptions,
+) -> Result {
     let connection = link.connection()?;
     match start(connection, console)? {
         Some(payload) => skip_snapshot(connection, console, payload)?,
@@ -99,15 +107,15 @@ pub(crate) fn follow(link: &mut Link, console: &mut Console, style: &Style) -> R
             console.warn("Partial resync done. Logging commands from master.");
         }
     }
-    let style = Style { format: Format::Csv, ..style.clone() };
+    let style = ReplyFormatOptions { format: OutputFormat::Csv, ..style.clone() };
     loop {
         let command = link.receive(console)?;
         style.print(console, &command)?;
     }
 }
 
-fn skip_snapshot(connection: &mut Connection, console: &mut Console, payload: Payload) -> Result {
-    if let Payload::Sized(len) = payload {
+fn skip_snapshot(connection: &mut Connection, console: &mut Console, payload: SnapshotRemainder) -> Result {
+    if let SnapshotRemainder::Sized(len) = payload {
         console.warn(format!("Full resync with master, discarding {len} bytes of bulk transfer..."));
         transfer(connection, payload, |_| Ok(()))?;
         console.warn("Full resync done. Logging commands from master.");
@@ -135,7 +143,7 @@ fn configure(connection: &mut Connection, console: &mut Console, option: &str, v
 
 /// Sends the queued SYNC or PSYNC, and reads the snapshot's header. Returns `None` for a partial resync, which has no
 /// snapshot.
-fn start(connection: &mut Connection, console: &mut Console) -> Result<Option<Payload>> {
+fn start(connection: &mut Connection, console: &mut Console) -> Result<Option<SnapshotRemainder>> {
     connection.flush()?;
     let receive = receiver("Error reading bulk length while SYNCing");
     let mut line = snapshot::read_line(connection, &receive)?;
@@ -149,13 +157,13 @@ fn start(connection: &mut Connection, console: &mut Console) -> Result<Option<Pa
     if line.starts_with('-') {
         return Err(Error::Refused { context: "SYNC with master failed", reply: line });
     }
-    Payload::parse(&line).map(Some).ok_or(Error::Unexpected("SYNC"))
+    SnapshotRemainder::parse(&line).map(Some).ok_or(Error::Unexpected("SYNC"))
 }
 
 /// Streams the snapshot to `write`, excluding any trailing EOF marker. Returns the snapshot's size in bytes.
 fn transfer(
     connection: &mut Connection,
-    mut rest: Payload,
+    mut rest: SnapshotRemainder,
     mut write: impl FnMut(&[u8]) -> Result,
 ) -> Result<u64> {
     let mut total = 0;

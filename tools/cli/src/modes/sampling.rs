@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::error::{Error, Result};
-use crate::link::Link;
+use crate::link::ServerConnection;
 use crate::output::{self, Console};
 use client::ClientError;
 use protocol::Value;
@@ -12,7 +12,11 @@ const CLEAR_LINE: &str = "\r\x1b[0K";
 
 /// Runs `command`, and returns its reply and round-trip time. If the connection is lost and standard output is a
 /// terminal, tries to reconnect once per second.
-pub(super) fn sample(link: &mut Link, console: &mut Console, command: &str) -> Result<(Value, Duration)> {
+pub(super) fn sample(
+    link: &mut ServerConnection,
+    console: &mut Console,
+    command: &str,
+) -> Result<(Value, Duration)> {
     let mut attempt = 0_u64;
     loop {
         attempt += 1;

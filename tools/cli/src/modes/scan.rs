@@ -1,15 +1,15 @@
 //! `--scan`, and the keyspace scan shared by `--bigkeys`, `--memkeys`, `--hotkeys` and `--keystats`.
 
 use crate::error::{Error, Result};
-use crate::interrupt::StopRequest;
-use crate::options::Options;
-use crate::output::{Console, Format, escape};
+use crate::interrupt::StopFlag;
+use crate::options::CliOptions;
+use crate::output::{Console, OutputFormat, escape};
 use client::Connection;
 use protocol::Value;
 use std::time::Duration;
 
-pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &Options) -> Result {
-    let mut scan = Scan::new(options, 1)?;
+pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &CliOptions) -> Result {
+    let mut scan = KeyScanner::new(options, 1)?;
     let is_watched = crate::output::is_terminal() || options.interval.is_some();
     let mut lines = Vec::new();
     while let Some(keys) = scan.next_page(connection)? {
@@ -17,7 +17,7 @@ pub(crate) fn run(connection: &mut Connection, console: &mut Console, options: &
         connection.flush()?;
         lines.clear();
         for key in keys {
-            if options.style.format == Format::Standard {
+            if options.style.format == OutputFormat::Standard {
                 escape::quoted(&mut lines, &key);
             } else {
                 lines.extend(key);
@@ -42,26 +42,26 @@ enum ScanState {
     Complete,
 }
 
-pub(crate) struct Scan {
+pub(crate) struct KeyScanner {
     /// The next SCAN command, with the cursor at index 1.
     command: Vec<Vec<u8>>,
     step: ScanState,
-    stop: StopRequest,
+    stop: StopFlag,
     pages: u64,
     interval: Option<Duration>,
     pages_per_pause: u64,
 }
 
-impl Scan {
+impl KeyScanner {
     /// Creates a scan, and installs a Ctrl-C handler that stops it.
-    pub(crate) fn new(options: &Options, pages_per_pause: u64) -> Result<Scan> {
+    pub(crate) fn new(options: &CliOptions, pages_per_pause: u64) -> Result<KeyScanner> {
         let mut command: Vec<Vec<u8>> = vec!["SCAN".into(), options.scan.cursor.to_string().into()];
         if let Some(pattern) = &options.scan.pattern {
             command.extend(["MATCH".into(), pattern.clone()]);
         }
         command.extend(["COUNT".into(), options.scan.count.to_string().into()]);
-        let stop = StopRequest::install()?;
-        Ok(Scan {
+        let stop = StopFlag::install()?;
+        Ok(KeyScanner {
             command,
             step: ScanState::Due,
             stop,
@@ -82,7 +82,7 @@ impl Scan {
 
     /// Pipelines the next SCAN behind the commands already queued, to save a round trip.
     ///
-    /// Requires: no further commands are queued until [`Scan::next_page`] is called.
+    /// Requires: no further commands are queued until [`KeyScanner::next_page`] is called.
     pub(crate) fn request_ahead(&mut self, connection: &mut Connection) {
         if self.step == ScanState::Due && self.interval.is_none() {
             connection.queue(&self.command);
@@ -119,29 +119,29 @@ impl Scan {
 }
 
 /// A keyspace scan that prints its progress and a final summary.
-pub(crate) struct KeySearch {
-    pub scan: Scan,
+pub(crate) struct ScanWithProgress {
+    pub scan: KeyScanner,
     total_keys: u64,
     pub sampled_keys: u64,
     /// The progress at the start of the current page.
     percent: f64,
 }
 
-impl KeySearch {
+impl ScanWithProgress {
     /// Starts the scan and prints an introduction. `subject` describes the keys to find, such as "biggest" or "hot".
     pub(crate) fn start(
         connection: &mut Connection,
         console: &mut Console,
-        options: &Options,
+        options: &CliOptions,
         subject: &str,
-    ) -> Result<KeySearch> {
-        let scan = Scan::new(options, 100)?;
+    ) -> Result<ScanWithProgress> {
+        let scan = KeyScanner::new(options, 100)?;
         let total_keys = prepare_reads(connection)?;
         console.println(format!(
             "\n# Scanning all keys for the {subject} ones. On a busy server,\n\
              # pass -i SECONDS to pause regularly.\n"
         ))?;
-        Ok(KeySearch { scan, total_keys, sampled_keys: 0, percent: 0.0 })
+        Ok(ScanWithProgress { scan, total_keys, sampled_keys: 0, percent: 0.0 })
     }
 
     pub(crate) fn next_page(

@@ -2,16 +2,16 @@
 
 use super::sampling::sample;
 use crate::error::{Error, Result};
-use crate::link::Link;
+use crate::link::ServerConnection;
 use crate::output::Console;
-use client::Info;
+use client::InfoReply;
 use std::time::Duration;
 
 const HEADING: &str = "------- data ------ --------------------- load -------------------- - child -\n\
                        keys       mem      clients blocked requests            connections          ";
 const LINES_PER_HEADING: usize = 20;
 
-pub(crate) fn run(link: &mut Link, console: &mut Console, interval: Option<Duration>) -> Result {
+pub(crate) fn run(link: &mut ServerConnection, console: &mut Console, interval: Option<Duration>) -> Result {
     let mut previous_requests = None;
     loop {
         for line in 0..LINES_PER_HEADING {
@@ -22,14 +22,14 @@ pub(crate) fn run(link: &mut Link, console: &mut Console, interval: Option<Durat
             if line == 0 {
                 console.println(HEADING)?;
             }
-            console.println(row(&Info::parse(&reply.text()), &mut previous_requests))?;
+            console.println(row(&InfoReply::parse(&reply.text()), &mut previous_requests))?;
             console.flush()?;
             std::thread::sleep(interval.unwrap_or(Duration::from_secs(1)));
         }
     }
 }
 
-fn row(info: &Info, previous_requests: &mut Option<u64>) -> String {
+fn row(info: &InfoReply, previous_requests: &mut Option<u64>) -> String {
     let number = |name| info.number(name).unwrap_or(0);
     let total = number("total_commands_processed");
     // Saturate at zero, because a server restart resets the counter.
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_row_counts_all_databases_and_the_new_requests() {
-        let info = Info::parse(
+        let info = InfoReply::parse(
             "used_memory:1572864\nconnected_clients:2\nblocked_clients:1\ntotal_commands_processed:15\n\
              total_connections_received:7\nrdb_bgsave_in_progress:1\ndb0:keys=3,expires=0\ndb31:keys=4,expires=0\n",
         );

@@ -1,10 +1,10 @@
 //! Parses the command line like redis-cli: each option is a separate argument, and the first non-option argument starts
 //! the command.
 
-use super::{ClusterCommand, DebugMode, Mode, Options, Protocol, StdinArgument, variable};
-use crate::output::Format;
+use super::{CliMode, CliOptions, ClusterCommand, LuaDebugMode, RespPreference, StdinArgument, variable};
+use crate::output::OutputFormat;
 use crate::words::{self, leading_number};
-use client::{ConnectionSettings, InvalidVariable, IpFamily, UriError};
+use client::{ConnectionSettings, EnvVarError, IpFamily, UriError};
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -31,7 +31,7 @@ const CLUSTER_SETTINGS: &[&str] = &[
 ];
 
 pub(crate) enum CliAction {
-    Run(Box<Options>),
+    Run(Box<CliOptions>),
     Help,
     Version,
 }
@@ -49,7 +49,7 @@ pub(crate) enum UsageError {
     #[error(transparent)]
     Uri(#[from] UriError),
     #[error(transparent)]
-    Variable(#[from] InvalidVariable),
+    Variable(#[from] EnvVarError),
     #[error("Invalid quoted string specified for --quoted-pattern.")]
     QuotedPattern,
     #[error("Options {0} and {1} are mutually exclusive.")]
@@ -146,7 +146,7 @@ fn text(bytes: &[u8]) -> String {
 #[derive(Default)]
 struct Parser {
     args: ArgCursor,
-    options: Options,
+    options: CliOptions,
     access: ConnectionSettings,
     /// The names of the options parsed so far.
     given: Vec<String>,
@@ -224,8 +224,8 @@ impl Parser {
             "-X" => options.stdin_argument = Some(StdinArgument::Tagged(args.bytes()?)),
             "--quoted-input" => options.words_are_quoted = true,
             "--eval" => options.script = Some(args.path()?),
-            "--ldb" => options.debugging = options.debugging.or(Some(DebugMode::Isolated)),
-            "--ldb-sync-mode" => options.debugging = Some(DebugMode::Sync),
+            "--ldb" => options.debugging = options.debugging.or(Some(LuaDebugMode::Isolated)),
+            "--ldb-sync-mode" => options.debugging = Some(LuaDebugMode::Sync),
             "--pipe-timeout" => options.pipe_timeout = args.seconds()?,
             _ => return Ok(false),
         }
@@ -235,11 +235,11 @@ impl Parser {
     fn output(&mut self, option: &str) -> Result<bool> {
         let (options, args) = (&mut self.options, &mut self.args);
         match option {
-            "--raw" => options.style.format = Format::Raw,
-            "--no-raw" => options.style.format = Format::Standard,
-            "--csv" => options.style.format = Format::Csv,
-            "--json" => options.style.format = Format::Json,
-            "--quoted-json" => options.style.format = Format::QuotedJson,
+            "--raw" => options.style.format = OutputFormat::Raw,
+            "--no-raw" => options.style.format = OutputFormat::Standard,
+            "--csv" => options.style.format = OutputFormat::Csv,
+            "--json" => options.style.format = OutputFormat::Json,
+            "--quoted-json" => options.style.format = OutputFormat::QuotedJson,
             "-d" => options.style.element_delimiter = args.bytes()?,
             "-D" => options.style.reply_delimiter = args.bytes()?,
             "--mono" => options.is_monochrome = true,
@@ -259,35 +259,35 @@ impl Parser {
     fn mode(&mut self, option: &str) -> Result<bool> {
         let args = &mut self.args;
         let mode = match option {
-            "--latency" => Mode::Latency,
-            "--latency-history" => Mode::LatencyHistory,
-            "--latency-dist" => Mode::LatencyDistribution,
-            "--replica" | "--slave" => Mode::Replica,
-            "--rdb" => Mode::Rdb { path: args.path()?, only_functions: false },
-            "--functions-rdb" => Mode::Rdb { path: args.path()?, only_functions: true },
-            "--pipe" => Mode::Pipe,
-            "--bigkeys" => Mode::BigKeys,
-            "--memkeys" => Mode::MemKeys,
+            "--latency" => CliMode::Latency,
+            "--latency-history" => CliMode::LatencyHistory,
+            "--latency-dist" => CliMode::LatencyDistribution,
+            "--replica" | "--slave" => CliMode::Replica,
+            "--rdb" => CliMode::Rdb { path: args.path()?, only_functions: false },
+            "--functions-rdb" => CliMode::Rdb { path: args.path()?, only_functions: true },
+            "--pipe" => CliMode::Pipe,
+            "--bigkeys" => CliMode::BigKeys,
+            "--memkeys" => CliMode::MemKeys,
             "--memkeys-samples" => {
                 self.options.scan.memory_samples = Some(args.number()?);
-                Mode::MemKeys
+                CliMode::MemKeys
             }
-            "--keystats" => Mode::KeyStats,
+            "--keystats" => CliMode::KeyStats,
             "--keystats-samples" => {
                 self.options.scan.memory_samples = Some(args.number()?);
-                Mode::KeyStats
+                CliMode::KeyStats
             }
-            "--hotkeys" => Mode::HotKeys,
+            "--hotkeys" => CliMode::HotKeys,
             "--hotkeys-count" => {
                 self.options.scan.hot_keys = args.number()?;
-                Mode::HotKeys
+                CliMode::HotKeys
             }
-            "--stat" => Mode::Stat,
-            "--scan" => Mode::Scan,
-            "--lru-test" => Mode::LruTest { keys: args.number()? },
-            "--intrinsic-latency" => Mode::IntrinsicLatency(args.seconds()?.unwrap_or_default()),
-            "--test_hint" => Mode::Hint(args.bytes()?),
-            "--test_hint_file" => Mode::HintFile(args.path()?),
+            "--stat" => CliMode::Stat,
+            "--scan" => CliMode::Scan,
+            "--lru-test" => CliMode::LruTest { keys: args.number()? },
+            "--intrinsic-latency" => CliMode::IntrinsicLatency(args.seconds()?.unwrap_or_default()),
+            "--test_hint" => CliMode::Hint(args.bytes()?),
+            "--test_hint_file" => CliMode::HintFile(args.path()?),
             _ => return Ok(false),
         };
         self.options.mode = mode.min(self.options.mode.clone());
@@ -348,11 +348,11 @@ impl Parser {
             return Err(UsageError::NoScript);
         }
         if self.has("-3") {
-            self.options.server.protocol = Protocol::Resp3;
+            self.options.server.protocol = RespPreference::Resp3;
         } else if !self.has("-2") && (self.has("--json") || self.has("--quoted-json")) {
-            self.options.server.protocol = Protocol::Resp3IfPossible;
+            self.options.server.protocol = RespPreference::Resp3IfPossible;
         }
-        self.options.is_raw = self.has("--raw") && self.options.style.format == Format::Raw;
+        self.options.is_raw = self.has("--raw") && self.options.style.format == OutputFormat::Raw;
         if self.access.password.is_some() && !self.has("--no-auth-warning") {
             self.options.warnings.push(PASSWORD_WARNING.to_owned());
         }
@@ -377,7 +377,7 @@ impl Parser {
 mod tests {
     use super::*;
 
-    fn options(line: &str) -> Options {
+    fn options(line: &str) -> CliOptions {
         match parse(line.split(' ').map(OsString::from).collect()) {
             Ok(CliAction::Run(options)) => *options,
             _ => panic!("{line} is not accepted"),

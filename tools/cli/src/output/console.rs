@@ -1,6 +1,6 @@
 //! Standard output and standard error. All CLI output goes through this module.
 
-use super::escape::{self, Notation};
+use super::escape::{self, EscapeStyle};
 use crate::error::{Error, Result};
 use std::env;
 use std::io::{self, IsTerminal, Write};
@@ -37,7 +37,7 @@ impl Console {
     }
 
     pub(crate) fn print(&mut self, text: impl AsRef<[u8]>) -> Result {
-        self.print_with(text.as_ref(), Notation::Hex)
+        self.print_with(text.as_ref(), EscapeStyle::Hex)
     }
 
     pub(crate) fn println(&mut self, text: impl AsRef<[u8]>) -> Result {
@@ -46,7 +46,7 @@ impl Console {
     }
 
     /// Prints `text`. On a terminal, control characters are escaped using `notation`.
-    pub(crate) fn print_with(&mut self, text: &[u8], notation: Notation) -> Result {
+    pub(crate) fn print_with(&mut self, text: &[u8], notation: EscapeStyle) -> Result {
         if self.escapes_output {
             escape::harmless(&mut self.pending, text, notation);
         } else if text.len() >= BUFFER_LEN {
@@ -88,7 +88,7 @@ impl Console {
         let mut line = [hidden.as_ref().map_or(text.as_ref(), String::as_bytes), b"\n"].concat();
         if self.escapes_errors {
             let text = std::mem::take(&mut line);
-            escape::harmless(&mut line, &text, Notation::Hex);
+            escape::harmless(&mut line, &text, EscapeStyle::Hex);
         }
         // Ignore write errors: there is nowhere else to report them.
         let _ = io::stderr().write_all(&line);

@@ -14,7 +14,7 @@ pub(crate) fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
             0x07 => out.extend(b"\\a"),
             0x08 => out.extend(b"\\b"),
             b' '..=b'~' => out.push(byte),
-            _ => Notation::Hex.write(out, byte),
+            _ => EscapeStyle::Hex.write(out, byte),
         }
     }
     out.push(b'"');
@@ -38,7 +38,7 @@ pub(crate) fn json(out: &mut Vec<u8>, bytes: &[u8]) {
             b'\t' => out.extend(b"\\t"),
             0x08 => out.extend(b"\\b"),
             0x0c => out.extend(b"\\f"),
-            ..b' ' => Notation::Json.write(out, byte),
+            ..b' ' => EscapeStyle::Json.write(out, byte),
             _ => out.push(byte),
         }
     }
@@ -54,19 +54,19 @@ pub(crate) fn quoted_json(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// How an escaped character is written.
 #[derive(Clone, Copy)]
-pub(crate) enum Notation {
+pub(crate) enum EscapeStyle {
     /// `\x1b`
     Hex,
     /// `\u001b`
     Json,
 }
 
-impl Notation {
+impl EscapeStyle {
     fn write(self, out: &mut Vec<u8>, code: u8) {
         // Writing to a vector cannot fail.
         let _ = match self {
-            Notation::Hex => write!(out, "\\x{code:02x}"),
-            Notation::Json => write!(out, "\\u{code:04x}"),
+            EscapeStyle::Hex => write!(out, "\\x{code:02x}"),
+            EscapeStyle::Json => write!(out, "\\u{code:04x}"),
         };
     }
 }
@@ -75,7 +75,7 @@ impl Notation {
 /// them.
 ///
 /// The C1 control codes (0x80 to 0x9f) are escaped too, whether they appear as UTF-8 or as raw bytes.
-pub(crate) fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {
+pub(crate) fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: EscapeStyle) {
     for chunk in bytes.utf8_chunks() {
         let mut characters = chunk.valid().chars().peekable();
         while let Some(character) = characters.next() {
@@ -95,7 +95,7 @@ pub(crate) fn harmless(out: &mut Vec<u8>, bytes: &[u8], notation: Notation) {
 /// Returns `bytes` as one line without any control character, for prompts and hints.
 pub(crate) fn harmless_line(bytes: &[u8]) -> String {
     let mut out = Vec::new();
-    harmless(&mut out, bytes, Notation::Hex);
+    harmless(&mut out, bytes, EscapeStyle::Hex);
     String::from_utf8_lossy(&out).replace(char::is_control, " ")
 }
 
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_and_text_stays() {
         let mut out = Vec::new();
-        harmless(&mut out, b"a\x1b[2J\r\n\rb\t\x7f\xc2\x9b\x9b\xc3\x9f\xf0e\xe2\x9b", Notation::Hex);
+        harmless(&mut out, b"a\x1b[2J\r\n\rb\t\x7f\xc2\x9b\x9b\xc3\x9f\xf0e\xe2\x9b", EscapeStyle::Hex);
         assert_eq!(out, b"a\\x1b[2J\r\n\\x0db\t\\x7f\\x9b\\x9b\xc3\x9f\xf0e\xe2\\x9b");
     }
 

@@ -1,12 +1,12 @@
 //! The output formats of replies.
 
 use super::console::Console;
-use super::escape::{self, Notation};
+use super::escape::{self, EscapeStyle};
 use crate::error::Result;
 use protocol::Value;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Format {
+pub(crate) enum OutputFormat {
     /// The human-readable format, with type labels, quoted strings and numbered elements.
     Standard,
     Raw,
@@ -16,8 +16,8 @@ pub(crate) enum Format {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Style {
-    pub format: Format,
+pub(crate) struct ReplyFormatOptions {
+    pub format: OutputFormat,
     /// The separator between the elements of a raw reply.
     pub element_delimiter: Vec<u8>,
     /// The terminator after a raw reply.
@@ -27,22 +27,22 @@ pub(crate) struct Style {
 /// A function that quotes a string and appends it to a buffer.
 type QuoteFn = fn(&mut Vec<u8>, &[u8]);
 
-impl Style {
+impl ReplyFormatOptions {
     pub(crate) fn print(&self, console: &mut Console, value: &Value) -> Result {
         let mut out = Vec::new();
-        let mut notation = Notation::Json;
+        let mut notation = EscapeStyle::Json;
         match self.format {
-            Format::Raw => {
+            OutputFormat::Raw => {
                 self.print_bare(console, value)?;
                 return console.print(&self.reply_delimiter);
             }
-            Format::Standard => {
-                notation = Notation::Hex;
+            OutputFormat::Standard => {
+                notation = EscapeStyle::Hex;
                 standard(&mut out, value, 0);
             }
-            Format::Csv => csv(&mut out, value),
-            Format::Json => json(&mut out, value, escape::json),
-            Format::QuotedJson => json(&mut out, value, escape::quoted_json),
+            OutputFormat::Csv => csv(&mut out, value),
+            OutputFormat::Json => json(&mut out, value, escape::json),
+            OutputFormat::QuotedJson => json(&mut out, value, escape::quoted_json),
         }
         out.push(b'\n');
         console.print_with(&out, notation)
@@ -78,7 +78,7 @@ impl Style {
     pub(crate) fn print_push(&self, console: &mut Console, push: &Value) -> Result {
         match push.items() {
             [Value::Bulk(kind), Value::Array(keys)]
-                if self.format == Format::Standard && kind == b"invalidate" =>
+                if self.format == OutputFormat::Standard && kind == b"invalidate" =>
             {
                 let quote = |key: &Value| [b"'", key.bytes().unwrap_or_default(), b"'"].concat();
                 console.print("-> invalidate: ")?;

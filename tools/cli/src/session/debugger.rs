@@ -1,9 +1,9 @@
 //! The client side of the Lua debugger.
 
-use super::Session;
+use super::CliSession;
 use crate::error::{Error, Result};
-use crate::options::DebugMode;
-use crate::output::{self, Format};
+use crate::options::LuaDebugMode;
+use crate::output::{self, OutputFormat};
 use crate::words::{is_any, starts_with};
 use protocol::Value;
 
@@ -26,8 +26,8 @@ const TAGS: [(&str, &str); 7] = [
 #[derive(Clone, Copy)]
 pub(super) enum DebuggerState {
     Off,
-    Armed(DebugMode),
-    Running(DebugMode),
+    Armed(LuaDebugMode),
+    Running(LuaDebugMode),
 }
 
 impl DebuggerState {
@@ -37,8 +37,8 @@ impl DebuggerState {
             (DebuggerState::Armed(mode), _) if starts_with(command, "eval") => DebuggerState::Running(mode),
             (DebuggerState::Running(_), _) => return,
             (_, [_, _, mode]) if starts_with(command, "script debug") => match mode {
-                _ if is_any(mode, &["yes"]) => DebuggerState::Armed(DebugMode::Isolated),
-                _ if is_any(mode, &["sync"]) => DebuggerState::Armed(DebugMode::Sync),
+                _ if is_any(mode, &["yes"]) => DebuggerState::Armed(LuaDebugMode::Isolated),
+                _ if is_any(mode, &["sync"]) => DebuggerState::Armed(LuaDebugMode::Sync),
                 _ => DebuggerState::Off,
             },
             _ => return,
@@ -46,15 +46,15 @@ impl DebuggerState {
     }
 }
 
-impl Session<'_> {
+impl CliSession<'_> {
     pub(crate) fn is_debugging(&self) -> bool {
         matches!(self.debugger, DebuggerState::Running(_))
     }
 
     /// Makes the next EVAL start the debugger. Fails if the server rejects SCRIPT DEBUG, because the script would
     /// otherwise run normally and change data.
-    pub(crate) fn arm_debugger(&mut self, mode: DebugMode) -> Result {
-        let word = if mode == DebugMode::Sync { "sync" } else { "yes" };
+    pub(crate) fn arm_debugger(&mut self, mode: LuaDebugMode) -> Result {
+        let word = if mode == LuaDebugMode::Sync { "sync" } else { "yes" };
         if let Some(reply) = self.link.connection()?.call(&["SCRIPT", "DEBUG", word])?.error() {
             return Err(Error::Refused { context: "SCRIPT DEBUG failed", reply });
         }
@@ -86,9 +86,9 @@ impl Session<'_> {
     }
 
     fn end_debugging(&mut self) -> Result {
-        let is_sync = matches!(self.debugger, DebuggerState::Running(DebugMode::Sync));
+        let is_sync = matches!(self.debugger, DebuggerState::Running(LuaDebugMode::Sync));
         self.debugger = DebuggerState::Off;
-        self.style.format = Format::Standard;
+        self.style.format = OutputFormat::Standard;
         // With `--ldb`, the script is sent before the REPL starts, and `interrupt` is set only by the REPL. If it is
         // still unset, debugging ended in the very first reply, for example because the script does not compile.
         let has_started = self.interrupt.is_some();

@@ -1,15 +1,15 @@
 //! Prints streaming output from the server: MONITOR lines and Pub/Sub messages.
 
-use super::{Session, tracking};
+use super::{CliSession, tracking};
 use crate::error::Result;
-use crate::output::{self, Format};
+use crate::output::{self, OutputFormat};
 use nix::sys::termios::{self, LocalFlags, SetArg, Termios};
 use std::io;
 use std::os::fd::AsFd;
 
 const BANNER: &str = "Reading messages... (press Ctrl-C to quit or any key to type command)\r";
 
-impl Session<'_> {
+impl CliSession<'_> {
     /// Prints MONITOR output until the connection closes. In interactive mode, Ctrl-C stops monitoring by reconnecting.
     pub(super) fn monitor(&mut self) -> Result {
         let interrupt = self.interrupt.clone();
@@ -43,7 +43,7 @@ impl Session<'_> {
         let ctrl_c = interrupt.catch();
         let single_keys = CbreakGuard::enter();
         let stdin = io::stdin();
-        let has_banner = self.style.format != Format::Raw && output::is_terminal();
+        let has_banner = self.style.format != OutputFormat::Raw && output::is_terminal();
         loop {
             self.print_arrived()?;
             if has_input || !self.link.state.is_subscribed() {

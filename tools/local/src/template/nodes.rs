@@ -2,8 +2,8 @@
 
 use super::DeploymentTemplate;
 use crate::conf::{self, MASTER_NAME};
-use crate::dir::{LOG_FILE, NewNode, Role};
-use crate::options::{StartCommand, Topology};
+use crate::dir::{LOG_FILE, LocalNodeRole, NodeSpec};
+use crate::options::{StartCommand, TopologyKind};
 use crate::ports::ReservedPorts;
 use crate::process;
 use client::topology::BUS_PORT_OFFSET;
@@ -28,14 +28,14 @@ const SENTINEL_PORT_OFFSET: u16 = 20_000;
 
 impl DeploymentTemplate<'_> {
     /// Assigns ports and generates each node's files. Fails if a port is in use. The first servers are the masters.
-    pub fn nodes(&self, reserved: &mut ReservedPorts) -> Result<Vec<NewNode>, Error> {
+    pub fn nodes(&self, reserved: &mut ReservedPorts) -> Result<Vec<NodeSpec>, Error> {
         let count = self.counts.servers;
         let role = self.options.shape.role();
         let step = self.step();
         let mut taken = Vec::new();
         let mut further = Vec::new();
         for (name, first) in self.further_ports() {
-            let ports = series(first, count, step, Role::Server)?;
+            let ports = series(first, count, step, LocalNodeRole::Server)?;
             taken.extend(ports.iter().filter(|_| is_listening(name)));
             further.push((name, ports));
         }
@@ -53,7 +53,7 @@ impl DeploymentTemplate<'_> {
             .or(usual.map(|port| port.saturating_add(SENTINEL_PORT_OFFSET)))
         {
             None | Some(0) => reserved.choose(self.counts.sentinels, &taken)?,
-            Some(first) => series(first, self.counts.sentinels, 1, Role::Sentinel)?,
+            Some(first) => series(first, self.counts.sentinels, 1, LocalNodeRole::Sentinel)?,
         };
         if let Some(port) = sentinels.iter().find(|port| taken.contains(port)) {
             return Err(Error::Usage(format!(
@@ -65,7 +65,7 @@ impl DeploymentTemplate<'_> {
             return Err(Error::Usage(format!("the settings use port {port} twice: pass a different --port")));
         }
         servers.iter().try_for_each(|&port| process::check_ports_free(role, &ports_of(port)))?;
-        sentinels.iter().try_for_each(|&port| process::check_ports_free(Role::Sentinel, &[port]))?;
+        sentinels.iter().try_for_each(|&port| process::check_ports_free(LocalNodeRole::Sentinel, &[port]))?;
         for (name, ports) in further.iter().filter(|(name, _)| is_listening(name)) {
             if let Some(&port) = ports.iter().find(|&&port| !is_port_free(port)) {
                 return Err(Error::PortTaken {
@@ -79,10 +79,10 @@ impl DeploymentTemplate<'_> {
             let mut conf = self.servers.clone();
             conf.set(self.port_name(), &port.to_string());
             further.iter().for_each(|(name, ports)| conf.set(name, &ports[at].to_string()));
-            if role == Role::Server && at > 0 {
+            if role == LocalNodeRole::Server && at > 0 {
                 conf.add("replicaof", &["127.0.0.1", &servers[0].to_string()]);
             }
-            NewNode { role, port, conf: conf.text(), users: self.users.clone() }
+            NodeSpec { role, port, conf: conf.text(), users: self.users.clone() }
         };
         let sentinels = sentinels.iter().map(|&port| self.sentinel(port, servers[0]));
         Ok(servers.iter().enumerate().map(server).chain(sentinels).collect())
@@ -96,7 +96,8 @@ impl DeploymentTemplate<'_> {
     fn further_ports(&self) -> impl Iterator<Item = (&'static str, u16)> {
         // Skip `http-port` for `cluster up`, which sets it after startup so that a port conflict cannot keep a node
         // from starting.
-        let opens_http = (self.options.starter, self.options.shape) == (StartCommand::Up, Topology::Cluster);
+        let opens_http =
+            (self.options.starter, self.options.shape) == (StartCommand::Up, TopologyKind::Cluster);
         let names = PORTS.into_iter().filter(move |&name| !(opens_http && name == "http-port"));
         names.filter_map(|name| Some((name, self.servers.port(name)?)))
     }
@@ -114,7 +115,7 @@ impl DeploymentTemplate<'_> {
     }
 
     /// Builds a Sentinel, which shares the servers' password and certificates.
-    fn sentinel(&self, port: u16, master: u16) -> NewNode {
+    fn sentinel(&self, port: u16, master: u16) -> NodeSpec {
         let mut conf = conf::of_sentinels(self.options.starter, master, self.counts.sentinels / 2 + 1);
         if let Some(password) = self.servers.value("requirepass") {
             conf.add("sentinel", &["auth-pass", MASTER_NAME, &password]);
@@ -134,7 +135,7 @@ impl DeploymentTemplate<'_> {
         conf.set("logfile", LOG_FILE);
         conf.set("port", "0");
         conf.set(self.port_name(), &port.to_string());
-        NewNode { role: Role::Sentinel, port, conf: conf.text(), users: None }
+        NodeSpec { role: LocalNodeRole::Sentinel, port, conf: conf.text(), users: None }
     }
 }
 
@@ -142,9 +143,9 @@ fn is_listening(name: &str) -> bool {
     !name.contains("announce")
 }
 
-fn series(first: u16, count: u16, step: u16, role: Role) -> Result<Vec<u16>, Error> {
+fn series(first: u16, count: u16, step: u16, role: LocalNodeRole) -> Result<Vec<u16>, Error> {
     let (highest, bus) = match role {
-        Role::ClusterNode => {
+        LocalNodeRole::ClusterNode => {
             (u16::MAX - BUS_PORT_OFFSET, format!(", and each bus port is {BUS_PORT_OFFSET} higher"))
         }
         _ => (u16::MAX, String::new()),

@@ -1,11 +1,11 @@
 //! `--cluster backup`: saves an RDB file from each master, and writes the cluster topology to `nodes.json`.
 
 use super::check;
-use super::console::{DisplayAddress, Style, flags_text, ranges_text};
-use super::session::{Failure, Outcome, Session};
-use crate::cluster::{Cluster, Member};
-use client::snapshot::{self, Payload};
-use client::topology::{Direction, Node};
+use super::console::{DisplayAddress, MessageStyle, flags_text, ranges_text};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
+use client::snapshot::{self, SnapshotRemainder};
+use client::topology::{ClusterNode, MigrationDirection};
 use client::{Connection, printable};
 use common::print_error;
 use std::ffi::OsStr;
@@ -18,7 +18,7 @@ use survey::Error;
 /// The read timeout. While preparing its snapshot, a healthy master sends a newline every second.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
-pub(super) fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let dir = Path::new(OsStr::from_bytes(&session.args[1]));
     let cluster = &mut session.load(&session.address(0)?)?;
@@ -37,9 +37,14 @@ pub(super) fn run(session: &Session) -> Outcome {
     Ok(())
 }
 
-fn save(session: &Session, cluster: &mut Cluster, dir: &Path, problems: usize) -> Outcome {
+fn save(
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
+    dir: &Path,
+    problems: usize,
+) -> SubcommandResult {
     for member in cluster.members.iter_mut().filter(|member| member.node.is_master()) {
-        let Node { address, id, .. } = &member.node;
+        let ClusterNode { address, id, .. } = &member.node;
         session.console.step(format_args!("Node {} -> Saving RDB...", DisplayAddress(address)));
         // The host and ID come from a remote node. Replace slashes so that the path cannot escape the backup directory.
         let path =
@@ -47,9 +52,10 @@ fn save(session: &Session, cluster: &mut Cluster, dir: &Path, problems: usize) -
         write_file(&path, |file| download(member, file, &path))?;
     }
     let path = dir.join("nodes.json");
-    session
-        .console
-        .write_styled(Style::Step, format_args!("Saving cluster configuration to: {}\n", path.display()));
+    session.console.write_styled(
+        MessageStyle::Step,
+        format_args!("Saving cluster configuration to: {}\n", path.display()),
+    );
     let nodes: Vec<String> = cluster.members.iter().map(|member| node_json(&member.node, problems)).collect();
     write_file(&path, |file| {
         Ok(write!(file, "[\n{}\n]", nodes.join(",\n")).map_err(|error| Error::file("write", &path, error))?)
@@ -57,7 +63,7 @@ fn save(session: &Session, cluster: &mut Cluster, dir: &Path, problems: usize) -
 }
 
 /// Writes a file atomically, so that an existing file is replaced only once the new content is complete.
-fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Outcome {
+fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> SubcommandResult) -> SubcommandResult {
     use std::os::unix::fs::PermissionsExt;
     let failed = |error| Error::file("write", path, error);
     let dir = path.parent().unwrap_or(path);
@@ -73,7 +79,7 @@ fn write_file(path: &Path, write: impl FnOnce(&mut dyn Write) -> Outcome) -> Out
 }
 
 /// Gets a snapshot with SYNC. The connection cannot be used afterwards.
-fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
+fn download(member: &mut ConnectedNode, file: &mut dyn Write, path: &Path) -> SubcommandResult {
     member.client.set_timeout(Some(SILENCE_MAX))?;
     let connection = member.client.connection();
     let address = &member.node.address;
@@ -84,8 +90,8 @@ fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
     connection.flush().map_err(|error| error.at(address))?;
     let receive = |connection: &mut Connection| connection.read().map_err(|error| error.at(address));
     let header = snapshot::read_line(connection, receive)?;
-    let Some(mut payload @ Payload::Sized(len)) = Payload::parse(&header) else {
-        return Err(Failure::usage(format!("SYNC with master failed: {}", printable(header.trim()))));
+    let Some(mut payload @ SnapshotRemainder::Sized(len)) = SnapshotRemainder::parse(&header) else {
+        return Err(SubcommandError::usage(format!("SYNC with master failed: {}", printable(header.trim()))));
     };
     print_error!("SYNC sent to master, writing {len} bytes to '{}'", path.display());
     while let Some(piece) = payload.read(connection, usize::MAX, receive)? {
@@ -96,7 +102,7 @@ fn download(member: &mut Member, file: &mut dyn Write, path: &Path) -> Outcome {
 }
 
 /// Returns an element of `nodes.json` in the layout of `redis-cli`.
-fn node_json(node: &Node, problems: usize) -> String {
+fn node_json(node: &ClusterNode, problems: usize) -> String {
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
     let mut fields = vec![
         ("name", quoted(&node.id)),
@@ -109,7 +115,9 @@ fn node_json(node: &Node, problems: usize) -> String {
         ("current_epoch", node.config_epoch.to_string()),
     ];
     fields.extend((problems > 0).then(|| ("cluster_errors", problems.to_string())));
-    for (name, direction) in [("migrating", Direction::Migrating), ("importing", Direction::Importing)] {
+    for (name, direction) in
+        [("migrating", MigrationDirection::Migrating), ("importing", MigrationDirection::Importing)]
+    {
         let open = node.open_slots.iter().filter(|open| open.direction == direction);
         let pairs: Vec<String> =
             open.map(|open| format!("\"{}\": {}", open.slot, quoted(&open.peer))).collect();

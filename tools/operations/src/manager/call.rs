@@ -1,17 +1,17 @@
 //! `--cluster call` and `set-timeout`, which send commands to all nodes.
 
-use super::console::{DisplayAddress, Style};
-use super::session::{Failure, Outcome, Session};
+use super::console::{DisplayAddress, MessageStyle};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult};
 use client::{ClientError, Value, printable};
 
 const NODE_TIMEOUT_MIN_MS: u64 = 100;
 
-pub(super) fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let options = &session.options;
     let command = &session.args[1..];
     let mut cluster = session.load(&session.address(0)?)?;
-    console.write_styled(Style::Step, ">>> Calling");
+    console.write_styled(MessageStyle::Step, ">>> Calling");
     console.write_data(&[b" ", &command.join(&b' ')[..], b"\n"].concat());
     for member in &mut cluster.members {
         if if member.node.is_master() { options.only_replicas } else { options.only_masters } {
@@ -45,12 +45,12 @@ fn write_raw(out: &mut Vec<u8>, reply: &Value) {
     }
 }
 
-pub(super) fn set_timeout(session: &Session) -> Outcome {
+pub(super) fn set_timeout(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let seed = session.address(0)?;
     let timeout = session.arg(1);
     if !timeout.parse::<u64>().is_ok_and(|ms| ms >= NODE_TIMEOUT_MIN_MS) {
-        return Err(Failure::usage(format!(
+        return Err(SubcommandError::usage(format!(
             "The node timeout must be a number of milliseconds, and at least {NODE_TIMEOUT_MIN_MS}."
         )));
     }

@@ -1,26 +1,26 @@
 //! `--cluster check` and `info`. Most other subcommands also run this check first.
 
 use super::console::{Console, DisplayAddress};
-use super::session::{Failure, Outcome, Session, at, print_member};
-use crate::cluster::{Cluster, Member};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at, print_member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::keys;
-use crate::plan::repair::SlotHolder;
+use crate::plan::repair::MasterSlotStatus;
 use crate::repairer;
-use client::topology::Direction;
+use client::topology::MigrationDirection;
 use common::print_line;
 use protocol::SLOT_COUNT;
 
-pub(super) fn info(session: &Session) -> Outcome {
+pub(super) fn info(session: &SubcommandContext) -> SubcommandResult {
     print_masters(session.console, &mut session.load(&session.seed()?)?)
 }
 
-pub(super) fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let mut cluster = session.load(&session.seed()?)?;
     print_masters(session.console, &mut cluster)?;
     require_no_problems(session, &mut cluster)
 }
 
-pub(super) fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome {
+pub(super) fn print_masters(console: Console, cluster: &mut ConnectedCluster) -> SubcommandResult {
     let masters = cluster.masters();
     let mut total = 0i64;
     for &master in &masters {
@@ -40,16 +40,19 @@ pub(super) fn print_masters(console: Console, cluster: &mut Cluster) -> Outcome 
     Ok(())
 }
 
-pub(super) fn require_no_problems(session: &Session, cluster: &mut Cluster) -> Outcome {
-    if count_problems(session, cluster, true)? == 0 { Ok(()) } else { Err(Failure::Printed) }
+pub(super) fn require_no_problems(
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
+) -> SubcommandResult {
+    if count_problems(session, cluster, true)? == 0 { Ok(()) } else { Err(SubcommandError::Printed) }
 }
 
 /// Runs the cluster check, prints the results, and returns the number of problems.
 pub(super) fn count_problems(
-    session: &Session,
-    cluster: &mut Cluster,
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
     lists_nodes: bool,
-) -> Result<usize, Failure> {
+) -> Result<usize, SubcommandError> {
     let console = session.console;
     let mut problems = usize::from(!agreement(console, cluster, lists_nodes));
     problems += open_slots(console, cluster);
@@ -66,7 +69,7 @@ pub(super) fn count_problems(
 }
 
 /// Prints and returns whether all nodes agree on slot ownership.
-pub(super) fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) -> bool {
+pub(super) fn agreement(console: Console, cluster: &ConnectedCluster, lists_nodes: bool) -> bool {
     console.step(format_args!("Performing Cluster Check (using node {})", at(cluster, 0)));
     if lists_nodes {
         (0..cluster.members.len()).for_each(|member| print_member(cluster, member, ""));
@@ -81,12 +84,14 @@ pub(super) fn agreement(console: Console, cluster: &Cluster, lists_nodes: bool) 
 }
 
 /// Prints each node's migrating and importing slots, and returns the number of per-node warnings.
-pub(super) fn open_slots(console: Console, cluster: &Cluster) -> usize {
+pub(super) fn open_slots(console: Console, cluster: &ConnectedCluster) -> usize {
     console.step("Check for open slots...");
     let list = |slots: &[u16]| slots.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
     let mut warnings = 0;
-    for Member { node, .. } in &cluster.members {
-        for (direction, state) in [(Direction::Migrating, "migrating"), (Direction::Importing, "importing")] {
+    for ConnectedNode { node, .. } in &cluster.members {
+        for (direction, state) in
+            [(MigrationDirection::Migrating, "migrating"), (MigrationDirection::Importing, "importing")]
+        {
             let open = node.open_slots.iter().filter(|open| open.direction == direction);
             let slots = list(&open.map(|open| open.slot).collect::<Vec<_>>());
             if !slots.is_empty() {
@@ -106,7 +111,7 @@ pub(super) fn open_slots(console: Console, cluster: &Cluster) -> usize {
 }
 
 /// Prints the result of the coverage check, and returns the slots that have no owner.
-pub(super) fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
+pub(super) fn coverage(console: Console, cluster: &ConnectedCluster) -> Vec<u16> {
     console.step("Check slots coverage...");
     let uncovered = cluster.uncovered();
     if uncovered.is_empty() {
@@ -118,15 +123,15 @@ pub(super) fn coverage(console: Console, cluster: &Cluster) -> Vec<u16> {
 }
 
 /// Whether `redis-cli` counts a master as an owner of the slot.
-pub(super) fn is_owner(holder: &&SlotHolder) -> bool {
+pub(super) fn is_owner(holder: &&MasterSlotStatus) -> bool {
     holder.claims || holder.keys > 0
 }
 
 /// Returns the slots that more than one master claims or holds keys in.
 pub(super) fn shared_slots(
     console: Console,
-    cluster: &mut Cluster,
-) -> Result<Vec<(u16, Vec<SlotHolder>)>, Failure> {
+    cluster: &mut ConnectedCluster,
+) -> Result<Vec<(u16, Vec<MasterSlotStatus>)>, SubcommandError> {
     console.step("Check for multiple slot owners...");
     let slots: Vec<u16> = (0..SLOT_COUNT as u16).collect();
     let holders = repairer::holders(cluster, &slots)?;
@@ -137,7 +142,12 @@ pub(super) fn shared_slots(
         .collect())
 }
 
-pub(super) fn print_owners(console: Console, cluster: &Cluster, slot: u16, holders: &[SlotHolder]) {
+pub(super) fn print_owners(
+    console: Console,
+    cluster: &ConnectedCluster,
+    slot: u16,
+    holders: &[MasterSlotStatus],
+) {
     let owners = || holders.iter().filter(is_owner);
     console.error(format_args!("[WARNING] Slot {slot} has {} owners:", owners().count()));
     owners().for_each(|owner| console.error(format_args!("    {}", at(cluster, owner.node))));

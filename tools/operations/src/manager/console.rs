@@ -1,8 +1,8 @@
 //! Console output with the same colors and formats as `redis-cli`.
 
-use super::session::Failure;
-use crate::event::Event;
-use client::topology::{Node, SlotRange};
+use super::session::SubcommandError;
+use crate::event::OperationEvent;
+use client::topology::{ClusterNode, SlotRange};
 use client::{Address, ClientError, NodeError, printable, printable_lines};
 use common::{print_error, print_line};
 use std::fmt::{self, Display};
@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal, Write};
 use survey::Error;
 
 #[derive(Clone, Copy)]
-pub(super) enum Style {
+pub(super) enum MessageStyle {
     Step = 29,
     Error = 31,
     Success = 32,
@@ -42,7 +42,7 @@ impl Console {
         if self.is_terminal { self.write(printable_lines(data)) } else { self.write(data) }
     }
 
-    pub(super) fn write_styled(self, style: Style, text: impl Display) {
+    pub(super) fn write_styled(self, style: MessageStyle, text: impl Display) {
         if self.has_colours {
             self.write(format!("\x1b[{};1m{text}\x1b[0m", style as u8))
         } else {
@@ -51,32 +51,32 @@ impl Console {
     }
 
     pub(super) fn step(self, text: impl Display) {
-        self.write_styled(Style::Step, format_args!(">>> {text}\n"));
+        self.write_styled(MessageStyle::Step, format_args!(">>> {text}\n"));
     }
 
     pub(super) fn ok(self, text: impl Display) {
-        self.write_styled(Style::Success, format_args!("[OK] {text}\n"));
+        self.write_styled(MessageStyle::Success, format_args!("[OK] {text}\n"));
     }
 
     pub(super) fn warn(self, text: impl Display) {
-        self.write_styled(Style::Warning, format_args!("{text}\n"));
+        self.write_styled(MessageStyle::Warning, format_args!("{text}\n"));
     }
 
     pub(super) fn error(self, text: impl Display) {
-        self.write_styled(Style::Error, format_args!("{text}\n"));
+        self.write_styled(MessageStyle::Error, format_args!("{text}\n"));
     }
 
-    /// Prints an error, and returns a `Failure` that marks it as already reported.
-    pub(super) fn fail(self, text: impl Display) -> Failure {
+    /// Prints an error, and returns a `SubcommandError` that marks it as already reported.
+    pub(super) fn fail(self, text: impl Display) -> SubcommandError {
         self.error(text);
-        Failure::Printed
+        SubcommandError::Printed
     }
 
-    pub(super) fn report(self, failure: &Failure) {
+    pub(super) fn report(self, failure: &SubcommandError) {
         match failure {
-            Failure::Printed => {}
-            Failure::Usage(text) => print_error!("{text}"),
-            Failure::Error(error) => self.report_error(error),
+            SubcommandError::Printed => {}
+            SubcommandError::Usage(text) => print_error!("{text}"),
+            SubcommandError::Error(error) => self.report_error(error),
         }
     }
 
@@ -109,24 +109,26 @@ impl Console {
     }
 
     /// Prints the events that look the same in all subcommands.
-    pub(super) fn notice(self, event: &Event<'_>) {
+    pub(super) fn notice(self, event: &OperationEvent<'_>) {
         match event {
-            Event::Begins { .. } | Event::SlotMoved { .. } | Event::KeysMoved(_) => {}
+            OperationEvent::Begins { .. }
+            | OperationEvent::SlotMoved { .. }
+            | OperationEvent::KeysMoved(_) => {}
             // Print notices to stderr: `redis-cli` has no such lines, and scripts parse stdout.
-            Event::Notice(text) => print_error!("*** {text}"),
-            Event::KeysExist { compares } => {
+            OperationEvent::Notice(text) => print_error!("*** {text}"),
+            OperationEvent::KeysExist { compares } => {
                 self.warn("\n*** Target key exists");
                 if *compares {
                     self.warn("*** Checking key values on both nodes...");
                 }
             }
-            Event::Replacing => self.warn("*** Replacing target keys..."),
-            Event::Discarded { key, node } => self.warn(format_args!(
+            OperationEvent::Replacing => self.warn("*** Replacing target keys..."),
+            OperationEvent::Discarded { key, node } => self.warn(format_args!(
                 "*** Dropping the copy of {} on {}",
                 printable(key),
                 DisplayAddress(node)
             )),
-            Event::Recovering(error) => {
+            OperationEvent::Recovering(error) => {
                 self.warn(format_args!("\n*** {error}. Waiting for the cluster to recover..."))
             }
         }
@@ -170,12 +172,12 @@ pub(super) fn ranges_text(ranges: &[SlotRange]) -> String {
     ranges.iter().map(|range| format!("[{range}]")).collect::<Vec<_>>().join(",")
 }
 
-pub(super) fn flags_text(node: &Node) -> String {
+pub(super) fn flags_text(node: &ClusterNode) -> String {
     node.flags.iter().map(String::as_str).filter(|&flag| flag != "myself").collect::<Vec<_>>().join(",")
 }
 
 /// Describes a node in two or three lines.
-pub(super) fn describe(node: &Node, replicas: usize, indent: &str) -> String {
+pub(super) fn describe(node: &ClusterNode, replicas: usize, indent: &str) -> String {
     let role = if node.is_master() { 'M' } else { 'S' };
     let slots = ranges_text(&node.slots);
     let count = node.slot_count();

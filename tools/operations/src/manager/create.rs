@@ -2,25 +2,25 @@
 
 use super::check;
 use super::console::{Console, DisplayAddress, describe};
-use super::session::{Failure, Outcome, Session, at, parse_address};
-use crate::cluster::{Cluster, Member};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at, parse_address};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::creator;
-use crate::plan::{self, Plan, SharedHost};
+use crate::plan::{self, AntiAffinityViolation, ClusterLayoutPlan};
 use client::Address;
-use client::topology::Node;
-use common::approval::Approval;
+use client::topology::ClusterNode;
+use common::approval::PlanApproval;
 use common::print_line;
 use std::collections::BTreeMap;
 use survey::clock::wait_for;
 use survey::machines::MASTERS_MIN;
-use survey::{Error, Interrupt, prompt};
+use survey::{Error, InterruptCounter, prompt};
 
 /// How long to wait for all nodes to agree and accept commands. A timeout is not an error.
 const READY_TIMEOUT_MS: u64 = 10_000;
 /// How often to warn that a bus port may be blocked, while waiting for nodes to join.
 const HINT_SECONDS: u64 = 20;
 
-pub(super) fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let cluster = &mut connect(session)?;
     let plan = make_plan(session, cluster)?;
@@ -28,23 +28,26 @@ pub(super) fn run(session: &Session) -> Outcome {
     if !session.options.yes && !prompt::confirm("Can I set the above configuration?") {
         return Ok(());
     }
-    let approval = &Approval::without_losses();
+    let approval = &PlanApproval::without_losses();
     form(console, cluster, &plan, approval).inspect_err(|_| creator::undo(cluster))?;
     wait_ready(cluster)?;
     check::count_problems(session, &mut session.load(&cluster.node(0).address)?, true).map(drop)
 }
 
-fn connect(session: &Session) -> Result<Cluster, Failure> {
-    let mut members: Vec<Member> = Vec::new();
+fn connect(session: &SubcommandContext) -> Result<ConnectedCluster, SubcommandError> {
+    let mut members: Vec<ConnectedNode> = Vec::new();
     for text in (0..session.args.len()).map(|at| session.arg(at)) {
-        let address =
-            parse_address(&text).ok_or_else(|| Failure::usage(format!("Invalid address format: {text}")))?;
+        let address = parse_address(&text)
+            .ok_or_else(|| SubcommandError::usage(format!("Invalid address format: {text}")))?;
         creator::enlist(&mut members, session.empty_node(session.connect(&address)?)?)?;
     }
-    Ok(Cluster::from_members(members, &session.auth))
+    Ok(ConnectedCluster::from_members(members, &session.auth))
 }
 
-fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
+fn make_plan(
+    session: &SubcommandContext,
+    cluster: &ConnectedCluster,
+) -> Result<ClusterLayoutPlan, SubcommandError> {
     let console = session.console;
     let replicas = usize::from(session.options.replicas);
     let addresses: Vec<Address> = cluster.nodes().map(|node| node.address.clone()).collect();
@@ -64,10 +67,10 @@ fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
         plan.improve_hosts(&addresses);
         match plan.shared_host(&addresses) {
             None => console.ok("Perfect anti-affinity obtained!"),
-            Some(SharedHost::MasterAndReplica) => {
+            Some(AntiAffinityViolation::MasterAndReplica) => {
                 console.warn("[WARNING] Some slaves are in the same host as their master")
             }
-            Some(SharedHost::Replicas) => {
+            Some(AntiAffinityViolation::Replicas) => {
                 console.warn("[WARNING] Some slaves of the same master share a host, and would fail together")
             }
         }
@@ -75,7 +78,7 @@ fn make_plan(session: &Session, cluster: &Cluster) -> Result<Plan, Failure> {
     Ok(plan)
 }
 
-fn print_draft(cluster: &Cluster, plan: &Plan, replicas: usize) {
+fn print_draft(cluster: &ConnectedCluster, plan: &ClusterLayoutPlan, replicas: usize) {
     for (i, master) in plan.masters.iter().enumerate() {
         print_line!("Master[{i}] -> Slots {} - {}", master.slots.first, master.slots.last);
     }
@@ -93,11 +96,14 @@ fn print_draft(cluster: &Cluster, plan: &Plan, replicas: usize) {
     }
 }
 
-fn print_planned_nodes(cluster: &Cluster, plan: &Plan) {
+fn print_planned_nodes(cluster: &ConnectedCluster, plan: &ClusterLayoutPlan) {
     for (i, node) in cluster.nodes().enumerate() {
         for master in &plan.masters {
             if master.node == i {
-                print_line!("{}", describe(&Node { slots: vec![master.slots], ..node.clone() }, 0, ""));
+                print_line!(
+                    "{}",
+                    describe(&ClusterNode { slots: vec![master.slots], ..node.clone() }, 0, "")
+                );
             } else if master.replicas.contains(&i) {
                 print_line!(
                     "S: {} {}\n   replicates {}",
@@ -110,8 +116,13 @@ fn print_planned_nodes(cluster: &Cluster, plan: &Plan) {
     }
 }
 
-fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approval) -> Result<(), Error> {
-    let interrupt = Interrupt::catch_signals()?;
+fn form(
+    console: Console,
+    cluster: &mut ConnectedCluster,
+    plan: &ClusterLayoutPlan,
+    approval: &PlanApproval,
+) -> Result<(), Error> {
+    let interrupt = InterruptCounter::catch_signals()?;
     creator::assign(cluster, plan)?;
     console.step("Nodes configuration updated");
     console.step("Assign a different config epoch to each node");
@@ -125,7 +136,7 @@ fn form(console: Console, cluster: &mut Cluster, plan: &Plan, approval: &Approva
 }
 
 /// Prints a progress dot. Every `HINT_SECONDS`, also lists the bus ports that some nodes cannot reach.
-pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
+pub(super) fn print_waiting(console: Console, cluster: &ConnectedCluster, seconds: u64) {
     console.write(".");
     let mut unreachable: BTreeMap<(&str, u16), Vec<DisplayAddress<'_>>> = BTreeMap::new();
     for member in cluster.members.iter().filter(|_| seconds.is_multiple_of(HINT_SECONDS)) {
@@ -149,18 +160,18 @@ pub(super) fn print_waiting(console: Console, cluster: &Cluster, seconds: u64) {
 
 /// Waits until all nodes agree on roles and slots, are connected, and accept commands, because scripts use the cluster
 /// immediately.
-pub(super) fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
-    let is_ready = |cluster: &mut Cluster| -> Result<bool, Error> {
+pub(super) fn wait_ready(cluster: &mut ConnectedCluster) -> Result<(), Error> {
+    let is_ready = |cluster: &mut ConnectedCluster| -> Result<bool, Error> {
         cluster.refresh()?;
         for member in &mut cluster.members {
             // Do not wait for a node that flags a peer as failing. With a very short `cluster-node-timeout`, such flags
             // can keep reappearing, so the node might never become ready.
-            let is_suspicious = member.view.nodes.iter().any(Node::is_suspected);
+            let is_suspicious = member.view.nodes.iter().any(ClusterNode::is_suspected);
             if !is_suspicious && (member.view.connecting().is_some() || !member.is_state_ok()?) {
                 return Ok(false);
             }
         }
-        let knows_all = |member: &Member| {
+        let knows_all = |member: &ConnectedNode| {
             cluster.members.iter().all(|other| {
                 member.view.by_id(&other.node.id).is_some_and(|line| line.master == other.node.master)
             })
@@ -168,7 +179,7 @@ pub(super) fn wait_ready(cluster: &mut Cluster) -> Result<(), Error> {
         Ok(cluster.agrees_about_slots() && cluster.members.iter().all(knows_all))
     };
     let ready =
-        wait_for("the cluster", READY_TIMEOUT_MS, &Interrupt::default(), || match is_ready(cluster) {
+        wait_for("the cluster", READY_TIMEOUT_MS, &InterruptCounter::default(), || match is_ready(cluster) {
             // Retry after an error reply: a new replica rejects CLUSTER commands while it loads the dataset.
             Err(error) if error.is_reply() => Ok(None),
             other => Ok(other?.then_some(())),

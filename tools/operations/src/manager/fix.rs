@@ -2,22 +2,22 @@
 
 use super::check;
 use super::console::{Console, print_move, ranges_text};
-use super::session::{Failure, Outcome, Session, at};
-use crate::cluster::Cluster;
-use crate::event::Event;
-use crate::plan::repair::{Repair, SlotHolder, repair};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at};
+use crate::cluster::ConnectedCluster;
+use crate::event::OperationEvent;
+use crate::plan::repair::{MasterSlotStatus, SlotRepairPlan, repair};
 use crate::slot_mover::SlotMover;
 use crate::{losses, repairer, steady};
 use client::topology::SlotRange;
-use common::approval::{AffectedData, KeySelection, LossPermit, Plan};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, KeySelection};
 use common::print_line;
 use std::collections::BTreeMap;
-use survey::{Error, Interrupt, prompt};
+use survey::{Error, InterruptCounter, prompt};
 
 /// How long to wait for repairs to propagate to all nodes, so that a subsequent `--cluster check` succeeds.
 const GOSSIP_TIMEOUT_MS: u64 = 10_000;
 
-pub(super) fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let cluster = &mut session.load(&session.seed()?)?;
     check::print_masters(console, cluster)?;
@@ -39,13 +39,17 @@ pub(super) fn run(session: &Session) -> Outcome {
         has_repaired |= fix_shared_slots(session, cluster)?;
     }
     if has_repaired {
-        let disagrees = |cluster: &mut Cluster| (!cluster.agrees_about_slots()).then(String::new);
-        drop(steady::wait_until(cluster, GOSSIP_TIMEOUT_MS, &Interrupt::default(), disagrees));
+        let disagrees = |cluster: &mut ConnectedCluster| (!cluster.agrees_about_slots()).then(String::new);
+        drop(steady::wait_until(cluster, GOSSIP_TIMEOUT_MS, &InterruptCounter::default(), disagrees));
     }
-    if agrees || has_repaired { Ok(()) } else { Err(Failure::Printed) }
+    if agrees || has_repaired { Ok(()) } else { Err(SubcommandError::Printed) }
 }
 
-fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) -> Outcome {
+fn require_all_masters(
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
+    subject: &str,
+) -> SubcommandResult {
     let count = cluster.absent.iter().filter(|absent| absent.node.master.is_none()).count();
     if count == 0 || session.options.fix_with_unreachable_masters {
         return steady::running_absent(cluster).map_or(Ok(()), |text| Err(Error::Unhealthy(text).into()));
@@ -55,25 +59,30 @@ fn require_all_masters(session: &Session, cluster: &mut Cluster, subject: &str) 
          to other masters, and the keys in those slots would be lost. Start the missing masters first. If \
          they are gone for good, pass --cluster-fix-with-unreachable-masters."
     ));
-    Err(Failure::Printed)
+    Err(SubcommandError::Printed)
 }
 
 /// Carries out a plan, and returns the number of keys that have moved.
-fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u16]) -> Result<usize, Error> {
-    let permit = LossPermit {
+fn carry_out(
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
+    plan: &SlotRepairPlan,
+    slots: &[u16],
+) -> Result<usize, Error> {
+    let permit = AllowedDataLoss {
         advice: "--cluster-fix-with-unreachable-masters gives these keys up",
-        ..LossPermit::to_delete(
+        ..AllowedDataLoss::to_delete(
             session.options.fix_with_unreachable_masters.then(|| AffectedData::Keys(KeySelection::all())),
         )
     };
-    let approval =
-        &Plan { losses: losses::of_repair(cluster, slots), ..Plan::default() }.approve_silently(&permit)?;
+    let approval = &ChangePlan { losses: losses::of_repair(cluster, slots), ..ChangePlan::default() }
+        .approve_silently(&permit)?;
     let mut keys = 0;
-    let mut observer = |event: Event<'_>| match event {
-        Event::KeysMoved(count) => keys += count,
+    let mut observer = |event: OperationEvent<'_>| match event {
+        OperationEvent::KeysMoved(count) => keys += count,
         other => session.console.notice(&other),
     };
-    let interrupt = &Interrupt::default();
+    let interrupt = &InterruptCounter::default();
     repairer::run(
         cluster,
         plan,
@@ -94,10 +103,10 @@ fn carry_out(session: &Session, cluster: &mut Cluster, plan: &Repair, slots: &[u
 /// Prints a "Moving slot" line for each key transfer in a completed repair. `moved` is the total number of keys moved,
 /// and caps the count shown on each line.
 fn print_moves(
-    cluster: &Cluster,
+    cluster: &ConnectedCluster,
     slot: u16,
-    plan: &Repair,
-    holders: &[SlotHolder],
+    plan: &SlotRepairPlan,
+    holders: &[MasterSlotStatus],
     moved: usize,
     on_gathered: impl Fn(usize),
 ) {
@@ -117,7 +126,7 @@ fn print_moves(
     }
 }
 
-fn fix_open_slot(session: &Session, cluster: &mut Cluster, slot: u16) -> Outcome {
+fn fix_open_slot(session: &SubcommandContext, cluster: &mut ConnectedCluster, slot: u16) -> SubcommandResult {
     let console = session.console;
     console.step(format_args!("Fixing open slot {slot}"));
     let holders = repairer::holders(cluster, &[slot])?.concat();
@@ -133,14 +142,14 @@ fn fix_open_slot(session: &Session, cluster: &mut Cluster, slot: u16) -> Outcome
     Ok(())
 }
 
-fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[SlotHolder]) {
+fn print_holders(console: Console, cluster: &ConnectedCluster, slot: u16, holders: &[MasterSlotStatus]) {
     for holder in holders.iter().filter(|holder| !holder.claims && holder.keys > 0) {
         console.warn(format_args!(
             "*** Found keys about slot {slot} in non-owner node {}!",
             at(cluster, holder.node)
         ));
     }
-    let print = |state: &str, has_state: fn(&&SlotHolder) -> bool| {
+    let print = |state: &str, has_state: fn(&&MasterSlotStatus) -> bool| {
         let nodes: Vec<String> =
             holders.iter().filter(has_state).map(|holder| at(cluster, holder.node).to_string()).collect();
         if !nodes.is_empty() {
@@ -152,7 +161,7 @@ fn print_holders(console: Console, cluster: &Cluster, slot: u16, holders: &[Slot
 }
 
 /// Describes a repair using `redis-cli`'s case numbers.
-fn print_case(console: Console, cluster: &Cluster, slot: u16, plan: &Repair) {
+fn print_case(console: Console, cluster: &ConnectedCluster, slot: u16, plan: &SlotRepairPlan) {
     let owner = at(cluster, plan.owner);
     if plan.is_new_owner {
         console.step(
@@ -185,12 +194,12 @@ const COVERAGE_TEXTS: [(&str, &str, &str); 3] = [
 
 /// Assigns owners to uncovered slots. Fails if the user declines every repair. `--cluster-yes` does not skip these
 /// prompts.
-fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome {
+fn cover(session: &SubcommandContext, cluster: &mut ConnectedCluster, uncovered: &[u16]) -> SubcommandResult {
     let console = session.console;
     console.step("Fixing slots coverage...");
-    let holders: BTreeMap<u16, Vec<SlotHolder>> =
+    let holders: BTreeMap<u16, Vec<MasterSlotStatus>> =
         uncovered.iter().copied().zip(repairer::holders(cluster, uncovered)?).collect();
-    let mut outcome = Err(Failure::Printed);
+    let mut outcome = Err(SubcommandError::Printed);
     for (kind, (state, remedy, preposition)) in COVERAGE_TEXTS.into_iter().enumerate() {
         let is_of_kind = |slot: &u16| holders[slot].iter().filter(check::is_owner).count().min(2) == kind;
         let slots: Vec<u16> = uncovered.iter().copied().filter(is_of_kind).collect();
@@ -218,8 +227,8 @@ fn cover(session: &Session, cluster: &mut Cluster, uncovered: &[u16]) -> Outcome
 }
 
 /// Fails if a node with keys in these slots came back while we were waiting for confirmation.
-fn require_still_uncovered(cluster: &Cluster, slots: &[u16]) -> Result<(), Error> {
-    let current = &mut Cluster::load(&cluster.node(0).address, &cluster.auth)?;
+fn require_still_uncovered(cluster: &ConnectedCluster, slots: &[u16]) -> Result<(), Error> {
+    let current = &mut ConnectedCluster::load(&cluster.node(0).address, &cluster.auth)?;
     let claims = current.claims();
     if let Some(owner) = slots.iter().find_map(|&slot| claims[usize::from(slot)]) {
         return Err(Error::refused(&current.node(owner).address, "owns some of these slots by now"));
@@ -229,7 +238,10 @@ fn require_still_uncovered(cluster: &Cluster, slots: &[u16]) -> Result<(), Error
 }
 
 /// Repairs slots that have several owners, and returns whether there were any.
-fn fix_shared_slots(session: &Session, cluster: &mut Cluster) -> Result<bool, Failure> {
+fn fix_shared_slots(
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
+) -> Result<bool, SubcommandError> {
     let console = session.console;
     let shared = check::shared_slots(console, cluster)?;
     for (slot, holders) in &shared {

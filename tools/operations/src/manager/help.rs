@@ -1,11 +1,11 @@
 //! `--cluster help`.
 
 use super::SUBCOMMANDS;
-use super::session::{Failure, Outcome, Session};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult};
 use common::print_line;
 
 /// Prints the subcommands. As with `redis-cli`, the exit code is 1.
-pub(super) fn run(_: &Session) -> Outcome {
+pub(super) fn run(_: &SubcommandContext) -> SubcommandResult {
     print_line!("Cluster Manager Commands:");
     for subcommand in SUBCOMMANDS {
         print_line!("  {:<15}{}", subcommand.name, subcommand.usage[0]);
@@ -15,5 +15,5 @@ pub(super) fn run(_: &Session) -> Outcome {
     print_line!(
         "Cluster Manager Options:\n  --cluster-yes  Answer yes to all questions, except those of fix\n"
     );
-    Err(Failure::Printed)
+    Err(SubcommandError::Printed)
 }

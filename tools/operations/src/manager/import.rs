@@ -1,23 +1,23 @@
 //! `--cluster import`: moves or copies the keys of a standalone server into a cluster.
 
 use super::check;
-use super::console::{DisplayAddress, Style, connection_error};
-use super::session::{Failure, Outcome, Session, at, parse_address};
-use crate::cluster::Cluster;
-use crate::keys::{self, OnConflict};
-use client::{Address, Auth, Client, ClientError, Info, Value, printable};
+use super::console::{DisplayAddress, MessageStyle, connection_error};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at, parse_address};
+use crate::cluster::ConnectedCluster;
+use crate::keys::{self, KeyConflictPolicy};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, Value, printable};
 use std::collections::HashMap;
 use survey::prompt;
 
-pub(super) fn run(session: &Session) -> Outcome {
+pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let seed = session.seed()?;
     let from = session.options.from.as_ref();
     let from = from.ok_or_else(|| {
-        Failure::usage("[ERR] Option '--cluster-from' is required for subcommand 'import'.")
+        SubcommandError::usage("[ERR] Option '--cluster-from' is required for subcommand 'import'.")
     })?;
     let from = parse_address(from)
-        .ok_or_else(|| Failure::usage("[ERR] Invalid --cluster-from host. Expected host:port."))?;
+        .ok_or_else(|| SubcommandError::usage("[ERR] Invalid --cluster-from host. Expected host:port."))?;
     console.step(format_args!(
         "Importing data from {} to cluster {}",
         DisplayAddress(&from),
@@ -26,7 +26,7 @@ pub(super) fn run(session: &Session) -> Outcome {
     let cluster = &mut session.load(&seed)?;
     check::require_no_problems(session, cluster)?;
     let source = &mut connect(session, &from)?;
-    if Info::parse(&call(session, source, &["INFO"])?.text()).is_in_cluster() {
+    if InfoReply::parse(&call(session, source, &["INFO"])?.text()).is_in_cluster() {
         return Err(console.fail("[ERR] The source node should not be a cluster node."));
     }
     let count = call(session, source, &["DBSIZE"])?.integer().unwrap_or(0);
@@ -35,14 +35,14 @@ pub(super) fn run(session: &Session) -> Outcome {
 }
 
 /// Connects to the source server. Tries plain TCP first even with `--tls`, which may apply only to the cluster.
-fn connect(session: &Session, address: &Address) -> Result<Client, Failure> {
+fn connect(session: &SubcommandContext, address: &Address) -> Result<Client, SubcommandError> {
     let options = &session.options;
     let asked =
         options.from_askpass.then(|| prompt::ask_password("Please input import source node password: "));
     let auth = session.auth.clone().with_user(options.from_user.clone());
-    let mut auth: Auth = auth.with_password(asked.unwrap_or_else(|| options.from_pass.clone()));
+    let mut auth: ConnectConfig = auth.with_password(asked.unwrap_or_else(|| options.from_pass.clone()));
     let tls = auth.socket.tls.take();
-    let greet = |auth: &Auth| {
+    let greet = |auth: &ConnectConfig| {
         let mut client = Client::connect(address, auth)?;
         client.connection().call(&["PING"])?;
         // Disable the socket timeout, because MIGRATE enforces its own.
@@ -57,12 +57,16 @@ fn connect(session: &Session, address: &Address) -> Result<Client, Failure> {
         other => other,
     };
     client.map_err(|error| match error {
-        ClientError::Reply(text) => Failure::usage(format!("AUTH failed: {}", printable(text))),
-        other => Failure::usage(format!("{}.", connection_error(address, &other))),
+        ClientError::Reply(text) => SubcommandError::usage(format!("AUTH failed: {}", printable(text))),
+        other => SubcommandError::usage(format!("{}.", connection_error(address, &other))),
     })
 }
 
-fn call<A: AsRef<[u8]>>(session: &Session, source: &mut Client, command: &[A]) -> Result<Value, Failure> {
+fn call<A: AsRef<[u8]>>(
+    session: &SubcommandContext,
+    source: &mut Client,
+    command: &[A],
+) -> Result<Value, SubcommandError> {
     source.call(command).map_err(|error| match error {
         ClientError::Reply(text) => session.console.fail(format_args!(
             "Source {} replied with error:\n{}",
@@ -73,7 +77,11 @@ fn call<A: AsRef<[u8]>>(session: &Session, source: &mut Client, command: &[A]) -
     })
 }
 
-fn migrate_all(session: &Session, source: &mut Client, cluster: &mut Cluster) -> Outcome {
+fn migrate_all(
+    session: &SubcommandContext,
+    source: &mut Client,
+    cluster: &mut ConnectedCluster,
+) -> SubcommandResult {
     let console = session.console;
     let options = &session.options;
     let owners = cluster.claims();
@@ -83,7 +91,7 @@ fn migrate_all(session: &Session, source: &mut Client, cluster: &mut Cluster) ->
         let mut command =
             keys::migrate_command(&cluster.as_known(master).address, 0, options.keys.timeout_ms, &login);
         command.extend(options.copy.then(|| b"COPY".to_vec()));
-        command.extend((options.keys.on_conflict == OnConflict::Replace).then(|| b"REPLACE".to_vec()));
+        command.extend((options.keys.on_conflict == KeyConflictPolicy::Replace).then(|| b"REPLACE".to_vec()));
         command.push(b"KEYS".to_vec());
         commands.insert(master, command);
     }
@@ -101,7 +109,7 @@ fn migrate_all(session: &Session, source: &mut Client, cluster: &mut Cluster) ->
             );
             let command: Vec<&[u8]> = commands[&owner].iter().map(Vec::as_slice).chain([key]).collect();
             call(session, source, &command)?;
-            console.write_styled(Style::Success, "OK\n");
+            console.write_styled(MessageStyle::Success, "OK\n");
         }
         cursor = next.text();
         if cursor == "0" {

@@ -1,16 +1,16 @@
 //! `--cluster add-node` and `del-node`.
 
 use super::console::{Console, DisplayAddress};
-use super::session::{Failure, Outcome, Session, at};
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at};
 use super::{check, create};
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::{losses, membership};
 use client::printable;
-use common::approval::{Approval, Plan};
+use common::approval::{ChangePlan, PlanApproval};
 use common::print_line;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
-pub(super) fn add(session: &Session) -> Outcome {
+pub(super) fn add(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
     let (seed, address) = (session.address(1)?, session.address(0)?);
     console.step(format_args!(
@@ -26,7 +26,7 @@ pub(super) fn add(session: &Session) -> Outcome {
         console.fail(format_args!("[ERR] Sorry, can't connect to node {}", DisplayAddress(&address)))
     })?;
     let mut member = session.empty_node(client)?;
-    let approval = &Approval::without_losses();
+    let approval = &PlanApproval::without_losses();
     if membership::renew_id(&mut member)? {
         console.step(format_args!("The node has been in a cluster before. Its new ID is {}", member.node.id));
     }
@@ -41,20 +41,21 @@ pub(super) fn add(session: &Session) -> Outcome {
     cluster.members.push(member);
     if let Some(master) = master {
         print_line!("Waiting for the cluster to join");
-        let mut on_second = |cluster: &Cluster, seconds| create::print_waiting(console, cluster, seconds);
-        membership::introduce(cluster, &[new], &Interrupt::default(), &mut on_second)?;
+        let mut on_second =
+            |cluster: &ConnectedCluster, seconds| create::print_waiting(console, cluster, seconds);
+        membership::introduce(cluster, &[new], &InterruptCounter::default(), &mut on_second)?;
         print_line!("");
         console.step(format_args!("Configure node as replica of {}.", at(cluster, master)));
         membership::replicate(cluster, new, master, approval)?;
     } else {
-        membership::introduce(cluster, &[new], &Interrupt::default(), &mut |_, _| ())?;
+        membership::introduce(cluster, &[new], &InterruptCounter::default(), &mut |_, _| ())?;
     }
     create::wait_ready(cluster)?;
     console.ok("New node added correctly.");
     Ok(())
 }
 
-fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure> {
+fn choose_master(session: &SubcommandContext, cluster: &ConnectedCluster) -> Result<usize, SubcommandError> {
     if let Some(id) = &session.options.master_id {
         let master = cluster.find_master(id);
         return master
@@ -71,7 +72,12 @@ fn choose_master(session: &Session, cluster: &Cluster) -> Result<usize, Failure>
     Ok(master)
 }
 
-fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval: &Approval) -> Outcome {
+fn copy_functions(
+    console: Console,
+    from: &mut ConnectedNode,
+    to: &mut ConnectedNode,
+    approval: &PlanApproval,
+) -> SubcommandResult {
     let reason = |error: Error| error.reply().map_or_else(|| error.to_string(), printable);
     console.step("Getting functions from cluster");
     if let Err(error) = membership::dump_functions(from) {
@@ -101,9 +107,9 @@ fn copy_functions(console: Console, from: &mut Member, to: &mut Member, approval
 }
 
 /// Removes a node that owns no slots, even if it is unreachable.
-pub(super) fn delete(session: &Session) -> Outcome {
+pub(super) fn delete(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;
-    let interrupt = &Interrupt::default();
+    let interrupt = &InterruptCounter::default();
     let (seed, given) = (session.address(0)?, session.arg(1));
     console.step(format_args!("Removing node {given} from cluster {}", DisplayAddress(&seed)));
     let cluster = &mut session.load(&seed)?;
@@ -127,7 +133,7 @@ pub(super) fn delete(session: &Session) -> Outcome {
             console.fail(format_args!("[ERR] Node {address} is not empty! Run --cluster fix and try again."))
         );
     }
-    let plan = Plan { losses: losses::of_removal(cluster, &id)?, ..Plan::default() };
+    let plan = ChangePlan { losses: losses::of_removal(cluster, &id)?, ..ChangePlan::default() };
     let approval = &plan.approve_silently(&membership::KEEP_ALL_KEYS)?;
     console.step("Sending CLUSTER FORGET messages to the cluster...");
     membership::forget(cluster, &id, approval, interrupt, &mut |replica, master| {

@@ -1,12 +1,12 @@
 //! Parses the `--cluster-*` options, accepting both the Redis and Valkey spellings.
 
-use super::session::Failure;
-use crate::keys::{KeyOptions, OnConflict};
+use super::session::SubcommandError;
+use crate::keys::{KeyConflictPolicy, KeyMigrationOptions};
 use client::printable;
 use std::str::FromStr;
 
 #[derive(Default)]
-pub(super) struct Options {
+pub(super) struct ManagerOptions {
     pub yes: bool,
     pub is_verbose: bool,
     pub replicas: u16,
@@ -16,7 +16,7 @@ pub(super) struct Options {
     pub to: Option<String>,
     /// The number of slots to move, or 0 to prompt for it.
     pub slots: usize,
-    pub keys: KeyOptions,
+    pub keys: KeyMigrationOptions,
     pub weights: Vec<String>,
     pub use_empty_masters: bool,
     pub simulate: bool,
@@ -31,22 +31,31 @@ pub(super) struct Options {
     pub copy: bool,
 }
 
-impl Options {
-    pub(super) fn parse(given: &[(String, Vec<String>)], is_verbose: bool) -> Result<Options, Failure> {
-        let mut options = Options {
+impl ManagerOptions {
+    pub(super) fn parse(
+        given: &[(String, Vec<String>)],
+        is_verbose: bool,
+    ) -> Result<ManagerOptions, SubcommandError> {
+        let mut options = ManagerOptions {
             yes: std::env::var_os("REDISCLI_CLUSTER_YES").is_some_and(|value| value == "1"),
             is_verbose,
-            keys: KeyOptions { on_conflict: OnConflict::Compare, ..KeyOptions::default() },
+            keys: KeyMigrationOptions {
+                on_conflict: KeyConflictPolicy::Compare,
+                ..KeyMigrationOptions::default()
+            },
             threshold_percent: 2.0,
-            ..Options::default()
+            ..ManagerOptions::default()
         };
         given.iter().try_for_each(|(name, values)| options.set(name, values))?;
         Ok(options)
     }
 
-    fn set(&mut self, name: &str, values: &[String]) -> Result<(), Failure> {
+    fn set(&mut self, name: &str, values: &[String]) -> Result<(), SubcommandError> {
         let unknown = || {
-            Failure::usage(format!("Unrecognized option or bad number of args for: '{}'", printable(name)))
+            SubcommandError::usage(format!(
+                "Unrecognized option or bad number of args for: '{}'",
+                printable(name)
+            ))
         };
         let text = || values.first().cloned().ok_or_else(unknown);
         match name.strip_prefix("--cluster-").unwrap_or(name) {
@@ -63,11 +72,11 @@ impl Options {
             "pipeline" => {
                 self.keys.keys_per_command = number::<std::num::NonZeroUsize>(name, &text()?)?.get()
             }
-            "replace" => self.keys.on_conflict = OnConflict::Replace,
+            "replace" => self.keys.on_conflict = KeyConflictPolicy::Replace,
             "key-by-key" => self.keys.is_forced = true,
             "use-atomic-slot-migration" => self.keys.is_forced = false,
             "weight" if !self.weights.is_empty() => {
-                return Err(Failure::usage(
+                return Err(SubcommandError::usage(
                     "WARNING: --cluster-weight is repeated. Pass it once, followed by all weights: \
                      --cluster-weight ID1=2 ID2=1",
                 ));
@@ -90,8 +99,8 @@ impl Options {
     }
 }
 
-fn number<T: FromStr>(option: &str, text: &str) -> Result<T, Failure> {
+fn number<T: FromStr>(option: &str, text: &str) -> Result<T, SubcommandError> {
     text.trim()
         .parse()
-        .map_err(|_| Failure::usage(format!("Invalid value for {option}: '{}'", printable(text))))
+        .map_err(|_| SubcommandError::usage(format!("Invalid value for {option}: '{}'", printable(text))))
 }

@@ -1,10 +1,10 @@
 //! The context shared by all subcommands: their arguments, and helpers for connecting to nodes.
 
 use super::console::{Console, DisplayAddress, describe};
-use super::options::Options;
-use crate::cluster::{Cluster, Member};
+use super::options::ManagerOptions;
+use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::membership;
-use client::{Address, Auth, Client, ClientError, NodeError, printable};
+use client::{Address, Client, ClientError, ConnectConfig, NodeError, printable};
 use common::print_line;
 use std::time::Duration;
 use survey::Error;
@@ -12,7 +12,7 @@ use survey::Error;
 /// The default connect and reply timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(super) enum Failure {
+pub(super) enum SubcommandError {
     /// The error has already been printed.
     Printed,
     /// A message to print to stderr.
@@ -20,24 +20,24 @@ pub(super) enum Failure {
     Error(Error),
 }
 
-pub(super) type Outcome = Result<(), Failure>;
+pub(super) type SubcommandResult = Result<(), SubcommandError>;
 
-impl Failure {
-    pub(super) fn usage(text: impl Into<String>) -> Failure {
-        Failure::Usage(text.into())
+impl SubcommandError {
+    pub(super) fn usage(text: impl Into<String>) -> SubcommandError {
+        SubcommandError::Usage(text.into())
     }
 }
 
-impl<E: Into<Error>> From<E> for Failure {
-    fn from(error: E) -> Failure {
-        Failure::Error(error.into())
+impl<E: Into<Error>> From<E> for SubcommandError {
+    fn from(error: E) -> SubcommandError {
+        SubcommandError::Error(error.into())
     }
 }
 
-pub(super) struct Session {
+pub(super) struct SubcommandContext {
     pub args: Vec<Vec<u8>>,
-    pub options: Options,
-    pub auth: Auth,
+    pub options: ManagerOptions,
+    pub auth: ConnectConfig,
     pub console: Console,
 }
 
@@ -46,27 +46,32 @@ pub(super) fn parse_address(text: &str) -> Option<Address> {
     text.split('@').next()?.parse().ok()
 }
 
-fn invalid_address() -> Failure {
-    Failure::usage("[ERR] Invalid arguments: expected a node as host:port, or as host and port")
+fn invalid_address() -> SubcommandError {
+    SubcommandError::usage("[ERR] Invalid arguments: expected a node as host:port, or as host and port")
 }
 
-impl Session {
-    pub(super) fn new(args: Vec<Vec<u8>>, options: Options, mut auth: Auth, console: Console) -> Session {
+impl SubcommandContext {
+    pub(super) fn new(
+        args: Vec<Vec<u8>>,
+        options: ManagerOptions,
+        mut auth: ConnectConfig,
+        console: Console,
+    ) -> SubcommandContext {
         auth.socket.timeouts.connect.get_or_insert(TIMEOUT);
         auth.socket.timeouts.io.get_or_insert(TIMEOUT);
-        Session { args, options, auth: auth.verifying(), console }
+        SubcommandContext { args, options, auth: auth.verifying(), console }
     }
 
     pub(super) fn arg(&self, at: usize) -> String {
         printable(&self.args[at])
     }
 
-    pub(super) fn address(&self, at: usize) -> Result<Address, Failure> {
+    pub(super) fn address(&self, at: usize) -> Result<Address, SubcommandError> {
         parse_address(&self.arg(at)).ok_or_else(invalid_address)
     }
 
     /// Parses the seed address, given either as `host:port` or as the two arguments `host port`.
-    pub(super) fn seed(&self) -> Result<Address, Failure> {
+    pub(super) fn seed(&self) -> Result<Address, SubcommandError> {
         if self.args.len() == 1 {
             return self.address(0);
         }
@@ -78,7 +83,7 @@ impl Session {
     }
 
     /// Checks that a node runs in cluster mode.
-    fn require_cluster_node(&self, client: &mut Client) -> Outcome {
+    fn require_cluster_node(&self, client: &mut Client) -> SubcommandResult {
         let problem = match client.info() {
             Ok(info) if info.is_in_cluster() => return Ok(()),
             Ok(_) => "is not configured as a cluster node.".to_owned(),
@@ -88,9 +93,9 @@ impl Session {
         Err(self.console.fail(format_args!("[ERR] Node {} {problem}", DisplayAddress(client.address()))))
     }
 
-    pub(super) fn empty_node(&self, mut client: Client) -> Result<Member, Failure> {
+    pub(super) fn empty_node(&self, mut client: Client) -> Result<ConnectedNode, SubcommandError> {
         self.require_cluster_node(&mut client)?;
-        let mut member = Member::of(client)?;
+        let mut member = ConnectedNode::of(client)?;
         if membership::content(&mut member)?.is_none() {
             return Ok(member);
         }
@@ -102,9 +107,9 @@ impl Session {
     }
 
     /// Connects to all nodes, and prints those that do not answer.
-    pub(super) fn load(&self, seed: &Address) -> Result<Cluster, Failure> {
+    pub(super) fn load(&self, seed: &Address) -> Result<ConnectedCluster, SubcommandError> {
         self.require_cluster_node(&mut self.connect(seed)?)?;
-        let cluster = Cluster::enter(seed, &self.auth)?;
+        let cluster = ConnectedCluster::enter(seed, &self.auth)?;
         for absent in cluster.absent.iter().filter(|absent| !absent.node.is("noaddr")) {
             match &absent.error {
                 Error::Node(_) if !absent.is_loading() => self.console.report_error(&absent.error),
@@ -114,7 +119,7 @@ impl Session {
                 )),
             }
         }
-        for Member { node, .. } in &cluster.members {
+        for ConnectedNode { node, .. } in &cluster.members {
             if let Some(id) = node.master.as_ref().filter(|id| cluster.find(id).is_none()) {
                 self.console.warn(format_args!(
                     "*** WARNING: {} claims to be slave of unknown node ID {id}.",
@@ -126,11 +131,11 @@ impl Session {
     }
 }
 
-pub(super) fn at(cluster: &Cluster, member: usize) -> DisplayAddress<'_> {
+pub(super) fn at(cluster: &ConnectedCluster, member: usize) -> DisplayAddress<'_> {
     DisplayAddress(&cluster.node(member).address)
 }
 
-pub(super) fn print_member(cluster: &Cluster, member: usize, indent: &str) {
+pub(super) fn print_member(cluster: &ConnectedCluster, member: usize, indent: &str) {
     let node = cluster.node(member);
     print_line!("{}", describe(node, cluster.replicas_of(&node.id).len(), indent));
 }

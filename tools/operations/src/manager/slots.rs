@@ -2,27 +2,27 @@
 
 use super::check;
 use super::console::{Console, print_move};
-use super::session::{Failure, Outcome, Session, at, print_member};
-use crate::cluster::Cluster;
-use crate::event::Event;
+use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at, print_member};
+use crate::cluster::ConnectedCluster;
+use crate::event::OperationEvent;
 use crate::job::{self, SlotAssignment};
 use crate::plan::transfers;
 use crate::slot_mover::SlotMover;
 use crate::steady;
 use client::{Address, printable};
-use common::approval::Approval;
+use common::approval::PlanApproval;
 use common::print_line;
 use protocol::SLOT_COUNT;
-use survey::{Error, Interrupt, prompt};
+use survey::{Error, InterruptCounter, prompt};
 
 /// How long to wait for all nodes to learn the new slot owners, so that the next subcommand sees a consistent cluster.
 const GOSSIP_TIMEOUT_MS: u64 = 5000;
 
-pub(super) fn reshard(session: &Session) -> Outcome {
+pub(super) fn reshard(session: &SubcommandContext) -> SubcommandResult {
     let (console, options) = (session.console, &session.options);
     let cluster = &mut session.load(&session.seed()?)?;
     if check::count_problems(session, cluster, true)? > 0 {
-        return Err(Failure::usage("*** Please fix your cluster problems before resharding"));
+        return Err(SubcommandError::usage("*** Please fix your cluster problems before resharding"));
     }
     let count = if options.slots > 0 { options.slots } else { ask_count()? };
     let mut to = options.to.clone().unwrap_or_default();
@@ -50,7 +50,7 @@ pub(super) fn reshard(session: &Session) -> Outcome {
     }
     let question = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
     if !options.yes && prompt::ask(question).is_none_or(|answer| answer != "yes") {
-        return Err(Failure::Printed);
+        return Err(SubcommandError::Printed);
     }
     let goals: Vec<SlotAssignment> =
         plan.iter().map(|transfer| SlotAssignment::of(cluster, &members, transfer)).collect();
@@ -63,20 +63,20 @@ pub(super) fn reshard(session: &Session) -> Outcome {
 
 /// Runs `work`, which moves slots, and waits until all nodes agree on the new owners. `on_slot` prints each moved slot.
 fn with_mover(
-    session: &Session,
-    cluster: &mut Cluster,
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
     on_slot: impl Fn(u16, &Address, &Address, u64),
-    work: impl FnOnce(&mut Cluster, &mut SlotMover<'_>) -> Outcome,
-) -> Outcome {
-    let observer = &mut |event: Event<'_>| match event {
-        Event::SlotMoved { slot, keys, source, target } => on_slot(slot, source, target, keys),
+    work: impl FnOnce(&mut ConnectedCluster, &mut SlotMover<'_>) -> SubcommandResult,
+) -> SubcommandResult {
+    let observer = &mut |event: OperationEvent<'_>| match event {
+        OperationEvent::SlotMoved { slot, keys, source, target } => on_slot(slot, source, target, keys),
         other => session.console.notice(&other),
     };
-    let interrupt = &Interrupt::catch_signals()?;
+    let interrupt = &InterruptCounter::catch_signals()?;
     work(
         cluster,
         &mut SlotMover {
-            approval: &Approval::without_losses(),
+            approval: &PlanApproval::without_losses(),
             options: session.options.keys,
             interrupt,
             observer,
@@ -87,11 +87,11 @@ fn with_mover(
     Ok(())
 }
 
-fn ask(question: &str) -> Result<String, Failure> {
-    prompt::ask(question).ok_or_else(|| Failure::usage("*** The input has ended, operation aborted."))
+fn ask(question: &str) -> Result<String, SubcommandError> {
+    prompt::ask(question).ok_or_else(|| SubcommandError::usage("*** The input has ended, operation aborted."))
 }
 
-fn ask_count() -> Result<usize, Failure> {
+fn ask_count() -> Result<usize, SubcommandError> {
     loop {
         let answer = ask(&format!("How many slots do you want to move (from 1 to {SLOT_COUNT})? "))?;
         if let Ok(count @ 1..=SLOT_COUNT) = answer.trim().parse() {
@@ -100,14 +100,18 @@ fn ask_count() -> Result<usize, Failure> {
     }
 }
 
-fn master(console: Console, cluster: &Cluster, id: &str) -> Result<usize, Failure> {
+fn master(console: Console, cluster: &ConnectedCluster, id: &str) -> Result<usize, SubcommandError> {
     cluster.find_master(id).ok_or_else(|| {
         console.fail(format_args!("*** The specified node ({}) is not known or not a master.", printable(id)))
     })
 }
 
 /// Returns the source masters listed in `--cluster-from`, or prompts for them.
-fn sources(session: &Session, cluster: &Cluster, target: usize) -> Result<Vec<usize>, Failure> {
+fn sources(
+    session: &SubcommandContext,
+    cluster: &ConnectedCluster,
+    target: usize,
+) -> Result<Vec<usize>, SubcommandError> {
     let console = session.console;
     let mut given = session.options.from.as_ref().map(|list| list.split_terminator(','));
     if given.is_none() {
@@ -135,21 +139,21 @@ fn sources(session: &Session, cluster: &Cluster, target: usize) -> Result<Vec<us
         }
     }
     if sources.is_empty() {
-        Err(Failure::usage("*** No source nodes given, operation aborted."))
+        Err(SubcommandError::usage("*** No source nodes given, operation aborted."))
     } else {
         Ok(sources)
     }
 }
 
-fn move_failed(console: Console, prefix: &str, error: Error) -> Failure {
+fn move_failed(console: Console, prefix: &str, error: Error) -> SubcommandError {
     console.report_error(&error);
     if let Some(text) = error.reply() {
         console.error(format_args!("{prefix}: {}", printable(text)));
     }
-    Failure::Printed
+    SubcommandError::Printed
 }
 
-pub(super) fn rebalance(session: &Session) -> Outcome {
+pub(super) fn rebalance(session: &SubcommandContext) -> SubcommandResult {
     let (console, options) = (session.console, &session.options);
     let cluster = &mut session.load(&session.seed()?)?;
     let mut masters = cluster.masters();
@@ -177,7 +181,7 @@ pub(super) fn rebalance(session: &Session) -> Outcome {
     {
         print_line!("{} balance is {surplus} slots", at(cluster, masters[master]));
     }
-    let step = |transfer: &transfers::Transfer| {
+    let step = |transfer: &transfers::SlotTransfer| {
         let source = at(cluster, masters[transfer.source]);
         let target = at(cluster, masters[transfer.target]);
         (
@@ -190,7 +194,11 @@ pub(super) fn rebalance(session: &Session) -> Outcome {
 }
 
 /// Runs or simulates each step, printing its heading followed by one `#` per slot.
-fn run_steps(session: &Session, cluster: &mut Cluster, steps: &[(String, SlotAssignment)]) -> Outcome {
+fn run_steps(
+    session: &SubcommandContext,
+    cluster: &mut ConnectedCluster,
+    steps: &[(String, SlotAssignment)],
+) -> SubcommandResult {
     let console = session.console;
     if session.options.simulate {
         steps.iter().for_each(|(heading, goal)| print_line!("{heading}\n{}", "#".repeat(goal.slots.len())));
@@ -211,7 +219,11 @@ fn run_steps(session: &Session, cluster: &mut Cluster, steps: &[(String, SlotAss
     )
 }
 
-fn weights(session: &Session, cluster: &Cluster, masters: &[usize]) -> Result<Vec<f32>, Failure> {
+fn weights(
+    session: &SubcommandContext,
+    cluster: &ConnectedCluster,
+    masters: &[usize],
+) -> Result<Vec<f32>, SubcommandError> {
     let mut weights = vec![1.0; cluster.members.len()];
     for text in &session.options.weights {
         let parsed =

@@ -14,13 +14,13 @@
 //! No slot moves twice. Every master with a nonzero weight keeps at least one of its slots, because losing them all
 //! could turn it into a replica.
 
-use super::transfers::Transfer;
+use super::transfers::SlotTransfer;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 #[derive(PartialEq, Eq, Debug)]
-pub struct Plan {
-    pub transfers: Vec<Transfer>,
+pub struct RebalancePlan {
+    pub transfers: Vec<SlotTransfer>,
     /// The slots whose load alone exceeds their master's limit, each paired with its master after the transfers.
     pub too_heavy: Vec<(u16, usize)>,
     /// Whether every master is within its limit after the transfers.
@@ -36,8 +36,8 @@ pub fn sum(slots: &[u16], loads: &[u64]) -> u64 {
 /// slot's load. `tolerance` is the fraction by which a master may deviate from its share.
 ///
 /// Requires: no weight is negative, and at least one is positive.
-pub fn even_out(masters: &[Vec<u16>], loads: &[u64], weights: &[f32], tolerance: f64) -> Plan {
-    let mut planner = Planner::new(masters, loads, weights, tolerance);
+pub fn even_out(masters: &[Vec<u16>], loads: &[u64], weights: &[f32], tolerance: f64) -> RebalancePlan {
+    let mut planner = RebalancePlanner::new(masters, loads, weights, tolerance);
     let large_loads = planner.place_large_slots();
     let goals = planner.goals(&large_loads);
     planner.approach(&goals);
@@ -45,7 +45,7 @@ pub fn even_out(masters: &[Vec<u16>], loads: &[u64], weights: &[f32], tolerance:
     planner.into_plan()
 }
 
-struct Master {
+struct MasterLoad {
     /// The master's original slots that have not been moved.
     slots: Vec<u16>,
     load: f64,
@@ -53,8 +53,8 @@ struct Master {
     share: f64,
 }
 
-struct Planner<'a> {
-    masters: Vec<Master>,
+struct RebalancePlanner<'a> {
+    masters: Vec<MasterLoad>,
     loads: &'a [u64],
     tolerance: f64,
     /// The load above which a slot counts as large.
@@ -63,18 +63,18 @@ struct Planner<'a> {
     moved: BTreeMap<(usize, usize), Vec<u16>>,
 }
 
-impl<'a> Planner<'a> {
-    fn new(masters: &[Vec<u16>], loads: &'a [u64], weights: &[f32], tolerance: f64) -> Planner<'a> {
+impl<'a> RebalancePlanner<'a> {
+    fn new(masters: &[Vec<u16>], loads: &'a [u64], weights: &[f32], tolerance: f64) -> RebalancePlanner<'a> {
         let total: f64 = masters.iter().map(|slots| sum(slots, loads) as f64).sum();
         let total_weight: f64 = weights.iter().copied().map(f64::from).sum();
-        let master = |(slots, &weight): (&Vec<u16>, &f32)| Master {
+        let master = |(slots, &weight): (&Vec<u16>, &f32)| MasterLoad {
             slots: slots.clone(),
             load: sum(slots, loads) as f64,
             weight: f64::from(weight),
             share: total * f64::from(weight) / total_weight,
         };
         let takers = weights.iter().filter(|&&weight| weight > 0.0).count();
-        Planner {
+        RebalancePlanner {
             masters: masters.iter().zip(weights).map(master).collect(),
             loads,
             tolerance,
@@ -102,7 +102,7 @@ impl<'a> Planner<'a> {
 
     /// Returns how many slots a master can give away.
     fn spare(&self, master: usize) -> usize {
-        let Master { slots, weight, .. } = &self.masters[master];
+        let MasterLoad { slots, weight, .. } = &self.masters[master];
         slots.len().saturating_sub(usize::from(*weight > 0.0))
     }
 
@@ -257,7 +257,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn into_plan(mut self) -> Plan {
+    fn into_plan(mut self) -> RebalancePlan {
         self.moved.values_mut().for_each(|slots| slots.sort_unstable());
         let kept = self.masters.iter().map(|master| &master.slots).enumerate();
         let received = self.moved.iter().map(|(&(_, target), slots)| (target, slots));
@@ -268,8 +268,8 @@ impl<'a> Planner<'a> {
         too_heavy.sort_unstable();
         let is_even = self.takers().all(|master| self.masters[master].load <= self.limit(master));
         let transfers =
-            self.moved.into_iter().map(|((source, target), slots)| Transfer { source, target, slots });
-        Plan { transfers: transfers.collect(), too_heavy, is_even }
+            self.moved.into_iter().map(|((source, target), slots)| SlotTransfer { source, target, slots });
+        RebalancePlan { transfers: transfers.collect(), too_heavy, is_even }
     }
 }
 
@@ -288,14 +288,14 @@ mod tests {
     }
 
     /// Returns the plan for equal weights, and the load of each master after it.
-    fn plan(counts: &[usize], loads: &[u64]) -> (Plan, Vec<u64>) {
+    fn plan(counts: &[usize], loads: &[u64]) -> (RebalancePlan, Vec<u64>) {
         let masters = masters(counts);
         let plan = even_out(&masters, loads, &vec![1.0; counts.len()], TOLERANCE);
         let after = apply(&masters, &plan.transfers).iter().map(|slots| sum(slots, loads)).collect();
         (plan, after)
     }
 
-    fn moved(plan: &Plan) -> Vec<u16> {
+    fn moved(plan: &RebalancePlan) -> Vec<u16> {
         let mut slots: Vec<u16> = plan.transfers.iter().flat_map(|transfer| transfer.slots.clone()).collect();
         slots.sort_unstable();
         slots
@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(plan(&[101, 100, 99], &[5; 300]).0.transfers, []);
         assert_eq!(
             plan(&[300, 0], &[0; 300]).0,
-            Plan { transfers: Vec::new(), too_heavy: Vec::new(), is_even: true }
+            RebalancePlan { transfers: Vec::new(), too_heavy: Vec::new(), is_even: true }
         );
     }
 

@@ -1,16 +1,16 @@
 //! Determines which masters are lost, and which of their replicas has the newest data.
 
-use client::topology::{Node, View};
-use client::{Address, Info};
+use client::topology::{ClusterNode, TopologyView};
+use client::{Address, InfoReply};
 use protocol::SLOT_COUNT;
-use protocol::lineage::{Lineage, Relation, Term};
+use protocol::lineage::{Lineage, LineageRelation, LineageTerm};
 use std::cmp::Reverse;
 use survey::machines::is_majority;
 
 /// Returns the masters that own slots, ordered by their first slot. Where the views disagree, the highest config epoch
 /// wins, as it does in the cluster.
-pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
-    let mut by_slot: Vec<Option<&Node>> = vec![None; SLOT_COUNT];
+pub fn owners<'a>(views: impl IntoIterator<Item = &'a TopologyView>) -> Vec<&'a ClusterNode> {
+    let mut by_slot: Vec<Option<&ClusterNode>> = vec![None; SLOT_COUNT];
     for node in views.into_iter().flat_map(|view| &view.nodes) {
         for slot in node.each_slot() {
             let owner = &mut by_slot[usize::from(slot)];
@@ -19,7 +19,7 @@ pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
             }
         }
     }
-    let mut owners: Vec<&Node> = Vec::new();
+    let mut owners: Vec<&ClusterNode> = Vec::new();
     for node in by_slot.into_iter().flatten() {
         if !owners.iter().rev().any(|known| known.id == node.id) {
             owners.push(node);
@@ -30,8 +30,8 @@ pub fn owners<'a>(views: impl IntoIterator<Item = &'a View>) -> Vec<&'a Node> {
 
 /// Returns advice to run `recover` if a lost master has a reachable replica, but too few masters are reachable to elect
 /// it.
-pub fn advice(view: &View, answers: impl Fn(&Node) -> bool) -> Option<String> {
-    let (running, lost): (Vec<&Node>, Vec<&Node>) =
+pub fn advice(view: &TopologyView, answers: impl Fn(&ClusterNode) -> bool) -> Option<String> {
+    let (running, lost): (Vec<&ClusterNode>, Vec<&ClusterNode>) =
         owners([view]).into_iter().partition(|master| answers(master));
     let masters = running.len() + lost.len();
     let has_replica = lost.iter().any(|master| view.replicas_of(&master.id).any(&answers));
@@ -58,7 +58,7 @@ pub enum MasterLinkState {
 }
 
 impl MasterLinkState {
-    pub fn of(info: &Info) -> MasterLinkState {
+    pub fn of(info: &InfoReply) -> MasterLinkState {
         if info.is_linked() {
             return MasterLinkState::Silent { for_s: info.number("master_last_io_seconds_ago").unwrap_or(0) };
         }
@@ -85,7 +85,7 @@ pub struct InSyncSetView {
 
 /// A replica of a lost master.
 #[derive(Clone, Debug)]
-pub struct Candidate {
+pub struct PromotionCandidate {
     pub id: String,
     pub address: Address,
     pub keys: u64,
@@ -97,16 +97,18 @@ pub struct Candidate {
     may_fail_over: bool,
 }
 
-impl Candidate {
-    pub fn of(node: &Node, info: &Info, set: Option<InSyncSetView>) -> Candidate {
+impl PromotionCandidate {
+    pub fn of(node: &ClusterNode, info: &InfoReply, set: Option<InSyncSetView>) -> PromotionCandidate {
         let offset = info.replica_offset().unwrap_or(0);
         let earlier = info.number("second_repl_offset");
-        let earlier = earlier.map(|next| Term::new(info.text("master_replid2"), next.saturating_sub(1)));
+        let earlier =
+            earlier.map(|next| LineageTerm::new(info.text("master_replid2"), next.saturating_sub(1)));
         // Ignore a previous replication ID that ends beyond the current offset. When a full sync deletes the data,
         // Redis resets the offset but keeps the IDs.
         let earlier = earlier.filter(|term| term.end <= offset);
-        let terms = earlier.into_iter().chain([Term::new(info.text("master_replid"), offset)]).collect();
-        Candidate {
+        let terms =
+            earlier.into_iter().chain([LineageTerm::new(info.text("master_replid"), offset)]).collect();
+        PromotionCandidate {
             id: node.id.clone(),
             address: node.address.clone(),
             keys: info.keys(),
@@ -126,8 +128,8 @@ impl Candidate {
 
     /// Whether this replica is in the in-sync set. Its own claim is overruled if a replica with newer data reports a
     /// set that excludes it.
-    pub fn is_member(&self, all: &[Candidate]) -> bool {
-        let has_seen_drop = |other: &Candidate| {
+    pub fn is_member(&self, all: &[PromotionCandidate]) -> bool {
+        let has_seen_drop = |other: &PromotionCandidate| {
             other.is_ahead_of(self) && other.set.as_ref().is_some_and(|set| !set.ids.contains(&self.id))
         };
         self.set.as_ref().is_some_and(|set| set.is_member) && !all.iter().any(has_seen_drop)
@@ -135,21 +137,21 @@ impl Candidate {
 
     /// Whether this replica has newer data than `other`. Compares replication IDs too, because offsets from different
     /// histories are not comparable.
-    pub fn is_ahead_of(&self, other: &Candidate) -> bool {
-        self.lineage.compare(&other.lineage) == Relation::Ahead
+    pub fn is_ahead_of(&self, other: &PromotionCandidate) -> bool {
+        self.lineage.compare(&other.lineage) == LineageRelation::Ahead
     }
 
-    fn is_better_than(&self, other: &Candidate, all: &[Candidate]) -> bool {
+    fn is_better_than(&self, other: &PromotionCandidate, all: &[PromotionCandidate]) -> bool {
         if self.is_member(all) != other.is_member(all) {
             return self.is_member(all);
         }
-        let recency = |of: &Candidate| (Reverse(of.link.age_s()), of.keys);
-        let preference = |of: &Candidate| (of.may_fail_over, Reverse(of.id.clone()));
+        let recency = |of: &PromotionCandidate| (Reverse(of.link.age_s()), of.keys);
+        let preference = |of: &PromotionCandidate| (of.may_fail_over, Reverse(of.id.clone()));
         match self.lineage.compare(&other.lineage) {
-            Relation::Ahead => true,
-            Relation::Behind => false,
-            Relation::Equal => preference(self) > preference(other),
-            Relation::Diverged | Relation::Unrelated => {
+            LineageRelation::Ahead => true,
+            LineageRelation::Behind => false,
+            LineageRelation::Equal => preference(self) > preference(other),
+            LineageRelation::Diverged | LineageRelation::Unrelated => {
                 (recency(self), preference(self)) > (recency(other), preference(other))
             }
         }
@@ -158,7 +160,7 @@ impl Candidate {
 
 /// Returns the replica to promote, preferring members of the in-sync set and then the newest data. Returns `None` if no
 /// replica has any of the shard's data.
-pub fn best(all: &[Candidate], master_offset: u64) -> Option<&Candidate> {
+pub fn best(all: &[PromotionCandidate], master_offset: u64) -> Option<&PromotionCandidate> {
     let with_data = all.iter().filter(|candidate| !candidate.is_blank(master_offset));
     with_data.reduce(|best, other| if other.is_better_than(best, all) { other } else { best })
 }
@@ -167,24 +169,24 @@ pub fn best(all: &[Candidate], master_offset: u64) -> Option<&Candidate> {
 mod tests {
     use super::*;
 
-    fn view(text: &str) -> View {
-        View::parse(text, &Address::local(1)).unwrap()
+    fn view(text: &str) -> TopologyView {
+        TopologyView::parse(text, &Address::local(1)).unwrap()
     }
 
     /// `fields` are those of INFO, separated by spaces.
-    fn replica(id: &str, replid: &str, offset: u64, fields: &str) -> Candidate {
+    fn replica(id: &str, replid: &str, offset: u64, fields: &str) -> PromotionCandidate {
         let node = &view(&format!("{id} h:1@2 slave m 0 0 1 connected")).nodes[0];
         let info = format!("master_replid:{replid} slave_repl_offset:{offset} {fields}").replace(' ', "\n");
-        Candidate::of(node, &Info::parse(&info), None)
+        PromotionCandidate::of(node, &InfoReply::parse(&info), None)
     }
 
-    fn with_set(candidate: Candidate, is_member: bool, ids: &[&str]) -> Candidate {
+    fn with_set(candidate: PromotionCandidate, is_member: bool, ids: &[&str]) -> PromotionCandidate {
         let ids = ids.iter().map(|&id| id.to_owned()).collect();
-        Candidate { set: Some(InSyncSetView { is_member, ids }), ..candidate }
+        PromotionCandidate { set: Some(InSyncSetView { is_member, ids }), ..candidate }
     }
 
     /// The result must not depend on the order.
-    fn winner(a: &Candidate, b: &Candidate) -> Option<String> {
+    fn winner(a: &PromotionCandidate, b: &PromotionCandidate) -> Option<String> {
         let [first, second] =
             [[a, b], [b, a]].map(|all| best(&all.map(Clone::clone), 100).map(|c| c.id.clone()));
         assert_eq!(first, second);

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 /// One master's state for a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct SlotHolder {
+pub struct MasterSlotStatus {
     pub node: usize,
     /// Whether the master claims to own the slot.
     pub claims: bool,
@@ -27,7 +27,7 @@ pub enum SlotState {
     },
 }
 
-impl SlotHolder {
+impl MasterSlotStatus {
     pub fn is_migrating(&self) -> bool {
         matches!(self.state, SlotState::Migrating { .. })
     }
@@ -41,7 +41,7 @@ impl SlotHolder {
 
 /// A plan for repairing a slot. The steps run in field order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub struct Repair {
+pub struct SlotRepairPlan {
     /// The masters that give up their claim.
     pub disown: Vec<usize>,
     pub owner: usize,
@@ -55,14 +55,14 @@ pub struct Repair {
     pub close_on: Vec<usize>,
 }
 
-impl Repair {
+impl SlotRepairPlan {
     pub fn last_owner(&self) -> usize {
         self.finish_to.unwrap_or(self.owner)
     }
 }
 
 /// Plans the repair of a slot. Returns `None` if there are no holders.
-pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
+pub fn repair(holders: &[MasterSlotStatus]) -> Option<SlotRepairPlan> {
     // Use `min_by_key` with `Reverse` rather than `max_by_key`, so that the first holder wins a tie.
     let owner = holders.iter().min_by_key(|holder| {
         Reverse((holder.claims, holder.keys, !holder.is_migrating(), holder.state == SlotState::Importing))
@@ -78,7 +78,8 @@ pub fn repair(holders: &[SlotHolder]) -> Option<Repair> {
         (SlotState::Migrating { to }, _) => to.filter(|to| receivers.contains(to)),
         _ => None,
     };
-    let mut repair = Repair { disown, owner: owner.node, is_new_owner, finish_to, ..Repair::default() };
+    let mut repair =
+        SlotRepairPlan { disown, owner: owner.node, is_new_owner, finish_to, ..SlotRepairPlan::default() };
     if owner.state != SlotState::Stable && finish_to.is_none() {
         repair.close_on.push(owner.node);
     }
@@ -102,14 +103,14 @@ mod tests {
     const TO_1: SlotState = SlotState::Migrating { to: Some(1) };
     const TO_NOBODY: SlotState = SlotState::Migrating { to: None };
 
-    fn plan(holders: &[(bool, u64, SlotState)]) -> Repair {
-        let holder = |(node, &(claims, keys, state))| SlotHolder { node, claims, keys, state };
+    fn plan(holders: &[(bool, u64, SlotState)]) -> SlotRepairPlan {
+        let holder = |(node, &(claims, keys, state))| MasterSlotStatus { node, claims, keys, state };
         repair(&holders.iter().enumerate().map(holder).collect::<Vec<_>>()).unwrap()
     }
 
     #[test]
     fn an_interrupted_migration_is_finished_wherever_its_keys_are() {
-        let finish = Repair { finish_to: Some(1), ..Repair::default() };
+        let finish = SlotRepairPlan { finish_to: Some(1), ..SlotRepairPlan::default() };
         for (left, moved) in [(0, 0), (5, 0), (3, 2), (1, 4), (0, 5)] {
             assert_eq!(plan(&[(true, left, TO_1), (false, moved, Importing)]), finish);
         }
@@ -122,7 +123,7 @@ mod tests {
 
     #[test]
     fn keys_return_to_an_owner_that_does_not_migrate() {
-        let gather = Repair { gather_from: vec![1], ..Repair::default() };
+        let gather = SlotRepairPlan { gather_from: vec![1], ..SlotRepairPlan::default() };
         assert_eq!(plan(&[(true, 0, Stable), (false, 9, Importing)]), gather);
         assert_eq!(plan(&[(true, 1, Stable), (false, 9, Stable)]), gather);
     }
@@ -131,10 +132,13 @@ mod tests {
     fn a_migration_without_a_target_is_closed() {
         assert_eq!(
             plan(&[(true, 3, TO_1), (false, 0, Stable)]),
-            Repair { close_on: vec![0], ..Repair::default() }
+            SlotRepairPlan { close_on: vec![0], ..SlotRepairPlan::default() }
         );
         let after_handover = plan(&[(false, 0, TO_1), (true, 3, Stable)]);
-        assert_eq!(after_handover, Repair { owner: 1, close_on: vec![0], ..Repair::default() });
+        assert_eq!(
+            after_handover,
+            SlotRepairPlan { owner: 1, close_on: vec![0], ..SlotRepairPlan::default() }
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Plans `add-node` and `remove-node`. A node is an index into the [`ResizePlanner`].
 
-use super::transfers::{self, Transfer};
-use client::topology::Node;
+use super::transfers::{self, SlotTransfer};
+use client::topology::ClusterNode;
 use survey::Error;
 use survey::machines::MASTERS_MIN;
 
@@ -9,8 +9,8 @@ use survey::machines::MASTERS_MIN;
 pub struct ResizePlanner(pub Vec<PlannedNode>);
 
 pub struct PlannedNode {
-    pub node: Node,
-    pub standing: Membership,
+    pub node: ClusterNode,
+    pub standing: MembershipStatus,
     /// The number of replicas that the node needs to accept writes as a master.
     pub needed_replicas: usize,
     /// Whether the node is a master that rejects writes because it has too few replicas.
@@ -18,7 +18,7 @@ pub struct PlannedNode {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Membership {
+pub enum MembershipStatus {
     Member,
     Absent,
     /// The node will join as an empty master, regardless of its current role.
@@ -27,7 +27,7 @@ pub enum Membership {
 
 /// One step in adding or removing a node.
 #[derive(PartialEq, Eq, Debug)]
-pub enum Step {
+pub enum ResizeStep {
     /// Copy the cluster's ACL users and configuration directives to the new node. The plan for the later steps assumes
     /// that these directives are in effect.
     Align,
@@ -44,7 +44,7 @@ pub enum Step {
     },
     Move {
         masters: Vec<usize>,
-        transfers: Vec<Transfer>,
+        transfers: Vec<SlotTransfer>,
     },
     /// Reassign the node's replicas, and make the node and the cluster forget each other.
     Leave,
@@ -53,15 +53,15 @@ pub enum Step {
 }
 
 impl ResizePlanner {
-    pub fn node(&self, node: usize) -> &Node {
+    pub fn node(&self, node: usize) -> &ClusterNode {
         &self.0[node].node
     }
 
     fn masters(&self) -> Vec<usize> {
         let is_master = |&at: &usize| match self.0[at].standing {
-            Membership::Member => self.node(at).is_master(),
-            Membership::Absent => false,
-            Membership::New => true,
+            MembershipStatus::Member => self.node(at).is_master(),
+            MembershipStatus::Absent => false,
+            MembershipStatus::New => true,
         };
         (0..self.0.len()).filter(is_master).collect()
     }
@@ -85,10 +85,10 @@ impl ResizePlanner {
 
     /// Plans adding a master. `receiver` is the master that gets a share of the slots. This is normally the new node,
     /// but may be its promoted replica when resuming an interrupted run after a failover.
-    pub fn add_master(&self, receiver: Option<usize>) -> Vec<Step> {
+    pub fn add_master(&self, receiver: Option<usize>) -> Vec<ResizeStep> {
         let share = receiver.map(|master| match self.0[master].lacks_replicas {
             false => self.share_for(master),
-            true => Step::Note(
+            true => ResizeStep::Note(
                 "Do not move slots yet, because the node rejects writes without replicas. 'add-node --replica' \
                  moves them when it has enough."
                     .to_owned(),
@@ -99,47 +99,53 @@ impl ResizePlanner {
 
     /// Returns the steps for joining the cluster. Skips `Align` for a node added by an earlier run, which already has
     /// the cluster's settings.
-    fn joining(&self, master: Option<usize>) -> impl Iterator<Item = Step> {
-        let is_new = self.0.iter().any(|node| node.standing == Membership::New);
-        is_new.then_some(Step::Align).into_iter().chain([Step::Join { master }])
+    fn joining(&self, master: Option<usize>) -> impl Iterator<Item = ResizeStep> {
+        let is_new = self.0.iter().any(|node| node.standing == MembershipStatus::New);
+        is_new.then_some(ResizeStep::Align).into_iter().chain([ResizeStep::Join { master }])
     }
 
     /// Plans adding node `new` as a replica of `master`. A master that needs replicas to accept writes joins the
     /// cluster without slots. If `new` gives such a master enough replicas and `may_move_slots` is set, the plan also
     /// moves a share of the slots to it.
-    pub fn add_replica(&self, new: usize, master: usize, may_move_slots: bool) -> Vec<Step> {
-        let mut steps = Vec::from_iter(self.joining(Some(master)).chain([Step::Replicate { master }]));
+    pub fn add_replica(&self, new: usize, master: usize, may_move_slots: bool) -> Vec<ResizeStep> {
+        let mut steps = Vec::from_iter(self.joining(Some(master)).chain([ResizeStep::Replicate { master }]));
         for other in self.masters_in_need(&self.node(new).id).into_iter().filter(|&other| other != master) {
             let other = &self.node(other).address;
-            steps.push(Step::Note(format!("Warning: {other} still has too few replicas to accept writes.")));
+            steps.push(ResizeStep::Note(format!(
+                "Warning: {other} still has too few replicas to accept writes."
+            )));
         }
         if may_move_slots && self.completes_shard(master, new) {
-            steps.extend([Step::AwaitReplicas { master }, self.share_for(master)]);
+            steps.extend([ResizeStep::AwaitReplicas { master }, self.share_for(master)]);
         }
         steps
     }
 
     /// Whether `master` owns no slots, requires replicas to accept writes, and will have enough once `new` is added.
     fn completes_shard(&self, master: usize, new: usize) -> bool {
-        let others =
-            self.replicas_of(master).filter(|&at| at != new && self.0[at].standing == Membership::Member);
+        let others = self
+            .replicas_of(master)
+            .filter(|&at| at != new && self.0[at].standing == MembershipStatus::Member);
         let count = others.chain([new]).filter(|&replica| !self.node(replica).is("nofailover")).count();
         let master = &self.0[master];
         let needed = master.needed_replicas.max(master.lacks_replicas.into());
         master.node.slots.is_empty() && (1..=count).contains(&needed)
     }
 
-    fn share_for(&self, master: usize) -> Step {
+    fn share_for(&self, master: usize) -> ResizeStep {
         let masters = self.masters();
         let position = masters.iter().position(|&other| other == master).expect("it is a master");
         let slots = self.slots_of(&masters);
-        Step::Move { masters, transfers: transfers::reach(&slots, &transfers::shares_with(&slots, position)) }
+        ResizeStep::Move {
+            masters,
+            transfers: transfers::reach(&slots, &transfers::shares_with(&slots, position)),
+        }
     }
 
-    pub fn remove(&self, old: usize) -> Result<Vec<Step>, Error> {
+    pub fn remove(&self, old: usize) -> Result<Vec<ResizeStep>, Error> {
         let masters = self.masters();
         let Some(old) = masters.iter().position(|&master| master == old) else {
-            return Ok([Step::Leave].into_iter().chain(self.warning_of_orphan(old)).collect());
+            return Ok([ResizeStep::Leave].into_iter().chain(self.warning_of_orphan(old)).collect());
         };
         let mut slots = self.slots_of(&masters);
         let owners = Vec::from_iter((0..masters.len()).filter(|&at| at != old && !slots[at].is_empty()));
@@ -159,45 +165,47 @@ impl ResizePlanner {
         });
         let transfers = transfers::reach(&slots, &shares);
         Ok(warning
-            .map(Step::Note)
+            .map(ResizeStep::Note)
             .into_iter()
-            .chain([Step::Move { masters, transfers }, Step::Leave])
+            .chain([ResizeStep::Move { masters, transfers }, ResizeStep::Leave])
             .collect())
     }
 
     /// Warns if a master is losing its last replica. As in Redis, automatic replica migration does not replace a
     /// removed replica.
-    fn warning_of_orphan(&self, replica: usize) -> Option<Step> {
+    fn warning_of_orphan(&self, replica: usize) -> Option<ResizeStep> {
         let master = self.masters().into_iter().find(|&master| self.replicas_of(master).eq([replica]))?;
-        let Node { address, slots, .. } = self.node(master);
+        let ClusterNode { address, slots, .. } = self.node(master);
         let advice = format!("Use 'add-node --replica-of {address}' to assign it a new or spare one.");
-        (!slots.is_empty()).then(|| Step::Note(format!("Warning: {address} will have no replica. {advice}")))
+        (!slots.is_empty())
+            .then(|| ResizeStep::Note(format!("Warning: {address} will have no replica. {advice}")))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Membership::{Absent, Member, New};
+    use super::MembershipStatus::{Absent, Member, New};
     use super::*;
     use client::Address;
-    use client::topology::View;
+    use client::topology::TopologyView;
 
     /// Returns three masters with slots, and then further nodes, each with its master if it is a replica.
-    fn facts(further: &[(Membership, Option<usize>)]) -> ResizePlanner {
+    fn facts(further: &[(MembershipStatus, Option<usize>)]) -> ResizePlanner {
         let nodes = [(Member, None); 3].iter().chain(further).enumerate().map(|(at, &(standing, master))| {
             let role = master.map_or("master -".to_owned(), |master| format!("slave {master:040}"));
             let slots = ["0-5460", "5461-10922", "10923-16383"].get(at).unwrap_or(&"");
             let line = format!("{at:040} 10.0.0.{at}:1@2 myself,{role} 0 0 1 connected {slots}");
-            let node = View::parse(line.trim(), &Address::local(1)).expect("a valid line").nodes.remove(0);
+            let node =
+                TopologyView::parse(line.trim(), &Address::local(1)).expect("a valid line").nodes.remove(0);
             PlannedNode { node, standing, needed_replicas: 0, lacks_replicas: false }
         });
         ResizePlanner(nodes.collect())
     }
 
     /// Returns the number of slots that the steps give to a node.
-    fn gain(steps: &[Step], node: usize) -> usize {
-        let of_step = |step: &Step| match step {
-            Step::Move { masters, transfers } => {
+    fn gain(steps: &[ResizeStep], node: usize) -> usize {
+        let of_step = |step: &ResizeStep| match step {
+            ResizeStep::Move { masters, transfers } => {
                 transfers.iter().filter(|one| masters[one.target] == node).map(|one| one.slots.len()).sum()
             }
             _ => 0,
@@ -226,8 +234,8 @@ mod tests {
         let mut facts = facts(&[(Absent, Some(1))]);
         facts.0.iter_mut().for_each(|node| node.needed_replicas = 1);
         let steps = facts.remove(0).expect("two masters remain");
-        assert!(matches!(steps[..], [Step::Note(_), Step::Move { .. }, Step::Leave]));
+        assert!(matches!(steps[..], [ResizeStep::Note(_), ResizeStep::Move { .. }, ResizeStep::Leave]));
         assert_eq!((gain(&steps, 1), gain(&steps, 2)), (5461, 0));
-        assert!(matches!(facts.remove(3).expect("a replica")[..], [Step::Leave, Step::Note(_)]));
+        assert!(matches!(facts.remove(3).expect("a replica")[..], [ResizeStep::Leave, ResizeStep::Note(_)]));
     }
 }

@@ -6,7 +6,7 @@ use protocol::SLOT_COUNT;
 use std::cmp::Reverse;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Transfer {
+pub struct SlotTransfer {
     pub source: usize,
     pub target: usize,
     /// In ascending order.
@@ -15,7 +15,7 @@ pub struct Transfer {
 
 /// Plans `redis-cli --cluster reshard`: each source contributes to `count` in proportion to its slot count. The largest
 /// contribution is rounded up and the rest down, so the total can be slightly less than `count`.
-pub fn reshard(masters: &[Vec<u16>], sources: &[usize], target: usize, count: usize) -> Vec<Transfer> {
+pub fn reshard(masters: &[Vec<u16>], sources: &[usize], target: usize, count: usize) -> Vec<SlotTransfer> {
     let total: usize = sources.iter().map(|&source| masters[source].len()).sum();
     let mut sources = sources.to_vec();
     sources.sort_by_key(|&source| Reverse(masters[source].len()));
@@ -28,7 +28,7 @@ pub fn reshard(masters: &[Vec<u16>], sources: &[usize], target: usize, count: us
         let slots: Vec<u16> = masters[source].iter().copied().take(part.min(left)).collect();
         left -= slots.len();
         if !slots.is_empty() {
-            transfers.push(Transfer { source, target, slots });
+            transfers.push(SlotTransfer { source, target, slots });
         }
     }
     transfers
@@ -134,17 +134,17 @@ pub fn surpluses(masters: &[Vec<u16>], shares: &[usize]) -> Vec<(usize, isize)> 
 
 /// Plans the transfers that bring each master to its slot count in `shares`. Masters give away their lowest-numbered
 /// slots, and the largest surplus fills the largest deficit.
-pub fn reach(masters: &[Vec<u16>], shares: &[usize]) -> Vec<Transfer> {
+pub fn reach(masters: &[Vec<u16>], shares: &[usize]) -> Vec<SlotTransfer> {
     let surpluses = surpluses(masters, shares);
     let mut offered = surpluses.iter().rev().flat_map(|&(source, surplus)| {
         masters[source].iter().take(surplus.max(0).unsigned_abs()).map(move |&slot| (source, slot))
     });
-    let mut transfers: Vec<Transfer> = Vec::new();
+    let mut transfers: Vec<SlotTransfer> = Vec::new();
     for &(target, surplus) in &surpluses {
         for (source, slot) in offered.by_ref().take(surplus.min(0).unsigned_abs()) {
             match transfers.last_mut() {
                 Some(last) if (last.source, last.target) == (source, target) => last.slots.push(slot),
-                _ => transfers.push(Transfer { source, target, slots: vec![slot] }),
+                _ => transfers.push(SlotTransfer { source, target, slots: vec![slot] }),
             }
         }
     }
@@ -152,9 +152,9 @@ pub fn reach(masters: &[Vec<u16>], shares: &[usize]) -> Vec<Transfer> {
 }
 
 /// Returns the slots of each master after the transfers.
-pub fn apply(masters: &[Vec<u16>], transfers: &[Transfer]) -> Vec<Vec<u16>> {
+pub fn apply(masters: &[Vec<u16>], transfers: &[SlotTransfer]) -> Vec<Vec<u16>> {
     let mut masters = masters.to_vec();
-    for Transfer { source, target, slots } in transfers {
+    for SlotTransfer { source, target, slots } in transfers {
         masters[*source].retain(|slot| slots.binary_search(slot).is_err());
         masters[*target].extend(slots);
     }
@@ -171,7 +171,7 @@ mod tests {
         counts.iter().map(|&count| slots.by_ref().take(count).collect()).collect()
     }
 
-    fn sizes(transfers: &[Transfer]) -> Vec<(usize, usize, usize)> {
+    fn sizes(transfers: &[SlotTransfer]) -> Vec<(usize, usize, usize)> {
         transfers.iter().map(|transfer| (transfer.source, transfer.target, transfer.slots.len())).collect()
     }
 
@@ -229,7 +229,7 @@ mod tests {
             (0..SLOT_COUNT as u16).for_each(|slot| masters[rng.usize(..owners)].push(slot));
             let weights: Vec<f32> = (0..count).map(|i| rng.u8(u8::from(i == 0)..8) as f32 / 3.0).collect();
             let shares = even_shares(&masters, &weights);
-            for Transfer { source, target, slots } in reach(&masters, &shares) {
+            for SlotTransfer { source, target, slots } in reach(&masters, &shares) {
                 assert!(masters[source].drain(..slots.len()).eq(slots.iter().copied()), "seed {seed}");
                 masters[target].extend(slots);
             }

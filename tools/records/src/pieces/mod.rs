@@ -9,18 +9,18 @@ mod stream;
 use crate::digest;
 use crate::monitor::{InfoMonitor, is_enabled};
 use crate::replies::unexpected;
-use client::{Client, ClientError, Info, Value};
+use client::{Client, ClientError, InfoReply, Value};
 use keyspace::object::TypedValue;
 use keyspace::types::hash::HashValue;
-use keyspace::types::list::{End, ListValue};
+use keyspace::types::list::{ListEnd, ListValue};
 use keyspace::types::number::parse_double;
 use keyspace::types::set::SetValue;
 use keyspace::types::zset::ZSetValue;
-use keyspace::types::{ExpiringFields, Limits};
+use keyspace::types::{EncodingLimits, ExpiringFields};
 use keyspace::{Object, ValueRef};
 use persistence::rdb::types::hash::FIELD_EXPIRY;
 use persistence::rdb::types::set::MEMBER_EXPIRY;
-use persistence::rdb::{Feature, FeatureSummary, dump_as};
+use persistence::rdb::{DialectFeature, FeatureSummary, dump_as};
 use persistence::{Dialect, ServerFamily};
 use std::fmt;
 
@@ -65,7 +65,7 @@ impl fmt::Display for PieceError {
 type Result<T> = std::result::Result<T, PieceError>;
 
 /// Infers from a server's version which RDB dialect (format variant) its DUMP payloads probably use.
-pub fn dialect_of(info: &Info) -> Dialect {
+pub fn dialect_of(info: &InfoReply) -> Dialect {
     let versions = [(ServerFamily::Valkey, "valkey_version"), (ServerFamily::Redis, "redis_version")];
     let found =
         versions.into_iter().find_map(|(fork, name)| Dialect::of_server(fork, info.text(name).as_bytes()));
@@ -136,7 +136,7 @@ pub(crate) struct PieceReader<'r> {
     pub has_changed: bool,
     /// How far the node's clock is ahead of the local one.
     pub clock_offset_ms: i64,
-    pub limits: Limits,
+    pub limits: EncodingLimits,
 }
 
 impl PieceReader<'_> {
@@ -247,7 +247,7 @@ impl PieceReader<'_> {
                 break;
             }
             for element in reply.items() {
-                list.push(End::Tail, bytes(element)?, &self.limits);
+                list.push(ListEnd::Tail, bytes(element)?, &self.limits);
             }
             sizer.record(reply.items().len(), &reply);
         }
@@ -294,7 +294,7 @@ impl PieceReader<'_> {
     fn scan<T: ExpiringFields, const N: usize>(
         &mut self,
         commands: &ScanCommands,
-        insert: impl Fn(&mut T, &[Value; N], &Limits) -> Result<bool>,
+        insert: impl Fn(&mut T, &[Value; N], &EncodingLimits) -> Result<bool>,
     ) -> Result<T> {
         let info = &self.monitor.info;
         let has_expiry = info.is_balas() || commands.expiry_feature.fits(dialect_of(info));
@@ -351,7 +351,7 @@ struct ScanCommands {
     scan: &'static str,
     expiry: &'static str,
     expiry_keyword: &'static [u8],
-    expiry_feature: &'static Feature,
+    expiry_feature: &'static DialectFeature,
 }
 
 const HASH_COMMANDS: ScanCommands = ScanCommands {

@@ -3,7 +3,7 @@
 use super::{PIECE_ELEMENTS_MAX, PieceError, PieceReader, Result, bytes, invalid_reply, number};
 use crate::monitor::unix_ms;
 use client::{Value, field};
-use keyspace::types::stream::{Group, GroupLoader, IdmpLimits, NewId, StreamId, StreamValue};
+use keyspace::types::stream::{ConsumerGroup, GroupLoader, IdmpLimits, StreamId, StreamValue, XaddIdSpec};
 use std::collections::BTreeMap;
 
 fn required<'v>(pairs: &'v Value, name: &str) -> Result<&'v Value> {
@@ -65,7 +65,9 @@ impl PieceReader<'_> {
                 for [name, value] in items.items().as_chunks().0 {
                     fields.push((bytes(name)?, bytes(value)?));
                 }
-                stream.append(NewId::Exact(stream_id(id)?), &fields, 0, &self.limits).map_err(changed)?;
+                stream
+                    .append(XaddIdSpec::Exact(stream_id(id)?), &fields, 0, &self.limits)
+                    .map_err(changed)?;
             }
             sizer.record(reply.items().len(), &reply);
         }
@@ -73,7 +75,7 @@ impl PieceReader<'_> {
     }
 
     /// Reads a consumer group with its consumers and pending entries. `info` is its entry in XINFO GROUPS.
-    fn group(&mut self, name: &[u8], info: &Value) -> Result<Group> {
+    fn group(&mut self, name: &[u8], info: &Value) -> Result<ConsumerGroup> {
         let entries_read = field(info, "entries-read").and_then(Value::integer);
         let mut loader = GroupLoader::new(stream_id(required(info, "last-delivered-id")?)?, entries_read);
         let consumers = self.call("XINFO CONSUMERS", &[name])?;

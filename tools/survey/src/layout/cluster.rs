@@ -1,12 +1,12 @@
 //! The layout of a cluster, from CLUSTER NODES.
 
-use super::{Layout, Member};
+use super::{DeploymentLayout, DiscoveredNode};
 use crate::cluster_view::ClusterView;
-use crate::overview::{Role, Shard};
-use crate::probe::Scope;
-use crate::target::Targets;
+use crate::overview::{NodeRole, ShardOverview};
+use crate::probe::PollScope;
+use crate::target::PollTargetsByAddress;
 use client::Address;
-use client::topology::{Node, View};
+use client::topology::{ClusterNode, TopologyView};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -28,14 +28,20 @@ struct FormerShard {
 
 impl ClusterDiscovery {
     /// Returns the current layout, or `None` if no node has ever reported its view of the cluster.
-    pub(super) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Option<Layout> {
-        if scope == Scope::Live || self.chosen.is_none() {
+    pub(super) fn update(
+        &mut self,
+        seed: &Address,
+        scope: PollScope,
+        targets: &PollTargetsByAddress,
+    ) -> Option<DeploymentLayout> {
+        if scope == PollScope::Live || self.chosen.is_none() {
             self.choose(targets);
         }
         let chosen = Arc::clone(self.chosen.as_ref()?);
         self.remember_shards(&chosen.view);
-        let shards = self.shards(&chosen, Some(seed).filter(|_| scope != Scope::Cluster), targets);
-        let mut layout = Layout { shards, view: Arc::clone(&chosen), ..Layout::default() };
+        let shards = self.shards(&chosen, Some(seed).filter(|_| scope != PollScope::Cluster), targets);
+        let mut layout =
+            DeploymentLayout { shards, view: Arc::clone(&chosen), ..DeploymentLayout::default() };
         if targets.values().all(|target| target.current().is_none()) {
             // No node is responding, so the link states in the view are stale.
             layout
@@ -48,12 +54,12 @@ impl ClusterDiscovery {
         // Keep former masters' shards until the cluster is stable, because a stale view can still show a demoted node
         // as a master.
         if !layout.is_changing {
-            self.former_shards.retain(|id, _| chosen.view.by_id(id).is_some_and(Node::is_master));
+            self.former_shards.retain(|id, _| chosen.view.by_id(id).is_some_and(ClusterNode::is_master));
         }
         Some(layout)
     }
 
-    fn remember_shards(&mut self, view: &View) {
+    fn remember_shards(&mut self, view: &TopologyView) {
         self.former_shards.retain(|id, _| view.by_id(id).is_some());
         for master in &view.nodes {
             let Some(range) = master.slots.first() else { continue };
@@ -64,7 +70,7 @@ impl ClusterDiscovery {
 
     /// Chooses the most common view. A node that has left the cluster, or an unrelated node at a member's address,
     /// counts only if no member answers.
-    fn choose(&mut self, targets: &Targets) {
+    fn choose(&mut self, targets: &PollTargetsByAddress) {
         let mut views: Vec<&Arc<ClusterView>> =
             targets.values().filter_map(|target| target.current()?.view.as_ref()).collect();
         if let Some(chosen) = &self.chosen {
@@ -104,8 +110,13 @@ impl ClusterDiscovery {
 
     /// Groups the nodes into shards. If `seed` is set, the node that answers there continues to be queried at that
     /// address, because the address that it announces may be unreachable from here.
-    fn shards(&self, chosen: &ClusterView, seed: Option<&Address>, targets: &Targets) -> Vec<Shard<Member>> {
-        let mut shards: BTreeMap<(u16, &Address, &str), Shard<Member>> = BTreeMap::new();
+    fn shards(
+        &self,
+        chosen: &ClusterView,
+        seed: Option<&Address>,
+        targets: &PollTargetsByAddress,
+    ) -> Vec<ShardOverview<DiscoveredNode>> {
+        let mut shards: BTreeMap<(u16, &Address, &str), ShardOverview<DiscoveredNode>> = BTreeMap::new();
         let view = &chosen.view;
         let agreeing = targets.values().filter_map(|target| target.current()?.view.as_deref());
         let agreeing = agreeing.filter(|own| own.signature == chosen.signature);
@@ -120,10 +131,10 @@ impl ClusterDiscovery {
             let shard = shards.entry((first_slot, &head.address, &head.id)).or_default();
             if head.id == node.id {
                 shard.slots.clone_from(&node.slots);
-                let role = if node.is_master() { Role::Master } else { Role::Replica };
+                let role = if node.is_master() { NodeRole::Master } else { NodeRole::Replica };
                 shard.nodes.insert(0, member(node, role, seed, targets));
             } else {
-                shard.nodes.push(member(node, Role::Replica, seed, targets));
+                shard.nodes.push(member(node, NodeRole::Replica, seed, targets));
             }
         }
         shards.into_values().collect()
@@ -131,7 +142,12 @@ impl ClusterDiscovery {
 
     /// Returns the node that heads `node`'s shard, normally its master. `agreeing` holds the IDs of the nodes whose own
     /// view matches `view`.
-    fn head_of<'a>(&self, node: &'a Node, view: &'a View, agreeing: &HashSet<&str>) -> &'a Node {
+    fn head_of<'a>(
+        &self,
+        node: &'a ClusterNode,
+        view: &'a TopologyView,
+        agreeing: &HashSet<&str>,
+    ) -> &'a ClusterNode {
         // Follow the chain of masters, because a replica can briefly replicate from a node that was just demoted.
         let head =
             std::iter::successors(Some(node), |node| view.master_of(node)).take(4).last().unwrap_or(node);
@@ -145,12 +161,17 @@ impl ClusterDiscovery {
         // it remains a shard of its own. Assume a failover if the new owner was its replica, or if the master itself
         // does not confirm `view`, for example because it is down.
         let has_replaced =
-            |heir: &&Node| former.replicas.contains(&heir.id) || !agreeing.contains(head.id.as_str());
+            |heir: &&ClusterNode| former.replicas.contains(&heir.id) || !agreeing.contains(head.id.as_str());
         view.nodes.iter().find(|node| node.owns(former.slot)).filter(has_replaced).unwrap_or(head)
     }
 }
 
-fn member(node: &Node, role: Role, seed: Option<&Address>, targets: &Targets) -> Member {
+fn member(
+    node: &ClusterNode,
+    role: NodeRole,
+    seed: Option<&Address>,
+    targets: &PollTargetsByAddress,
+) -> DiscoveredNode {
     let id_at = |address| Some(&targets.get(address)?.current()?.view.as_ref()?.view.myself()?.id);
     let seed = seed.filter(|seed| id_at(*seed) == Some(&node.id));
     let target = seed.or(Some(&node.address).filter(|_| !node.is("noaddr")));
@@ -161,18 +182,18 @@ fn member(node: &Node, role: Role, seed: Option<&Address>, targets: &Targets) ->
         }
         Some(_) => None,
     };
-    Member {
+    DiscoveredNode {
         id: node.id.clone(),
         target: target.cloned(),
         fault: fault.map(str::to_owned),
         has_failed: node.is("fail"),
         is_linked: node.is_connected && !node.is_suspected() && !node.is("myself"),
-        ..Member::at(&node.address, role)
+        ..DiscoveredNode::at(&node.address, role)
     }
 }
 
 /// Whether the nodes disagree, are migrating slots, or have yet to notice that a node failed or recovered.
-fn is_changing(layout: &Layout, chosen: &ClusterView, targets: &Targets) -> bool {
+fn is_changing(layout: &DeploymentLayout, chosen: &ClusterView, targets: &PollTargetsByAddress) -> bool {
     let is_unsettled = |own: &ClusterView| {
         own.signature != chosen.signature
             || own.addresses != chosen.addresses
@@ -196,7 +217,7 @@ mod tests {
     fn shard_after(heir: &str, answers: bool) -> String {
         let view = |lines: [(&str, &str, &str); 3]| {
             let line = |(id, role, slots)| format!("{id} {id}:1@2 {role} 0 0 1 connected {slots}\n");
-            View::parse(&lines.map(line).concat(), &Address::local(1)).unwrap()
+            TopologyView::parse(&lines.map(line).concat(), &Address::local(1)).unwrap()
         };
         let mut cluster = ClusterDiscovery::default();
         cluster.remember_shards(&view([

@@ -5,10 +5,10 @@ mod replication;
 pub(crate) mod sentinel;
 
 use super::cluster_view::ClusterView;
-use super::details::Request;
-use super::overview::{Kind, Problem, Role, Severity, Shard};
-use super::probe::{Sample, Scope};
-use super::target::{Target, Targets};
+use super::details::DetailSelection;
+use super::overview::{DeploymentKind, HealthProblem, NodeRole, Severity, ShardOverview};
+use super::probe::{NodeSample, PollScope};
+use super::target::{PollTarget, PollTargetsByAddress};
 use client::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,22 +28,22 @@ const VIEW_PAUSE_PER_NODE_MS: u64 = 50;
 const VIEW_PAUSE_AT_REST_MS: u64 = 5000;
 
 #[derive(Default)]
-pub struct Layout {
-    pub kind: Kind,
-    pub shards: Vec<Shard<Member>>,
-    pub sentinels: Vec<Member>,
+pub struct DeploymentLayout {
+    pub kind: DeploymentKind,
+    pub shards: Vec<ShardOverview<DiscoveredNode>>,
+    pub sentinels: Vec<DiscoveredNode>,
     /// The CLUSTER NODES output that `shards` was derived from. Empty outside a cluster.
     pub view: Arc<ClusterView>,
     /// The Sentinel replies that `shards` was derived from, if any Sentinel answered.
     pub sentinel_group: Option<SentinelGroup>,
     /// Why the layout is incomplete or outdated.
-    pub doubt: Option<Problem>,
+    pub doubt: Option<HealthProblem>,
     /// Whether the nodes' CLUSTER NODES output is likely to change soon.
     is_changing: bool,
 }
 
-impl Layout {
-    pub fn members(&self) -> impl Iterator<Item = &Member> {
+impl DeploymentLayout {
+    pub fn members(&self) -> impl Iterator<Item = &DiscoveredNode> {
         self.shards.iter().flat_map(|shard| &shard.nodes).chain(&self.sentinels)
     }
 
@@ -63,13 +63,13 @@ impl Layout {
 }
 
 #[derive(Default)]
-pub struct Member {
+pub struct DiscoveredNode {
     pub id: String,
     pub address: Address,
     /// The address to query. For the seed (the node where discovery starts), this can differ from its announced
     /// address.
     pub target: Option<Address>,
-    pub role: Role,
+    pub role: NodeRole,
     /// Why replies from `target` cannot be attributed to this node.
     pub fault: Option<String>,
     /// Whether the cluster or the Sentinels consider the node failed.
@@ -87,28 +87,28 @@ pub struct ReplicaReport {
     pub lag_bytes: Option<u64>,
 }
 
-impl Member {
-    fn at(address: &Address, role: Role) -> Member {
-        Member {
+impl DiscoveredNode {
+    fn at(address: &Address, role: NodeRole) -> DiscoveredNode {
+        DiscoveredNode {
             id: address.to_string(),
             address: address.clone(),
             target: Some(address.clone()),
             role,
-            ..Member::default()
+            ..DiscoveredNode::default()
         }
     }
 
-    pub fn target<'a>(&self, targets: &'a Targets) -> Option<&'a Target> {
+    pub fn target<'a>(&self, targets: &'a PollTargetsByAddress) -> Option<&'a PollTarget> {
         targets.get(self.target.as_ref()?).filter(|_| self.fault.is_none())
     }
 
     /// Returns the last sample, if the node still answers.
-    pub fn sample<'a>(&self, targets: &'a Targets) -> Option<&'a Sample> {
+    pub fn sample<'a>(&self, targets: &'a PollTargetsByAddress) -> Option<&'a NodeSample> {
         self.target(targets)?.current()
     }
 
     /// Whether we have never reached the node even though the rest of the cluster can.
-    pub fn is_up_for_others(&self, targets: &Targets) -> bool {
+    pub fn is_up_for_others(&self, targets: &PollTargetsByAddress) -> bool {
         self.is_linked
             && self
                 .target(targets)
@@ -116,8 +116,8 @@ impl Member {
     }
 
     /// Whether the optional details in `request` should be collected from this node.
-    pub fn is_chosen(&self, request: &Request) -> bool {
-        self.role != Role::Sentinel
+    pub fn is_chosen(&self, request: &DetailSelection) -> bool {
+        self.role != NodeRole::Sentinel
             && self.fault.is_none()
             && self.report.is_none()
             && request.node.as_ref().is_none_or(|id| *id == self.id)
@@ -126,28 +126,37 @@ impl Member {
 
 /// Discovery state that is kept between polls, so that the layout remains available while nodes are unreachable.
 #[derive(Default)]
-pub(crate) struct Discovery {
+pub(crate) struct DiscoveryState {
     cluster: cluster::ClusterDiscovery,
     replication: replication::ReplicationDiscovery,
     sentinels: sentinel::SentinelDiscovery,
 }
 
-impl Discovery {
+impl DiscoveryState {
     pub(crate) fn distrust_replicas(&mut self) {
         self.replication.distrusts_replicas = true;
     }
 
-    pub(crate) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets, now_ms: u64) -> Layout {
-        let kind = targets.get(seed).and_then(Target::last).map_or(Kind::Unknown, |sample| sample.kind);
+    pub(crate) fn update(
+        &mut self,
+        seed: &Address,
+        scope: PollScope,
+        targets: &PollTargetsByAddress,
+        now_ms: u64,
+    ) -> DeploymentLayout {
+        let kind = targets
+            .get(seed)
+            .and_then(PollTarget::last)
+            .map_or(DeploymentKind::Unknown, |sample| sample.kind);
         let layout = match kind {
-            Kind::Cluster => self.cluster.update(seed, scope, targets),
-            Kind::Sentinel => Some(self.sentinels.update(seed, scope, targets)),
-            Kind::Standalone | Kind::Unknown => None,
+            DeploymentKind::Cluster => self.cluster.update(seed, scope, targets),
+            DeploymentKind::Sentinel => Some(self.sentinels.update(seed, scope, targets)),
+            DeploymentKind::Standalone | DeploymentKind::Unknown => None,
         };
-        if scope != Scope::Live {
-            return Layout { kind, ..layout.unwrap_or_default() };
+        if scope != PollScope::Live {
+            return DeploymentLayout { kind, ..layout.unwrap_or_default() };
         }
-        let is_partial = kind == Kind::Cluster && layout.is_none();
+        let is_partial = kind == DeploymentKind::Cluster && layout.is_none();
         // Fall back to INFO replication. Even in a cluster that refuses CLUSTER NODES, this finds the seed's shard.
         let mut layout = layout.unwrap_or_else(|| self.replication.update(seed, targets, now_ms));
         layout.kind = kind;

@@ -1,9 +1,9 @@
 //! The layout of a master with replicas, from INFO replication.
 
-use super::{Layout, Member, NODES_MAX, ReplicaReport};
-use crate::overview::{Role, Shard};
-use crate::target::Targets;
-use client::{Address, ConnectedReplica, Info, ServerRole};
+use super::{DeploymentLayout, DiscoveredNode, NODES_MAX, ReplicaReport};
+use crate::overview::{NodeRole, ShardOverview};
+use crate::target::PollTargetsByAddress;
+use client::{Address, ConnectedReplica, InfoReply, ServerRole};
 use std::collections::BTreeMap;
 
 /// How long an unreachable node is still shown after other nodes stop listing it.
@@ -32,7 +32,12 @@ pub(super) struct ReplicationDiscovery {
 }
 
 impl ReplicationDiscovery {
-    pub(super) fn update(&mut self, seed: &Address, targets: &Targets, now_ms: u64) -> Layout {
+    pub(super) fn update(
+        &mut self,
+        seed: &Address,
+        targets: &PollTargetsByAddress,
+        now_ms: u64,
+    ) -> DeploymentLayout {
         self.note(seed.clone(), now_ms);
         self.merge_aliases(seed, targets);
         let answers = targets.iter().filter_map(|(address, target)| Some((address, &target.current()?.info)));
@@ -56,11 +61,11 @@ impl ReplicationDiscovery {
                 known.named_by.is_some() || targets.get(address).is_some_and(|t| t.last().is_some());
             known.seen_ms == now_ms || is_real && now_ms - known.seen_ms < FORGET_MS
         });
-        Layout { shards: self.shards(seed, targets), ..Layout::default() }
+        DeploymentLayout { shards: self.shards(seed, targets), ..DeploymentLayout::default() }
     }
 
-    fn shards(&self, seed: &Address, targets: &Targets) -> Vec<Shard<Member>> {
-        let mut shards: BTreeMap<Address, Shard<Member>> = BTreeMap::new();
+    fn shards(&self, seed: &Address, targets: &PollTargetsByAddress) -> Vec<ShardOverview<DiscoveredNode>> {
+        let mut shards: BTreeMap<Address, ShardOverview<DiscoveredNode>> = BTreeMap::new();
         for address in self.nodes.keys() {
             let chain = std::iter::successors(Some(address.clone()), |node| self.parent(node, targets));
             // Bound the walk, because replicas can form a cycle.
@@ -72,7 +77,8 @@ impl ReplicationDiscovery {
                 head != *address || info.is_some_and(|info| info.role() == Some(ServerRole::Replica));
             let members = &mut shards.entry(head.clone()).or_default().nodes;
             let at = if head == *address { 0 } else { members.len() };
-            let mut member = Member::at(address, if is_replica { Role::Replica } else { Role::Master });
+            let mut member =
+                DiscoveredNode::at(address, if is_replica { NodeRole::Replica } else { NodeRole::Master });
             let known = &self.nodes[address];
             // Do not query untrusted replicas. Addresses that are already being queried are exempt, because they belong
             // to the seed's current or former master.
@@ -100,7 +106,13 @@ impl ReplicationDiscovery {
         Some(known)
     }
 
-    fn note_replicas(&mut self, master: &Address, info: &Info, targets: &Targets, now_ms: u64) {
+    fn note_replicas(
+        &mut self,
+        master: &Address,
+        info: &InfoReply,
+        targets: &PollTargetsByAddress,
+        now_ms: u64,
+    ) {
         for (address, report) in replicas_of(info) {
             let address = self.resolve(address);
             let own = targets.get(&address).and_then(|target| Some(&target.current()?.info));
@@ -108,14 +120,14 @@ impl ReplicationDiscovery {
             known.named_by = Some(master.clone());
             known.report = Some(report);
             if let Some(own) = own.filter(|own| follows(own, info)) {
-                known.master = Info::master(own).map(|configured| (configured, master.clone()));
+                known.master = InfoReply::master(own).map(|configured| (configured, master.clone()));
             }
         }
     }
 
     /// Returns the address at which to query a node's master, given the node's `address` and `info`.
-    fn master_of(&self, address: &Address, info: &Info) -> Option<Address> {
-        let configured = Info::master(info)?;
+    fn master_of(&self, address: &Address, info: &InfoReply) -> Option<Address> {
+        let configured = InfoReply::master(info)?;
         let known = self.nodes.get(address)?.master.as_ref().filter(|(then, _)| *then == configured);
         Some(known.map_or(configured, |(_, asked)| asked.clone()))
     }
@@ -125,7 +137,7 @@ impl ReplicationDiscovery {
     }
 
     /// Finds addresses of the same process, such as `localhost` and `127.0.0.1`, and keeps one of them.
-    fn merge_aliases(&mut self, seed: &Address, targets: &Targets) {
+    fn merge_aliases(&mut self, seed: &Address, targets: &PollTargetsByAddress) {
         let run_id = |address: &Address| {
             Some(targets.get(address)?.last()?.info.text("run_id")).filter(|id| !id.is_empty())
         };
@@ -142,7 +154,7 @@ impl ReplicationDiscovery {
     }
 
     /// Returns the node that `address` replicates.
-    fn parent(&self, address: &Address, targets: &Targets) -> Option<Address> {
+    fn parent(&self, address: &Address, targets: &PollTargetsByAddress) -> Option<Address> {
         let parent = match targets.get(address).and_then(|target| target.last()) {
             Some(sample) => self.master_of(address, &sample.info),
             None => self.nodes.get(address)?.named_by.clone(),
@@ -151,11 +163,11 @@ impl ReplicationDiscovery {
     }
 }
 
-fn follows(replica: &Info, master: &Info) -> bool {
+fn follows(replica: &InfoReply, master: &InfoReply) -> bool {
     replica.is_linked() && replica.text("master_replid") == master.text("master_replid")
 }
 
-fn replicas_of(info: &Info) -> impl Iterator<Item = (Address, ReplicaReport)> {
+fn replicas_of(info: &InfoReply) -> impl Iterator<Item = (Address, ReplicaReport)> {
     info.replicas().map(|ConnectedReplica { address, is_online, offset }| {
         let offsets = info.offset().zip(offset).filter(|_| is_online);
         (
@@ -169,18 +181,19 @@ fn replicas_of(info: &Info) -> impl Iterator<Item = (Address, ReplicaReport)> {
 mod tests {
     use super::*;
     use crate::clock::Stopwatch;
-    use crate::probe::{Probe, Sample};
-    use crate::target::Target;
-    use client::Auth;
+    use crate::probe::{NodeSample, NodeSampler};
+    use crate::target::PollTarget;
+    use client::ConnectConfig;
 
     const MASTER: &str = "role:master\nmaster_replid:r\nmaster_repl_offset:9\nslave0:ip=127.0.0.1,port=2,state=online,offset=5";
 
     /// Returns the members of a layout whose nodes, on the ports 1 and up, have these INFOs.
-    fn members(replication: &mut ReplicationDiscovery, infos: &[&str], now_ms: u64) -> Vec<Member> {
+    fn members(replication: &mut ReplicationDiscovery, infos: &[&str], now_ms: u64) -> Vec<DiscoveredNode> {
         let target = |(port, info): (u16, &&str)| {
-            let probe = || Probe::new(Address::local(port), vec![Auth::default()], Stopwatch::start());
-            let mut target = Target::new(probe());
-            target.finish(probe(), Ok(Sample { info: Info::parse(info), ..Sample::default() }));
+            let probe =
+                || NodeSampler::new(Address::local(port), vec![ConnectConfig::default()], Stopwatch::start());
+            let mut target = PollTarget::new(probe());
+            target.finish(probe(), Ok(NodeSample { info: InfoReply::parse(info), ..NodeSample::default() }));
             (Address::local(port), target)
         };
         let layout = replication.update(&Address::local(1), &(1..).zip(infos).map(target).collect(), now_ms);
@@ -197,7 +210,7 @@ mod tests {
             );
             let members = members(&mut replication, &[master, &replica], now_ms);
             let found: Vec<_> = members.iter().map(|member| (member.address.port, member.role)).collect();
-            assert_eq!(found, [(1, Role::Master), (2, Role::Replica)]);
+            assert_eq!(found, [(1, NodeRole::Master), (2, NodeRole::Replica)]);
         }
     }
 

@@ -1,12 +1,12 @@
 //! The layout of Sentinels and the servers that they monitor.
 
-use super::{Layout, Member};
+use super::{DeploymentLayout, DiscoveredNode};
 use crate::error::Error;
-use crate::overview::{Role, Severity, Shard};
-use crate::probe::{Sample, Scope};
-use crate::sentinel::{SentinelAnswer, View, address_of, has_flag};
-use crate::target::{Targets, answer};
-use client::{Address, Info, printable};
+use crate::overview::{NodeRole, Severity, ShardOverview};
+use crate::probe::{NodeSample, PollScope};
+use crate::sentinel::{MonitoredMasterView, SentinelReplies, address_of, has_flag};
+use crate::target::{PollTargetsByAddress, answer};
+use client::{Address, InfoReply, printable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,28 +18,28 @@ const SENTINELS_MAX: usize = 100;
 pub struct SentinelGroup {
     /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable.
     pub seed: Address,
-    pub first: SentinelAnswer,
+    pub first: SentinelReplies,
     /// All other Sentinels, discovered through the seed or its peers.
-    pub others: Vec<OtherSentinel>,
-    pub servers: BTreeMap<Address, Result<Arc<Sample>, Error>>,
+    pub others: Vec<PeerSentinel>,
+    pub servers: BTreeMap<Address, Result<Arc<NodeSample>, Error>>,
 }
 
-pub struct OtherSentinel {
+pub struct PeerSentinel {
     /// This Sentinel's ID, as reported by its peers.
     pub id: String,
     pub address: Address,
-    pub answer: Result<SentinelAnswer, Error>,
+    pub answer: Result<SentinelReplies, Error>,
 }
 
 impl SentinelGroup {
     /// Returns the Sentinels that have replied, with their replies.
-    pub fn answers(&self) -> impl Iterator<Item = (&Address, &SentinelAnswer)> {
+    pub fn answers(&self) -> impl Iterator<Item = (&Address, &SentinelReplies)> {
         let others =
             self.others.iter().filter_map(|other| Some((&other.address, other.answer.as_ref().ok()?)));
         [(&self.seed, &self.first)].into_iter().chain(others)
     }
 
-    pub fn info(&self, server: &Address) -> Option<&Info> {
+    pub fn info(&self, server: &Address) -> Option<&InfoReply> {
         Some(&self.servers.get(server)?.as_ref().ok()?.info)
     }
 }
@@ -47,12 +47,17 @@ impl SentinelGroup {
 #[derive(Default)]
 pub(crate) struct SentinelDiscovery {
     /// The replies from the most recent poll that reached at least one Sentinel.
-    answers: Vec<(Address, SentinelAnswer)>,
+    answers: Vec<(Address, SentinelReplies)>,
 }
 
 impl SentinelDiscovery {
-    pub(crate) fn update(&mut self, seed: &Address, scope: Scope, targets: &Targets) -> Layout {
-        let mut answers: Vec<(Address, SentinelAnswer)> = targets
+    pub(crate) fn update(
+        &mut self,
+        seed: &Address,
+        scope: PollScope,
+        targets: &PollTargetsByAddress,
+    ) -> DeploymentLayout {
+        let mut answers: Vec<(Address, SentinelReplies)> = targets
             .iter()
             .filter_map(|(address, target)| Some((address.clone(), target.current()?.sentinel.clone()?)))
             .collect();
@@ -65,12 +70,12 @@ impl SentinelDiscovery {
             self.answers = answers;
         }
         let believed =
-            if scope == Scope::Live { &self.answers[..] } else { self.answers.get(..1).unwrap_or(&[]) };
+            if scope == PollScope::Live { &self.answers[..] } else { self.answers.get(..1).unwrap_or(&[]) };
         let shards = latest_views(believed).into_values().map(shard).collect();
-        let mut layout = Layout { shards, ..Layout::default() };
+        let mut layout = DeploymentLayout { shards, ..DeploymentLayout::default() };
         // Maps each Sentinel's ID to its address.
         let mut known = BTreeMap::new();
-        if scope != Scope::FirstSentinel {
+        if scope != PollScope::FirstSentinel {
             known.extend(self.answers.iter().flat_map(|(_, answer)| answer.others()));
             known.extend(believed.iter().map(|(address, answer)| (answer.id.clone(), address.clone())));
         }
@@ -87,18 +92,18 @@ impl SentinelDiscovery {
 
     fn answers_of(
         &self,
-        layout: &Layout,
+        layout: &DeploymentLayout,
         mut known: BTreeMap<String, Address>,
-        targets: &Targets,
+        targets: &PollTargetsByAddress,
     ) -> Option<SentinelGroup> {
         let (seed, first) = self.answers.first()?.clone();
         known.retain(|id, address| *id != first.id && targets.contains_key(address));
         let other = |(id, address): (String, Address)| {
             let answer = answer(targets, &address)
                 .and_then(|sample| sample.sentinel.clone().ok_or_else(|| no_sentinel(&address)));
-            OtherSentinel { id, address, answer }
+            PeerSentinel { id, address, answer }
         };
-        let mut others: Vec<OtherSentinel> = known.into_iter().map(other).collect();
+        let mut others: Vec<PeerSentinel> = known.into_iter().map(other).collect();
         others.sort_by(|a, b| a.address.cmp(&b.address));
         let servers = layout.shards.iter().flat_map(|shard| &shard.nodes);
         let servers = servers
@@ -109,8 +114,8 @@ impl SentinelDiscovery {
 }
 
 /// Returns, for each master, the Sentinel view with the highest config epoch, which reflects the latest failover.
-fn latest_views(answers: &[(Address, SentinelAnswer)]) -> BTreeMap<&str, &View> {
-    let mut latest: BTreeMap<&str, &View> = BTreeMap::new();
+fn latest_views(answers: &[(Address, SentinelReplies)]) -> BTreeMap<&str, &MonitoredMasterView> {
+    let mut latest: BTreeMap<&str, &MonitoredMasterView> = BTreeMap::new();
     for view in answers.iter().flat_map(|(_, answer)| &answer.views) {
         let known = latest.entry(view.name()).or_insert(view);
         if view.master.number("config-epoch") > known.master.number("config-epoch") {
@@ -124,20 +129,29 @@ pub(crate) fn no_sentinel(address: &Address) -> Error {
     Error::refused(address, "is not a Sentinel")
 }
 
-fn members(known: &BTreeMap<String, Address>, seed: &Address, targets: &Targets) -> Vec<Member> {
+fn members(
+    known: &BTreeMap<String, Address>,
+    seed: &Address,
+    targets: &PollTargetsByAddress,
+) -> Vec<DiscoveredNode> {
     let seed_id = targets.get(seed).and_then(|target| Some(&target.last()?.sentinel.as_ref()?.id));
     let is_seed_known = seed_id.is_some_and(|id| known.contains_key(id));
     let addresses: BTreeSet<&Address> = known.values().chain((!is_seed_known).then_some(seed)).collect();
-    addresses.into_iter().take(SENTINELS_MAX).map(|address| Member::at(address, Role::Sentinel)).collect()
+    addresses
+        .into_iter()
+        .take(SENTINELS_MAX)
+        .map(|address| DiscoveredNode::at(address, NodeRole::Sentinel))
+        .collect()
 }
 
-fn shard(view: &View) -> Shard<Member> {
-    let member = |entry: &Info, role| Member {
+fn shard(view: &MonitoredMasterView) -> ShardOverview<DiscoveredNode> {
+    let member = |entry: &InfoReply, role| DiscoveredNode {
         has_failed: has_flag(entry, "o_down"),
-        ..Member::at(&address_of(entry), role)
+        ..DiscoveredNode::at(&address_of(entry), role)
     };
-    let mut members: Vec<Member> = view.replicas.iter().map(|entry| member(entry, Role::Replica)).collect();
+    let mut members: Vec<DiscoveredNode> =
+        view.replicas.iter().map(|entry| member(entry, NodeRole::Replica)).collect();
     members.sort_by(|a, b| a.address.cmp(&b.address));
-    members.insert(0, member(&view.master, Role::Master));
-    Shard { name: Some(printable(view.name())), nodes: members, ..Shard::default() }
+    members.insert(0, member(&view.master, NodeRole::Master));
+    ShardOverview { name: Some(printable(view.name())), nodes: members, ..ShardOverview::default() }
 }

@@ -2,23 +2,23 @@
 
 use crate::cluster_view::ClusterView;
 use client::attribute;
-use client::topology::Node;
+use client::topology::ClusterNode;
 use std::collections::BTreeSet;
 
 /// A link between two nodes, as one of them reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Link {
+struct BusLink {
     /// The IDs of the reporting node and its peer.
     nodes: [String; 2],
     is_authenticated: bool,
     has_tls: bool,
 }
 
-impl Link {
+impl BusLink {
     /// Parses the value of a field `bus_linkN`: `node=ID,direction=to,authenticated=1,tls=0`.
-    fn parse(reporter: &str, value: &str) -> Option<Link> {
+    fn parse(reporter: &str, value: &str) -> Option<BusLink> {
         let field = |name| attribute(value, ',', name);
-        Some(Link {
+        Some(BusLink {
             nodes: [reporter.to_owned(), field("node")?.to_owned()],
             is_authenticated: field("authenticated")? == "1",
             has_tls: field("tls")? == "1",
@@ -28,13 +28,18 @@ impl Link {
 
 /// Returns a warning about unauthenticated links. Returns `None` if there are none, or if no node reports its links, as
 /// in a cluster of Redis nodes.
-pub(super) fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &[Node]) -> Option<String> {
+pub(super) fn warning<'a>(
+    views: impl Iterator<Item = &'a ClusterView>,
+    nodes: &[ClusterNode],
+) -> Option<String> {
     let mut links = Vec::new();
     let mut is_loopback_only = true;
     for own in views {
         is_loopback_only &= own.is_loopback_only;
         let Some(reporter) = own.view.myself() else { continue };
-        links.extend(own.bus.numbered("bus_link").filter_map(|(_, value)| Link::parse(&reporter.id, value)));
+        links.extend(
+            own.bus.numbered("bus_link").filter_map(|(_, value)| BusLink::parse(&reporter.id, value)),
+        );
     }
     // Do not warn about a loopback-only bus, which no other machine can reach, unless it is partly secured.
     if is_loopback_only && !links.iter().any(|link| link.is_authenticated || link.has_tls) {
@@ -43,7 +48,7 @@ pub(super) fn warning<'a>(views: impl Iterator<Item = &'a ClusterView>, nodes: &
     describe(&links, nodes)
 }
 
-fn describe(links: &[Link], nodes: &[Node]) -> Option<String> {
+fn describe(links: &[BusLink], nodes: &[ClusterNode]) -> Option<String> {
     if links.iter().all(|link| link.is_authenticated) {
         return None;
     }
@@ -66,7 +71,7 @@ fn describe(links: &[Link], nodes: &[Node]) -> Option<String> {
 
 /// Returns the nodes responsible for unauthenticated links: those with no authenticated link. If that does not single
 /// out one end of a link, the reporter's peer is blamed.
-fn unauthenticated(links: &[Link]) -> BTreeSet<&str> {
+fn unauthenticated(links: &[BusLink]) -> BTreeSet<&str> {
     let proved: BTreeSet<&str> = links
         .iter()
         .filter(|link| link.is_authenticated)
@@ -74,7 +79,7 @@ fn unauthenticated(links: &[Link]) -> BTreeSet<&str> {
         .map(String::as_str)
         .collect();
     let mut found = BTreeSet::new();
-    for Link { nodes: [reporter, other], .. } in links.iter().filter(|link| !link.is_authenticated) {
+    for BusLink { nodes: [reporter, other], .. } in links.iter().filter(|link| !link.is_authenticated) {
         let is_reporter = !proved.contains(reporter.as_str()) && proved.contains(other.as_str());
         found.insert(if is_reporter { reporter.as_str() } else { other.as_str() });
     }
@@ -85,15 +90,15 @@ fn unauthenticated(links: &[Link]) -> BTreeSet<&str> {
 mod tests {
     use super::*;
     use client::Address;
-    use client::topology::View;
+    use client::topology::TopologyView;
 
     /// Parses links such as `a-b`, with a `!` if the link is not authenticated.
-    fn links(text: &str, has_tls: bool) -> Vec<Link> {
+    fn links(text: &str, has_tls: bool) -> Vec<BusLink> {
         let link = |word: &str| {
             let (reporter, other) = word.trim_end_matches('!').split_once('-').unwrap();
             let (authenticated, tls) = (u8::from(!word.ends_with('!')), u8::from(has_tls));
             let value = format!("node={other},direction=to,authenticated={authenticated},tls={tls}");
-            Link::parse(reporter, &value).unwrap()
+            BusLink::parse(reporter, &value).unwrap()
         };
         text.split_ascii_whitespace().map(link).collect()
     }
@@ -102,7 +107,7 @@ mod tests {
     fn nodes_without_authentication_are_named() {
         let line = |id: &str, port: u16| format!("{id} 127.0.0.1:{port}@1 master - 0 0 1 connected\n");
         let text = [line("a", 1), line("b", 2), line("c", 3), line("d", 4)].concat();
-        let view = View::parse(&text, &Address::local(1)).unwrap();
+        let view = TopologyView::parse(&text, &Address::local(1)).unwrap();
         let describe = |text, has_tls| describe(&links(text, has_tls), &view.nodes);
         assert_eq!(describe("", false), None);
         assert_eq!(describe("a-b b-a", false), None);

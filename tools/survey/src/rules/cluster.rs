@@ -1,13 +1,13 @@
 //! Finds problems in the nodes' cluster views, and classifies all problems for `balas cluster check`.
 
 use super::{bus_links, slots};
-use crate::layout::{Layout, listed};
+use crate::layout::{DeploymentLayout, listed};
 use crate::machines;
-use crate::overview::{Problem, Severity, Verdict};
-use crate::probe::{SAME_POLL_MS, Sample};
-use crate::target::Targets;
-use crate::{Survey, migrations};
-use client::topology::{SlotRange, View};
+use crate::overview::{CheckVerdict, HealthProblem, Severity};
+use crate::probe::{NodeSample, SAME_POLL_MS};
+use crate::target::PollTargetsByAddress;
+use crate::{DeploymentSurvey, migrations};
+use client::topology::{SlotRange, TopologyView};
 use std::collections::BTreeSet;
 
 /// The message suffix for unserved slots that take the whole cluster down, as they do unless
@@ -15,47 +15,51 @@ use std::collections::BTreeSet;
 pub(super) const ALL_REFUSE: &str = ", so the whole cluster rejects commands (CLUSTERDOWN)";
 
 /// Returns a message for each problem that makes the cluster unhealthy.
-pub fn problems(survey: &Survey) -> Vec<String> {
-    texts(survey, |problem| problem.verdict != Verdict::Passes)
+pub fn problems(survey: &DeploymentSurvey) -> Vec<String> {
+    texts(survey, |problem| problem.verdict != CheckVerdict::Passes)
 }
 
 /// Returns a message for each problem caused by nodes that are missing or disagree.
-pub fn unsettled(survey: &Survey) -> Vec<String> {
-    texts(survey, |problem| problem.verdict == Verdict::Unsettled)
+pub fn unsettled(survey: &DeploymentSurvey) -> Vec<String> {
+    texts(survey, |problem| problem.verdict == CheckVerdict::Unsettled)
 }
 
 /// Returns a message for each problem that needs attention but does not make the cluster unhealthy.
-pub fn warnings(survey: &Survey) -> Vec<String> {
-    texts(survey, |problem| problem.verdict == Verdict::Passes && problem.severity == Severity::Warning)
+pub fn warnings(survey: &DeploymentSurvey) -> Vec<String> {
+    texts(survey, |problem| problem.verdict == CheckVerdict::Passes && problem.severity == Severity::Warning)
 }
 
-fn texts(survey: &Survey, is_wanted: fn(&Problem) -> bool) -> Vec<String> {
-    survey.problems().iter().filter(|problem| is_wanted(problem)).map(Problem::with_all_nodes).collect()
+fn texts(survey: &DeploymentSurvey, is_wanted: fn(&HealthProblem) -> bool) -> Vec<String> {
+    survey.problems().iter().filter(|problem| is_wanted(problem)).map(HealthProblem::with_all_nodes).collect()
 }
 
 /// Returns a warning about unauthenticated cluster bus links. Such links do not make a cluster unhealthy.
-pub fn warning(survey: &Survey) -> Option<String> {
+pub fn warning(survey: &DeploymentSurvey) -> Option<String> {
     let views = survey.view().members().filter_map(|node| survey.sample(node).ok()?.view.as_deref());
     bus_links::warning(views, &survey.view().nodes)
 }
 
-fn is_down(sample: &Sample) -> bool {
+fn is_down(sample: &NodeSample) -> bool {
     sample.cluster.as_ref().is_some_and(|cluster| cluster.text("cluster_state") != "ok")
 }
 
 /// Whether a majority of the responding nodes report that the cluster is down.
-pub(super) fn is_down_for_most(layout: &Layout, targets: &Targets) -> bool {
+pub(super) fn is_down_for_most(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> bool {
     let samples = || layout.members().filter_map(|member| member.sample(targets));
     2 * samples().filter(|sample| is_down(sample)).count() > samples().count()
 }
 
-fn uncovered_slots(view: &View) -> Vec<SlotRange> {
+fn uncovered_slots(view: &TopologyView) -> Vec<SlotRange> {
     SlotRange::join((0..).zip(view.owners()).filter(|(_, owner)| owner.is_none()).map(|(slot, _)| slot))
 }
 
 /// Returns the cluster-wide problems. `has_lost_shard` means that a master with slots is down. That is reported
 /// elsewhere and explains why the cluster is down.
-pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) -> Vec<Problem> {
+pub(super) fn summary(
+    layout: &DeploymentLayout,
+    targets: &PollTargetsByAddress,
+    has_lost_shard: bool,
+) -> Vec<HealthProblem> {
     let (shown, view) = (&layout.view, &layout.view.view);
     let samples = || layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
     let uncovered = uncovered_slots(view);
@@ -107,6 +111,11 @@ pub(super) fn summary(layout: &Layout, targets: &Targets, has_lost_shard: bool) 
     let views = samples().filter_map(|(_, sample)| sample.view.as_deref());
     let note = bus_links::warning(views, &view.nodes).map(|text| Severity::Note.problem(text));
     let risks = machines::warnings(view).into_iter().map(|text| Severity::Warning.problem(text));
-    let risks = risks.map(|problem| problem.with(Verdict::Passes));
-    problems.into_iter().map(|problem| problem.with(Verdict::Unsettled)).chain(risks).chain(note).collect()
+    let risks = risks.map(|problem| problem.with(CheckVerdict::Passes));
+    problems
+        .into_iter()
+        .map(|problem| problem.with(CheckVerdict::Unsettled))
+        .chain(risks)
+        .chain(note)
+        .collect()
 }

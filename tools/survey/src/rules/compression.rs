@@ -1,20 +1,23 @@
 //! Finds nodes that would have to store a compressed dataset without compression.
 
-use crate::layout::{Layout, Member};
-use crate::overview::Role;
-use crate::setup::differences::Finding;
+use crate::layout::{DeploymentLayout, DiscoveredNode};
+use crate::overview::NodeRole;
+use crate::setup::differences::SetupFinding;
 use crate::table::bytes;
-use crate::target::Targets;
-use client::Info;
+use crate::target::PollTargetsByAddress;
+use client::InfoReply;
 
 const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 
-pub(super) fn findings(layout: &Layout, targets: &Targets) -> Vec<Finding> {
+pub(super) fn findings(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> Vec<SetupFinding> {
     let mut found = Vec::new();
     for shard in &layout.shards {
-        let answering =
-            || shard.nodes.iter().filter_map(|member: &Member| Some((member, member.sample(targets)?)));
-        let Some((_, master)) = answering().find(|(member, _)| member.role == Role::Master) else { continue };
+        let answering = || {
+            shard.nodes.iter().filter_map(|member: &DiscoveredNode| Some((member, member.sample(targets)?)))
+        };
+        let Some((_, master)) = answering().find(|(member, _)| member.role == NodeRole::Master) else {
+            continue;
+        };
         for (member, sample) in answering() {
             let address = member.address.to_string();
             let text = finding(&address, &sample.info, &master.info);
@@ -26,7 +29,7 @@ pub(super) fn findings(layout: &Layout, targets: &Targets) -> Vec<Finding> {
 
 /// Returns a warning if `node` would have to store `master`'s dataset uncompressed. `node` may be the master itself, if
 /// its compression has been turned off.
-fn finding(address: &str, node: &Info, master: &Info) -> Option<String> {
+fn finding(address: &str, node: &InfoReply, master: &InfoReply) -> Option<String> {
     let saved_bytes = master.number("compression_saved_bytes").filter(|bytes| *bytes > 0)?;
     let plain_bytes = master.counted_bytes().saturating_add(saved_bytes);
     let cause = match node.number("compression_enabled") {
@@ -57,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_compress_is_compared_with_the_plain_size() {
-        let info = |fields: &str| Info::parse(&fields.replace(' ', "\r\n"));
+        let info = |fields: &str| InfoReply::parse(&fields.replace(' ', "\r\n"));
         let master = info("used_memory:300 compression_saved_bytes:600 compression_enabled:1");
         let found = |fields| finding("a", &info(fields), &master);
         assert_eq!(found("maxmemory:400 compression_enabled:1"), None);

@@ -3,17 +3,17 @@
 
 use crate::in_sync::{InSyncStatus, ReplicationMode, SyncReplicationInfo};
 use crate::layout::sentinel::SentinelGroup;
-use crate::layout::{Layout, Member, by_text, listed};
-use crate::overview::{Problem, Role, Severity, Shard, Verdict};
+use crate::layout::{DeploymentLayout, DiscoveredNode, by_text, listed};
+use crate::overview::{CheckVerdict, HealthProblem, NodeRole, Severity, ShardOverview};
 use crate::sentinel::address_of;
 use crate::table::plural;
-use crate::target::Targets;
-use client::{Address, Info};
+use crate::target::PollTargetsByAddress;
+use client::{Address, InfoReply};
 use protocol::restart_wait::RestartWaitReason;
 
 /// User-facing messages about synchronous replication, grouped by severity.
 #[derive(Default, Debug)]
-pub struct Findings {
+pub struct SyncReplicationFindings {
     /// Conditions that cause clients to get errors or no reply.
     outages: Vec<String>,
     /// Masters that reject writes for lack of in-sync replicas. This may be permanent, so the tools do not wait for it
@@ -31,13 +31,13 @@ pub struct Findings {
 struct NodeInfo<'a> {
     id: &'a str,
     address: Address,
-    info: &'a Info,
+    info: &'a InfoReply,
     in_sync: SyncReplicationInfo,
 }
 
 impl<'a> NodeInfo<'a> {
     /// Returns `None` if INFO was refused.
-    fn of(id: &'a str, address: Address, info: &'a Info) -> Option<NodeInfo<'a>> {
+    fn of(id: &'a str, address: Address, info: &'a InfoReply) -> Option<NodeInfo<'a>> {
         info.number("used_memory").map(|_| NodeInfo {
             id,
             address,
@@ -58,12 +58,15 @@ struct ShardInfo<'a> {
 }
 
 impl<'a> ShardInfo<'a> {
-    fn of(shard: &'a Shard<Member>, targets: &'a Targets) -> ShardInfo<'a> {
+    fn of(shard: &'a ShardOverview<DiscoveredNode>, targets: &'a PollTargetsByAddress) -> ShardInfo<'a> {
         let with_role = |role| {
             let members = shard.nodes.iter().filter(move |member| member.role == role);
             members.filter_map(|m| NodeInfo::of(&m.id, m.address.clone(), &m.sample(targets)?.info))
         };
-        ShardInfo { master: with_role(Role::Master).next(), replicas: with_role(Role::Replica).collect() }
+        ShardInfo {
+            master: with_role(NodeRole::Master).next(),
+            replicas: with_role(NodeRole::Replica).collect(),
+        }
     }
 
     fn all(&self) -> impl Iterator<Item = &NodeInfo<'a>> {
@@ -75,9 +78,9 @@ impl<'a> ShardInfo<'a> {
     }
 }
 
-impl Findings {
-    pub fn of(layout: &Layout, targets: &Targets) -> Findings {
-        let mut findings = Findings::default();
+impl SyncReplicationFindings {
+    pub fn of(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> SyncReplicationFindings {
+        let mut findings = SyncReplicationFindings::default();
         let view = &layout.view.view;
         let shards: Vec<ShardInfo<'_>> =
             layout.shards.iter().map(|shard| ShardInfo::of(shard, targets)).collect();
@@ -107,13 +110,13 @@ impl Findings {
         findings
     }
 
-    pub fn of_sentinels(group: &SentinelGroup) -> Findings {
-        let answer = |entry: &Info| NodeInfo::of("", address_of(entry), group.info(&address_of(entry))?);
+    pub fn of_sentinels(group: &SentinelGroup) -> SyncReplicationFindings {
+        let answer = |entry: &InfoReply| NodeInfo::of("", address_of(entry), group.info(&address_of(entry))?);
         let shards = group.first.views.iter().map(|view| ShardInfo {
             master: answer(&view.master),
             replicas: view.replicas.iter().filter_map(answer).collect(),
         });
-        let mut findings = Findings::default();
+        let mut findings = SyncReplicationFindings::default();
         findings.check_plain(&shards.collect::<Vec<_>>());
         findings
     }
@@ -124,13 +127,13 @@ impl Findings {
     }
 
     /// Returns all findings, for an overview.
-    pub fn summary(self) -> impl Iterator<Item = Problem> {
+    pub fn summary(self) -> impl Iterator<Item = HealthProblem> {
         let levels = [
-            (Severity::Critical, Verdict::Unsettled, self.outages),
-            (Severity::Critical, Verdict::Fails, self.refusals),
-            (Severity::Warning, Verdict::Unsettled, self.outsiders),
-            (Severity::Warning, Verdict::Passes, self.warnings),
-            (Severity::Note, Verdict::Passes, self.notes),
+            (Severity::Critical, CheckVerdict::Unsettled, self.outages),
+            (Severity::Critical, CheckVerdict::Fails, self.refusals),
+            (Severity::Warning, CheckVerdict::Unsettled, self.outsiders),
+            (Severity::Warning, CheckVerdict::Passes, self.warnings),
+            (Severity::Note, CheckVerdict::Passes, self.notes),
         ];
         levels.into_iter().flat_map(|(level, verdict, texts)| {
             texts.into_iter().map(move |text| level.problem(text).with(verdict))
@@ -197,7 +200,10 @@ impl Findings {
 
 /// Returns recovery advice for a cluster shard whose master is down, if no replica can take over without risking data
 /// loss.
-pub(super) fn no_successor(shard: &Shard<Member>, targets: &Targets) -> Option<String> {
+pub(super) fn no_successor(
+    shard: &ShardOverview<DiscoveredNode>,
+    targets: &PollTargetsByAddress,
+) -> Option<String> {
     way_out(&ShardInfo::of(shard, targets))
 }
 
@@ -253,12 +259,12 @@ fn own_warnings<'a>(nodes: impl Iterator<Item = &'a NodeInfo<'a>>) -> impl Itera
 mod tests {
     use super::*;
 
-    fn infos<const N: usize>(fields: [&str; N]) -> [Info; N] {
-        fields.map(|fields| Info::parse(&format!("used_memory:1\n{}", fields.replace(' ', "\n"))))
+    fn infos<const N: usize>(fields: [&str; N]) -> [InfoReply; N] {
+        fields.map(|fields| InfoReply::parse(&format!("used_memory:1\n{}", fields.replace(' ', "\n"))))
     }
 
     /// The replicas have the ports 2 and up.
-    fn answers<'a>(master: Option<&'a Info>, replicas: &'a [Info]) -> ShardInfo<'a> {
+    fn answers<'a>(master: Option<&'a InfoReply>, replicas: &'a [InfoReply]) -> ShardInfo<'a> {
         let answer = |(port, info)| NodeInfo::of("id", Address::local(port), info);
         let replicas = (2..).zip(replicas).filter_map(answer).collect();
         ShardInfo { master: master.and_then(|info| answer((1, info))), replicas }
@@ -266,7 +272,7 @@ mod tests {
 
     #[test]
     fn the_loss_is_offered_on_the_newest_replica_and_only_without_a_member() {
-        let text = |replicas: &[Info]| way_out(&answers(None, replicas));
+        let text = |replicas: &[InfoReply]| way_out(&answers(None, replicas));
         let outside =
             ["in_sync_status:outside slave_repl_offset:9", "in_sync_status:outside slave_repl_offset:5"];
         assert!(text(&infos(outside)).unwrap().ends_with("CLUSTER FAILOVER FORCE to 127.0.0.1:2"));

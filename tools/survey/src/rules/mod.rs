@@ -17,19 +17,19 @@ mod compression;
 pub mod refusals;
 pub mod sentinel;
 
-use super::layout::Layout;
+use super::layout::DeploymentLayout;
 use super::layout::sentinel::SentinelGroup;
-use super::overview::{Overview, Problem};
-use super::target::Targets;
+use super::overview::{DeploymentOverview, HealthProblem};
+use super::target::PollTargetsByAddress;
 use std::collections::BTreeSet;
 
 /// Returns the problems of any deployment, the most severe first.
 pub(super) fn problems(
-    overview: &Overview,
-    layout: &Layout,
-    targets: &Targets,
+    overview: &DeploymentOverview,
+    layout: &DeploymentLayout,
+    targets: &PollTargetsByAddress,
     sentinels: Option<SentinelGroup>,
-) -> Vec<Problem> {
+) -> Vec<HealthProblem> {
     let mut problems = outages::problems(overview, layout, targets);
     problems.extend(layout.doubt.clone());
     let lost = || overview.shards.iter().filter(|shard| outages::is_lost(shard, overview.kind));
@@ -46,10 +46,10 @@ pub(super) fn problems(
     // shard would then be reported as waiting.
     if !has_lost_shard || !cluster::is_down_for_most(layout, targets) {
         let is_lost = |word: &str| lost().flat_map(|shard| &shard.nodes).any(|node| node.address == word);
-        let in_sync = in_sync::Findings::of(layout, targets).summary();
+        let in_sync = in_sync::SyncReplicationFindings::of(layout, targets).summary();
         problems.extend(in_sync.filter(|problem| !problem.words().any(is_lost)));
     }
-    let has_outage = problems.iter().any(Problem::is_outage);
+    let has_outage = problems.iter().any(HealthProblem::is_outage);
     let samples = layout.members().filter_map(|member| Some((&member.address, member.sample(targets)?)));
     problems.extend(node::problems(samples, has_outage));
     problems.extend(setup::problems(layout, targets));

@@ -5,8 +5,8 @@
 use crate::in_sync::{InSyncStatus, SyncReplicationInfo};
 use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{by_text, listed};
-use crate::overview::{Problem, Severity};
-use crate::probe::Sample;
+use crate::overview::{HealthProblem, Severity};
+use crate::probe::NodeSample;
 use client::{Address, RestoreState, attribute, printable};
 use std::collections::BTreeMap;
 
@@ -41,7 +41,7 @@ const REFUSED: &str = "writes are rejected";
 
 /// A problem on one node. Identical findings from several nodes are merged.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Finding {
+struct NodeFinding {
     severity: Severity,
     effect: &'static str,
     cause: String,
@@ -50,18 +50,18 @@ struct Finding {
 }
 
 /// A finding and its rate per second, or 0 if no rate applies.
-type FindingWithRate = (Finding, f64);
+type FindingWithRate = (NodeFinding, f64);
 
 fn finding(severity: Severity, effect: &'static str, cause: &str) -> FindingWithRate {
-    (Finding { severity, effect, cause: cause.to_owned(), unit: String::new() }, 0.0)
+    (NodeFinding { severity, effect, cause: cause.to_owned(), unit: String::new() }, 0.0)
 }
 
 /// Returns the nodes' problems. If `has_outage`, another problem already explains why the cluster is down.
 pub(super) fn problems<'a>(
-    samples: impl Iterator<Item = (&'a Address, &'a Sample)>,
+    samples: impl Iterator<Item = (&'a Address, &'a NodeSample)>,
     has_outage: bool,
-) -> Vec<Problem> {
-    let (mut found, mut notes) = (BTreeMap::<Finding, (Vec<String>, f64)>::new(), Vec::new());
+) -> Vec<HealthProblem> {
+    let (mut found, mut notes) = (BTreeMap::<NodeFinding, (Vec<String>, f64)>::new(), Vec::new());
     for (address, sample) in samples {
         notes.extend(sample.notes.iter().map(|note| (note, address)));
         for (finding, rate) in sample.findings(has_outage) {
@@ -70,24 +70,26 @@ pub(super) fn problems<'a>(
             *sum += rate;
         }
     }
-    let problem =
-        |(Finding { severity, effect, cause, unit }, (nodes, rate)): (Finding, (Vec<String>, f64))| {
-            let decimals = usize::from(rate < 10.0);
-            let rate = if rate > 0.0 { format!(" ({rate:.decimals$} {unit}/s)") } else { String::new() };
-            severity.problem(format!("{effect} on {}: {cause}{rate}", listed(&nodes))).on(nodes)
-        };
+    let problem = |(NodeFinding { severity, effect, cause, unit }, (nodes, rate)): (
+        NodeFinding,
+        (Vec<String>, f64),
+    )| {
+        let decimals = usize::from(rate < 10.0);
+        let rate = if rate > 0.0 { format!(" ({rate:.decimals$} {unit}/s)") } else { String::new() };
+        severity.problem(format!("{effect} on {}: {cause}{rate}", listed(&nodes))).on(nodes)
+    };
     let notes = by_text(notes).map(|(text, nodes)| Severity::Note.problem(format!("{nodes}: {text}")));
     found.into_iter().map(problem).chain(notes).collect()
 }
 
 /// Returns the problems of the servers that Sentinels monitor.
-pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
+pub fn of_sentinels(group: &SentinelGroup) -> Vec<HealthProblem> {
     let samples =
         group.servers.iter().filter_map(|(address, answer)| Some((address, &**answer.as_ref().ok()?)));
     [super::restarts::of_sentinels(group), problems(samples, false)].concat()
 }
 
-impl Sample {
+impl NodeSample {
     fn findings(&self, has_outage: bool) -> impl Iterator<Item = FindingWithRate> {
         let has_failed = |name| self.info.text(name) == "err";
         let replied = |code, effect, cause| self.has_replied(code).then(|| self.refusal(code, effect, cause));
@@ -121,7 +123,7 @@ impl Sample {
     fn refusal(&self, code: &str, effect: &'static str, cause: &str) -> FindingWithRate {
         let rate = self.recent.errors.get(code).map_or(0.0, |count| *count as f64 / self.recent.seconds);
         (
-            Finding {
+            NodeFinding {
                 severity: Severity::Critical,
                 effect,
                 cause: cause.to_owned(),
@@ -256,8 +258,9 @@ impl Sample {
         let is_storm = rate >= STORM_PER_S && rate * 60.0 >= STORM_SHARE_PER_MINUTE * self.info.keys() as f64;
         let cause = "there is not enough memory for the keys that clients write".to_owned();
         let effect = "the eviction rate is very high";
-        is_storm
-            .then(|| (Finding { severity: Severity::Warning, effect, cause, unit: "keys".to_owned() }, rate))
+        is_storm.then(|| {
+            (NodeFinding { severity: Severity::Warning, effect, cause, unit: "keys".to_owned() }, rate)
+        })
     }
 
     fn frequent_errors(&self) -> impl Iterator<Item = FindingWithRate> {
@@ -280,7 +283,7 @@ impl Sample {
                 _ => "INFO commandstats shows which",
             };
             let (finding, rate) = self.refusal(code, "many commands are failing", cause);
-            (Finding { severity: Severity::Warning, ..finding }, rate)
+            (NodeFinding { severity: Severity::Warning, ..finding }, rate)
         })
     }
 }
@@ -289,16 +292,18 @@ impl Sample {
 mod tests {
     use super::*;
     use crate::rates::RecentActivity;
-    use client::Info;
+    use client::InfoReply;
 
     /// Returns the problems of two masters with these fields, and these errors among 1,000 commands in 2 seconds.
     fn texts(fields: &str, errors: &[(&str, u64)], evictions: u64) -> Vec<String> {
         let errors = errors.iter().map(|(code, count)| (code.to_string(), *count)).collect();
         let recent =
             RecentActivity { seconds: 2.0, commands: 1000, errors, evictions, ..RecentActivity::default() };
-        let info = Info::parse(&format!("role:master {fields}").replace(' ', "\n"));
-        let (sample, addresses) =
-            (Sample { info, recent, ..Sample::default() }, [1, 2].map(|port| Address::new("a", port)));
+        let info = InfoReply::parse(&format!("role:master {fields}").replace(' ', "\n"));
+        let (sample, addresses) = (
+            NodeSample { info, recent, ..NodeSample::default() },
+            [1, 2].map(|port| Address::new("a", port)),
+        );
         let problems = problems(addresses.iter().map(|address| (address, &sample)), false);
         problems.into_iter().map(|problem| format!("{:?} {}", problem.severity, problem.text)).collect()
     }

@@ -1,19 +1,26 @@
 //! Finds nodes that are not up. A lost master and all of its consequences are reported as one problem.
 
 use super::{cluster, in_sync, slots};
-use crate::layout::{Layout, listed};
-use crate::overview::{Kind, Node, Overview, Problem, Role, Severity, Shard, State, Verdict};
+use crate::layout::{DeploymentLayout, listed};
+use crate::overview::{
+    CheckVerdict, DeploymentKind, DeploymentOverview, HealthProblem, NodeOverview, NodeRole, NodeState,
+    Severity, ShardOverview,
+};
 use crate::table;
-use crate::target::Targets;
+use crate::target::PollTargetsByAddress;
 use client::topology::SlotRange;
 use std::collections::BTreeMap;
 
 /// The replication lag that triggers a warning.
 const LAG_BYTES_MAX: u64 = 64 << 20;
 
-pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
+pub(super) fn problems(
+    overview: &DeploymentOverview,
+    layout: &DeploymentLayout,
+    targets: &PollTargetsByAddress,
+) -> Vec<HealthProblem> {
     let mut problems = lost_shards(overview, layout, targets);
-    let mut groups: BTreeMap<_, Vec<&Node>> = BTreeMap::new();
+    let mut groups: BTreeMap<_, Vec<&NodeOverview>> = BTreeMap::new();
     let servers =
         overview.shards.iter().flat_map(|shard| shard.nodes.iter().map(move |node| (node, Some(shard))));
     for (node, shard) in servers.chain(overview.sentinels.iter().map(|node| (node, None))) {
@@ -22,16 +29,19 @@ pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) 
             continue;
         }
         let serves_clients =
-            node.role == Role::Master && shard.is_some_and(|shard| has_data(shard, overview.kind));
-        let is_outage = serves_clients && node.state != State::Refused && !is_cut_off(node);
+            node.role == NodeRole::Master && shard.is_some_and(|shard| has_data(shard, overview.kind));
+        let is_outage = serves_clients && node.state != NodeState::Refused && !is_cut_off(node);
         let severity = if is_outage { Severity::Critical } else { Severity::Warning };
         let own = layout.view.view.by_id(&node.id);
         // A CLUSTER NODES entry is flagged `noaddr` when a different node answers at its address. Such a leftover entry
         // does not make `balas cluster check` fail, unless the cluster also flags it as failing.
         let is_forgotten = own.is_some_and(|own| own.is("noaddr") && !own.is_suspected());
-        let verdict =
-            if node.state == State::Up || is_forgotten { Verdict::Passes } else { Verdict::Unsettled };
-        let is_replaced = node.role == Role::Replica && own.is_some_and(|own| own.is_master());
+        let verdict = if node.state == NodeState::Up || is_forgotten {
+            CheckVerdict::Passes
+        } else {
+            CheckVerdict::Unsettled
+        };
+        let is_replaced = node.role == NodeRole::Replica && own.is_some_and(|own| own.is_master());
         let role = if is_replaced { "former master" } else { role(node, overview.kind) };
         groups.entry((severity, role, predicate, verdict, serves_clients)).or_default().push(node);
     }
@@ -46,70 +56,70 @@ pub(super) fn problems(overview: &Overview, layout: &Layout, targets: &Targets) 
     problems
 }
 
-fn addresses<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
+fn addresses<'a>(nodes: impl IntoIterator<Item = &'a NodeOverview>) -> Vec<String> {
     nodes.into_iter().map(|node| node.address.clone()).collect()
 }
 
-fn has_data(shard: &Shard, kind: Kind) -> bool {
-    kind != Kind::Cluster || !shard.slots.is_empty()
+fn has_data(shard: &ShardOverview, kind: DeploymentKind) -> bool {
+    kind != DeploymentKind::Cluster || !shard.slots.is_empty()
 }
 
-fn is_cut_off(node: &Node) -> bool {
-    node.is_up_for_others && matches!(node.state, State::Down | State::NoAnswer)
+fn is_cut_off(node: &NodeOverview) -> bool {
+    node.is_up_for_others && matches!(node.state, NodeState::Down | NodeState::NoAnswer)
 }
 
-fn is_gone(node: &Node) -> bool {
+fn is_gone(node: &NodeOverview) -> bool {
     node.state.is_silent() && !is_cut_off(node)
 }
 
 /// Whether a shard is *lost*: it holds data, and its master is down.
-pub(super) fn is_lost(shard: &Shard, kind: Kind) -> bool {
+pub(super) fn is_lost(shard: &ShardOverview, kind: DeploymentKind) -> bool {
     has_data(shard, kind)
-        && shard.nodes.first().is_some_and(|master| master.role == Role::Master && is_gone(master))
+        && shard.nodes.first().is_some_and(|master| master.role == NodeRole::Master && is_gone(master))
 }
 
 /// Whether `node`'s problem is already covered by its master's problem.
-fn is_explained(node: &Node, shard: &Shard, kind: Kind) -> bool {
+fn is_explained(node: &NodeOverview, shard: &ShardOverview, kind: DeploymentKind) -> bool {
     match node.state {
-        State::NoLink => is_lost(shard, kind) || shard.nodes[0].state == State::Loading,
+        NodeState::NoLink => is_lost(shard, kind) || shard.nodes[0].state == NodeState::Loading,
         _ => is_lost(shard, kind) && is_gone(node),
     }
 }
 
-fn role(node: &Node, kind: Kind) -> &'static str {
+fn role(node: &NodeOverview, kind: DeploymentKind) -> &'static str {
     match node.role {
-        _ if kind == Kind::Unknown => "node",
-        Role::Master => "master",
-        Role::Replica => "replica",
-        Role::Sentinel => "Sentinel",
+        _ if kind == DeploymentKind::Unknown => "node",
+        NodeRole::Master => "master",
+        NodeRole::Replica => "replica",
+        NodeRole::Sentinel => "Sentinel",
     }
 }
 
 /// Describes what is wrong with a node, in singular and plural forms.
-fn predicate(node: &Node) -> Option<[&'static str; 2]> {
+fn predicate(node: &NodeOverview) -> Option<[&'static str; 2]> {
     Some(match node.state {
         _ if is_cut_off(node) => ["cannot be reached from here, but the cluster sees no failure"; 2],
-        State::Up if node.metrics.lag_bytes >= Some(LAG_BYTES_MAX) => {
+        NodeState::Up if node.metrics.lag_bytes >= Some(LAG_BYTES_MAX) => {
             ["is far behind its master", "are far behind their masters"]
         }
-        State::Up | State::Connecting => return None,
-        State::Syncing => ["is receiving a full sync", "are receiving a full sync"],
-        State::Loading => ["is loading its data", "are loading their data"],
-        State::NoLink => ["has no link to its master", "have no link to their masters"],
-        State::Busy => ["is busy", "are busy"],
-        State::Refused => ["cannot be queried"; 2],
-        State::NoAnswer => ["does not answer", "do not answer"],
-        State::Down => ["is down", "are down"],
-        State::Failed => ["has failed", "have failed"],
+        NodeState::Up | NodeState::Connecting => return None,
+        NodeState::Syncing => ["is receiving a full sync", "are receiving a full sync"],
+        NodeState::Loading => ["is loading its data", "are loading their data"],
+        NodeState::NoLink => ["has no link to its master", "have no link to their masters"],
+        NodeState::Busy => ["is busy", "are busy"],
+        NodeState::Refused => ["cannot be queried"; 2],
+        NodeState::NoAnswer => ["does not answer", "do not answer"],
+        NodeState::Down => ["is down", "are down"],
+        NodeState::Failed => ["has failed", "have failed"],
     })
 }
 
-fn reason(node: &Node) -> Option<String> {
-    if node.state == State::Up { node.metrics.lag_bytes.map(table::bytes) } else { node.reason.clone() }
+fn reason(node: &NodeOverview) -> Option<String> {
+    if node.state == NodeState::Up { node.metrics.lag_bytes.map(table::bytes) } else { node.reason.clone() }
 }
 
 /// Formats one message for nodes that share a problem. Requires: `nodes` is not empty.
-fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&Node]) -> String {
+fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&NodeOverview]) -> String {
     let shared =
         reason(nodes[0]).filter(|first| nodes.iter().all(|node| reason(node).as_ref() == Some(first)));
     let reason = shared.map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -120,12 +130,16 @@ fn describe(role: &str, [one, several]: [&str; 2], nodes: &[&Node]) -> String {
 }
 
 /// Returns a problem for each lost shard, or a single combined problem if too few masters remain to elect a replica.
-fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<Problem> {
+fn lost_shards(
+    overview: &DeploymentOverview,
+    layout: &DeploymentLayout,
+    targets: &PollTargetsByAddress,
+) -> Vec<HealthProblem> {
     let kind = overview.kind;
     let shards = overview.shards.iter().zip(&layout.shards);
     let lost: Vec<_> = shards.filter(|(shard, _)| is_lost(shard, kind)).collect();
     let masters = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
-    let lacks_majority = kind == Kind::Cluster && 2 * lost.len() >= masters;
+    let lacks_majority = kind == DeploymentKind::Cluster && 2 * lost.len() >= masters;
     let mut is_all_down = cluster::is_down_for_most(layout, targets);
     let mut problems = Vec::new();
     for group in lost.chunks(if lacks_majority { lost.len().max(1) } else { 1 }) {
@@ -137,7 +151,7 @@ fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<P
                 format!("{} of {masters} masters are down: {}", gone.len(), listed(&gone))
             }
         };
-        if kind == Kind::Cluster {
+        if kind == DeploymentKind::Cluster {
             let mut unserved: Vec<u16> =
                 group.iter().flat_map(|(shard, _)| &shard.slots).flat_map(|range| range.slots()).collect();
             unserved.sort_unstable();
@@ -148,23 +162,23 @@ fn lost_shards(overview: &Overview, layout: &Layout, targets: &Targets) -> Vec<P
             text += ". Too few masters are left to elect a replica, so start the failed ones. If that is impossible, \
                 'balas cluster recover' promotes their replicas (CLUSTER FAILOVER TAKEOVER)";
         } else if let Some(advice) =
-            in_sync::no_successor(group[0].1, targets).filter(|_| kind == Kind::Cluster)
+            in_sync::no_successor(group[0].1, targets).filter(|_| kind == DeploymentKind::Cluster)
         {
             text += &format!(". {advice}");
         }
         let gone = addresses(nodes().filter(|node| is_gone(node)));
-        problems.push(Severity::Critical.problem(text).on(gone).with(Verdict::Unsettled));
+        problems.push(Severity::Critical.problem(text).on(gone).with(CheckVerdict::Unsettled));
     }
     problems
 }
 
 /// Describes the master of a lost shard, and why no replica serves in its place.
-fn lost_master(shard: &Shard, kind: Kind) -> String {
+fn lost_master(shard: &ShardOverview, kind: DeploymentKind) -> String {
     let (master, replicas) = (&shard.nodes[0], &shard.nodes[1..]);
     let [predicate, _] = predicate(master).unwrap_or_default();
     let reason = master.reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
     let successor = match replicas {
-        [] if kind == Kind::Cluster => ", and it has no replica".to_owned(),
+        [] if kind == DeploymentKind::Cluster => ", and it has no replica".to_owned(),
         [] => String::new(),
         _ if !replicas.iter().all(is_gone) => ", and no replica has taken over".to_owned(),
         [only] => format!(", and its replica {} is down too", only.address),
@@ -174,10 +188,11 @@ fn lost_master(shard: &Shard, kind: Kind) -> String {
 }
 
 /// Reports masters without a replica. A cluster with no replicas at all is assumed to be intentional.
-fn without_replica(overview: &Overview) -> Option<Problem> {
-    let is_replicated = overview.servers().any(|node| node.role == Role::Replica);
-    let is_alone =
-        |shard: &&Shard| shard.nodes.len() == 1 && !shard.slots.is_empty() && !is_lost(shard, overview.kind);
+fn without_replica(overview: &DeploymentOverview) -> Option<HealthProblem> {
+    let is_replicated = overview.servers().any(|node| node.role == NodeRole::Replica);
+    let is_alone = |shard: &&ShardOverview| {
+        shard.nodes.len() == 1 && !shard.slots.is_empty() && !is_lost(shard, overview.kind)
+    };
     let nodes = addresses(overview.shards.iter().filter(is_alone).flat_map(|shard| &shard.nodes));
     let text = match &nodes[..] {
         [only] => format!("master {only} has no replica"),

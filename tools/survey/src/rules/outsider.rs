@@ -1,12 +1,12 @@
 //! Detects when the seed (the first node queried) is not a member of the cluster. Its view would make the other nodes
 //! look faulty, so this problem is reported instead of all others.
 
-use crate::Survey;
-use crate::overview::{Problem, Severity, Verdict};
-use client::topology::{Node, View};
+use crate::DeploymentSurvey;
+use crate::overview::{CheckVerdict, HealthProblem, Severity};
+use client::topology::{ClusterNode, TopologyView};
 use protocol::restart_wait::RestartWaitReason;
 
-pub(crate) fn problem(survey: &Survey) -> Option<Problem> {
+pub(crate) fn problem(survey: &DeploymentSurvey) -> Option<HealthProblem> {
     let view = survey.view();
     let myself = view.myself()?;
     let address = &myself.address;
@@ -28,12 +28,12 @@ pub(crate) fn problem(survey: &Survey) -> Option<Problem> {
     } else {
         return None;
     };
-    Some(Severity::Critical.problem(text).on(vec![address.to_string()]).with(Verdict::Unsettled))
+    Some(Severity::Critical.problem(text).on(vec![address.to_string()]).with(CheckVerdict::Unsettled))
 }
 
 /// Returns `node`'s own view of the cluster, or `None` if the node is unreachable, was reset, or was replaced by
 /// another node at its address.
-fn view_of_member<'a>(survey: &'a Survey, node: &Node) -> Option<&'a View> {
+fn view_of_member<'a>(survey: &'a DeploymentSurvey, node: &ClusterNode) -> Option<&'a TopologyView> {
     let view = survey.view_at(&node.address).ok()?;
     (view.myself()?.id == node.id && view.covered() > 0).then_some(view)
 }

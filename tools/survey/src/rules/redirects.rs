@@ -2,24 +2,24 @@
 //! addresses.
 
 use crate::cluster_view::{ClusterView, NO_HOSTNAME};
-use crate::layout::{Layout, listed};
-use crate::overview::{Problem, Severity, Verdict};
-use crate::target::Targets;
+use crate::layout::{DeploymentLayout, listed};
+use crate::overview::{CheckVerdict, HealthProblem, Severity};
+use crate::target::PollTargetsByAddress;
 use client::Address;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
 /// A responding node's address and its view of the cluster.
-type NodeView<'a> = (&'a Address, &'a ClusterView);
+type NodeClusterView<'a> = (&'a Address, &'a ClusterView);
 
-pub(super) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
+pub(super) fn problems(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> Vec<HealthProblem> {
     let views = layout
         .members()
         .filter_map(|member| Some((&member.address, member.sample(targets)?.view.as_deref()?)));
     find(&layout.view, &views.collect::<Vec<_>>())
 }
 
-fn find(shown: &ClusterView, witnesses: &[NodeView<'_>]) -> Vec<Problem> {
+fn find(shown: &ClusterView, witnesses: &[NodeClusterView<'_>]) -> Vec<HealthProblem> {
     // For each master, the addresses reported for it and the nodes that report each.
     let mut given: HashMap<&str, BTreeMap<Address, Vec<&Address>>> = HashMap::new();
     for (witness, own) in witnesses {
@@ -69,7 +69,7 @@ fn find(shown: &ClusterView, witnesses: &[NodeView<'_>]) -> Vec<Problem> {
 
 /// Reports hostnames that do not resolve here. This is only a warning, because clients on another network may resolve
 /// them.
-fn unresolved(witnesses: &[NodeView<'_>]) -> Option<Problem> {
+fn unresolved(witnesses: &[NodeClusterView<'_>]) -> Option<HealthProblem> {
     let masters =
         witnesses.iter().filter(|(_, own)| own.view.myself().is_some_and(|myself| !myself.slots.is_empty()));
     let (nodes, names): (Vec<String>, Vec<&String>) = masters
@@ -80,7 +80,7 @@ fn unresolved(witnesses: &[NodeView<'_>]) -> Option<Problem> {
         listed(&nodes),
         names.first()?
     );
-    Some(Severity::Warning.problem(text).on(nodes).with(Verdict::Fails))
+    Some(Severity::Warning.problem(text).on(nodes).with(CheckVerdict::Fails))
 }
 
 #[cfg(test)]
@@ -102,7 +102,7 @@ mod tests {
 
     fn texts(views: [ClusterView; 3]) -> Vec<String> {
         let addresses = [1, 2, 3].map(Address::local);
-        let witnesses: Vec<NodeView<'_>> = addresses.iter().zip(&views).collect();
+        let witnesses: Vec<NodeClusterView<'_>> = addresses.iter().zip(&views).collect();
         find(&views[1], &witnesses).into_iter().map(|problem| problem.text).collect()
     }
 

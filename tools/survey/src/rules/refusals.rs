@@ -2,13 +2,13 @@
 
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
-use crate::required_commands::{CommandCheck, RejectionReason, RequiredCommand};
-use crate::sentinel::View;
+use crate::required_commands::{RejectionReason, RequiredCommand, RequiredCommandReport};
+use crate::sentinel::MonitoredMasterView;
 use client::Address;
 
 /// User-facing messages about failover commands that would be rejected.
 #[derive(Default)]
-pub struct RejectedCommands {
+pub struct RejectedCommandFindings {
     /// Rejections that break every failover.
     pub problems: Vec<String>,
     /// Rejections that break only SENTINEL FAILOVER … COORDINATED.
@@ -18,38 +18,37 @@ pub struct RejectedCommands {
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Impact {
+enum RejectionImpact {
     Problem,
     Handover,
     Doubt,
 }
 
-impl RejectedCommands {
-    pub fn of(group: &SentinelGroup) -> RejectedCommands {
+impl RejectedCommandFindings {
+    pub fn of(group: &SentinelGroup) -> RejectedCommandFindings {
         let mut found = Vec::new();
-        let mut add = |address: Address, needs: &CommandCheck| {
-            let doubt = needs
-                .doubt
-                .iter()
-                .map(|doubt| (Impact::Doubt, format!("the failover commands are not verified: {doubt}")));
+        let mut add = |address: Address, needs: &RequiredCommandReport| {
+            let doubt = needs.doubt.iter().map(|doubt| {
+                (RejectionImpact::Doubt, format!("the failover commands are not verified: {doubt}"))
+            });
             let unmet = needs.unmet.iter().map(|(need, obstacle)| judge(need, obstacle, group));
             found.extend(unmet.chain(doubt).map(|finding| (finding, address.clone())));
         };
-        for address in group.first.views.iter().flat_map(View::servers) {
+        for address in group.first.views.iter().flat_map(MonitoredMasterView::servers) {
             if let Some(Ok(sample)) = group.servers.get(&address) {
                 add(address, &sample.needs);
             }
         }
         group.answers().for_each(|(address, answer)| add(address.clone(), &answer.abilities.needs));
-        let mut refusals = RejectedCommands::default();
+        let mut refusals = RejectedCommandFindings::default();
         // Deduplicate, because several subcommands can produce the same message.
         found.sort();
         found.dedup();
         for ((weight, text), addresses) in by_text(found) {
             let list = match weight {
-                Impact::Problem => &mut refusals.problems,
-                Impact::Handover => &mut refusals.of_handover,
-                Impact::Doubt => &mut refusals.doubts,
+                RejectionImpact::Problem => &mut refusals.problems,
+                RejectionImpact::Handover => &mut refusals.of_handover,
+                RejectionImpact::Doubt => &mut refusals.doubts,
             };
             list.push(format!("{addresses}: {text}"));
         }
@@ -57,13 +56,17 @@ impl RejectedCommands {
     }
 }
 
-fn judge(need: &RequiredCommand, obstacle: &RejectionReason, group: &SentinelGroup) -> (Impact, String) {
+fn judge(
+    need: &RequiredCommand,
+    obstacle: &RejectionReason,
+    group: &SentinelGroup,
+) -> (RejectionImpact, String) {
     let name = need.name;
     let command = need.command();
     let (weight, failover) = if need.is_for_handover {
-        (Impact::Handover, "a coordinated failover")
+        (RejectionImpact::Handover, "a coordinated failover")
     } else {
-        (Impact::Problem, "a failover")
+        (RejectionImpact::Problem, "a failover")
     };
     let lacks_name = group.answers().any(|(_, answer)| {
         answer
@@ -92,7 +95,7 @@ fn judge(need: &RequiredCommand, obstacle: &RejectionReason, group: &SentinelGro
             ),
         ),
         RejectionReason::Renamed => (
-            Impact::Doubt,
+            RejectionImpact::Doubt,
             format!(
                 "{command} is renamed or removed, and the name that the Sentinels use is not verified. 'balas \
                  sentinel failover-test' tests it"

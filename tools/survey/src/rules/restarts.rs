@@ -1,13 +1,13 @@
 //! Finds shards that are stuck waiting after a restart, and suggests the command that unblocks each one.
 
 use crate::layout::sentinel::SentinelGroup;
-use crate::overview::{Problem, Severity};
-use client::{Address, Info};
+use crate::overview::{HealthProblem, Severity};
+use client::{Address, InfoReply};
 use protocol::restart_wait::RestartWaitReason;
 use std::collections::BTreeMap;
 
 /// Returns the problems of the servers that Sentinels monitor.
-pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
+pub fn of_sentinels(group: &SentinelGroup) -> Vec<HealthProblem> {
     let infos = group.servers.keys().map(|address| (address, group.info(address)));
     problems(&infos.collect(), Some(&group.seed))
 }
@@ -15,10 +15,10 @@ pub fn of_sentinels(group: &SentinelGroup) -> Vec<Problem> {
 /// Reports nodes that are waiting after a restart. `nodes` maps each address to its INFO, or to `None` if the node is
 /// unreachable. `sentinel` is any Sentinel that monitors the nodes.
 pub(super) fn problems(
-    nodes: &BTreeMap<&Address, Option<&Info>>,
+    nodes: &BTreeMap<&Address, Option<&InfoReply>>,
     sentinel: Option<&Address>,
-) -> Vec<Problem> {
-    let problem = |(address, info): (&&Address, &Option<&Info>)| {
+) -> Vec<HealthProblem> {
+    let problem = |(address, info): (&&Address, &Option<&InfoReply>)| {
         let info = (*info)?;
         let command = match sentinel {
             Some(sentinel) => format!("balas sentinel recover {sentinel} --data-from {address}"),
@@ -57,8 +57,8 @@ pub(super) fn duplicate_id(address: &Address) -> String {
 /// Returns the reason why a replica can neither sync from its master nor take over, or `None` if it is not stuck.
 fn stuck_replica(
     address: &Address,
-    info: &Info,
-    nodes: &BTreeMap<&Address, Option<&Info>>,
+    info: &InfoReply,
+    nodes: &BTreeMap<&Address, Option<&InfoReply>>,
 ) -> Option<String> {
     let master = info.master().filter(|_| !info.is_linked())?;
     let master_of = |node: &Address| nodes.get(node).copied().flatten()?.master();
@@ -87,7 +87,7 @@ mod tests {
     fn texts(fields: &[&str], sentinel: Option<&Address>) -> Vec<String> {
         let addresses = Vec::from_iter((1..=fields.len() as u16).map(|port| Address::new("a", port)));
         let infos = Vec::from_iter(
-            fields.iter().map(|text| (!text.is_empty()).then(|| Info::parse(&text.replace(' ', "\n")))),
+            fields.iter().map(|text| (!text.is_empty()).then(|| InfoReply::parse(&text.replace(' ', "\n")))),
         );
         let nodes = addresses.iter().zip(infos.iter().map(Option::as_ref)).collect();
         problems(&nodes, sentinel).into_iter().map(|problem| problem.text).collect()

@@ -1,40 +1,40 @@
 //! Finds the reasons why a failover could fail, and settings that may not be intended.
 
 use super::in_sync;
-use super::refusals::RejectedCommands;
+use super::refusals::RejectedCommandFindings;
 use crate::error::Error;
 use crate::layout::sentinel::SentinelGroup;
-use crate::overview::{Problem, Severity};
-use crate::probe::Sample;
-use crate::sentinel::{View, address_of, has_flag, is_down};
+use crate::overview::{HealthProblem, Severity};
+use crate::probe::NodeSample;
+use crate::sentinel::{MonitoredMasterView, address_of, has_flag, is_down};
 use crate::table::plural;
-use client::{Address, Info, MasterLink, printable};
+use client::{Address, InfoReply, MasterLinkStatus, printable};
 
 /// The minimum number of Sentinels. With fewer, losing a single Sentinel can prevent a failover.
 pub const SENTINELS_MIN: usize = 3;
 
 /// User-facing messages about a Sentinel group.
 #[derive(Default)]
-pub struct Findings {
+pub struct SentinelFindings {
     pub problems: Vec<String>,
     /// Unusual settings that may be intentional.
     pub notes: Vec<String>,
 }
 
-impl Findings {
-    pub fn of(group: &SentinelGroup) -> Findings {
-        let mut findings = Findings::of_failover(group);
-        let in_sync = in_sync::Findings::of_sentinels(group);
+impl SentinelFindings {
+    pub fn of(group: &SentinelGroup) -> SentinelFindings {
+        let mut findings = SentinelFindings::of_failover(group);
+        let in_sync = in_sync::SyncReplicationFindings::of_sentinels(group);
         findings.problems.extend(in_sync.problems());
-        findings.problems.extend(RejectedCommands::of(group).problems);
+        findings.problems.extend(RejectedCommandFindings::of(group).problems);
         findings.notes.extend(in_sync.warnings.into_iter().chain(in_sync.notes));
         findings
     }
 
     /// Runs the checks that are specific to Sentinel failover. Synchronous replication is left out, because
     /// `rules::problems` checks it for every kind of deployment and would otherwise report it twice.
-    fn of_failover(group: &SentinelGroup) -> Findings {
-        let mut findings = Findings::default();
+    fn of_failover(group: &SentinelGroup) -> SentinelFindings {
+        let mut findings = SentinelFindings::default();
         findings.problems.extend(no_master(group));
         findings.check_sentinels(group);
         for view in &group.first.views {
@@ -80,7 +80,7 @@ impl Findings {
     }
 
     /// Checks that all Sentinels agree about a master. `first` is the view of the first Sentinel queried.
-    fn check_views(&mut self, first: &View, group: &SentinelGroup) {
+    fn check_views(&mut self, first: &MonitoredMasterView, group: &SentinelGroup) {
         let name = first.name();
         let seed = &group.seed;
         let master = first.master_address();
@@ -116,7 +116,7 @@ impl Findings {
         }
     }
 
-    fn check_number_of_sentinels(&mut self, view: &View) {
+    fn check_number_of_sentinels(&mut self, view: &MonitoredMasterView) {
         let name = view.name();
         let count = view.sentinel_count();
         let quorum = view.quorum();
@@ -144,7 +144,7 @@ impl Findings {
     }
 
     /// Finds addresses that only clients on the same machine can use.
-    fn check_addresses(&mut self, view: &View, group: &SentinelGroup) {
+    fn check_addresses(&mut self, view: &MonitoredMasterView, group: &SentinelGroup) {
         let is_local = |address: &Address| address.ip().is_ok_and(|ip| ip.is_loopback());
         let master = view.master_address();
         if is_local(&master) && !is_local(&group.seed) {
@@ -155,7 +155,7 @@ impl Findings {
         }
     }
 
-    fn check_master(&mut self, view: &View, group: &SentinelGroup) {
+    fn check_master(&mut self, view: &MonitoredMasterView, group: &SentinelGroup) {
         let name = view.name();
         let address = view.master_address();
         if has_flag(&view.master, "failover_in_progress") {
@@ -186,7 +186,7 @@ impl Findings {
         }
     }
 
-    fn check_replicas(&mut self, view: &View, group: &SentinelGroup) {
+    fn check_replicas(&mut self, view: &MonitoredMasterView, group: &SentinelGroup) {
         let name = view.name();
         let master = view.master_address();
         if view.replicas.is_empty() {
@@ -206,7 +206,8 @@ impl Findings {
                 ));
             }
             let Some(answer) = self.answer(name, &address, group) else { continue };
-            let lacks_master = group.info(&master).is_none() && answer.info.link() == Some(MasterLink::Down);
+            let lacks_master =
+                group.info(&master).is_none() && answer.info.link() == Some(MasterLinkStatus::Down);
             if let Some(problem) = replication_problem(&answer.info, &master).filter(|_| !lacks_master) {
                 self.problem(format!("{name}: the replica {address} {problem}"));
             }
@@ -215,7 +216,12 @@ impl Findings {
     }
 
     /// Returns a server's replies. If querying the server failed, records a problem and returns `None`.
-    fn answer<'a>(&mut self, name: &str, address: &Address, group: &'a SentinelGroup) -> Option<&'a Sample> {
+    fn answer<'a>(
+        &mut self,
+        name: &str,
+        address: &Address,
+        group: &'a SentinelGroup,
+    ) -> Option<&'a NodeSample> {
         match group.servers.get(address)? {
             Ok(answer) => Some(answer),
             Err(error) => {
@@ -226,7 +232,7 @@ impl Findings {
     }
 
     /// Checks for a missing `masterauth`, which goes unnoticed until a failover makes the master a replica.
-    fn check_password(&mut self, name: &str, address: &Address, answer: &Sample) {
+    fn check_password(&mut self, name: &str, address: &Address, answer: &NodeSample) {
         let has_password = answer.config.get("requirepass").is_some_and(|password| !password.is_empty());
         let uses_own_password = answer.info.text("sentinel_watch").contains("early_failover=1");
         if has_password && has_setting(answer, "masterauth", "") && !uses_own_password {
@@ -238,13 +244,13 @@ impl Findings {
 }
 
 /// Returns the problems for an overview. Omits unreachable nodes, because the overview already shows their state.
-pub fn summary(mut group: SentinelGroup) -> Vec<Problem> {
+pub fn summary(mut group: SentinelGroup) -> Vec<HealthProblem> {
     group.others.retain(|other| other.answer.as_ref().is_ok_and(|answer| answer.id == other.id));
     // Skip servers that did not return INFO, because their replication state is unknown.
     group
         .servers
         .retain(|_, answer| answer.as_ref().is_ok_and(|sample| sample.info.number("used_memory").is_some()));
-    let Findings { problems, notes } = Findings::of_failover(&group);
+    let SentinelFindings { problems, notes } = SentinelFindings::of_failover(&group);
     let problems = problems.iter().map(|text| Severity::Warning.problem(printable(text)));
     problems.chain(notes.iter().map(|text| Severity::Note.problem(printable(text)))).collect()
 }
@@ -266,12 +272,12 @@ fn no_master(group: &SentinelGroup) -> Option<String> {
 }
 
 /// Returns whether a setting has this value, or `false` if it is unknown.
-fn has_setting(server: &Sample, name: &str, value: &str) -> bool {
+fn has_setting(server: &NodeSample, name: &str, value: &str) -> bool {
     server.config.get(name).is_some_and(|have| have == value)
 }
 
 /// Returns why a server is not a working replica of `master`, phrased to follow the server's address in a message.
-fn replication_problem(info: &Info, master: &Address) -> Option<String> {
+fn replication_problem(info: &InfoReply, master: &Address) -> Option<String> {
     let Some(followed) = info.master() else { return Some("reports that it is a master".to_owned()) };
     if !is_same(&followed, master) {
         return Some(format!("replicates {followed} instead of {master}"));
@@ -293,26 +299,26 @@ pub fn is_same(a: &Address, b: &Address) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::layout::sentinel::OtherSentinel;
-    use crate::sentinel::SentinelAnswer;
+    use crate::layout::sentinel::PeerSentinel;
+    use crate::sentinel::SentinelReplies;
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
     const MASTER: u16 = 6379;
 
-    fn entry(port: u16, more: &str) -> Info {
-        Info::parse(&format!("name:m\nip:127.0.0.1\nport:{port}\nrunid:id-{port}\nquorum:2\n{more}"))
+    fn entry(port: u16, more: &str) -> InfoReply {
+        InfoReply::parse(&format!("name:m\nip:127.0.0.1\nport:{port}\nrunid:id-{port}\nquorum:2\n{more}"))
     }
 
     /// What the Sentinel on port `me` reports if all is well. The Sentinels have the ports 1, 2 and 3.
-    fn sentinel(me: u16) -> SentinelAnswer {
-        let view = View {
+    fn sentinel(me: u16) -> SentinelReplies {
+        let view = MonitoredMasterView {
             master: entry(MASTER, "flags:master"),
             replicas: [6380, 6381].map(|port| entry(port, "flags:slave\nslave-priority:100")).into(),
             sentinels: (1..4).filter(|port| *port != me).map(|port| entry(port, "flags:sentinel")).collect(),
             quorum_error: None,
         };
-        SentinelAnswer {
+        SentinelReplies {
             id: format!("id-{me}"),
             is_in_tilt: false,
             views: vec![view],
@@ -320,13 +326,13 @@ mod tests {
         }
     }
 
-    fn server(info: &str) -> Result<Arc<Sample>, Error> {
+    fn server(info: &str) -> Result<Arc<NodeSample>, Error> {
         let config = BTreeMap::from([("min-replicas-to-write", "1".to_owned())]);
-        Ok(Arc::new(Sample { info: Info::parse(info), config, ..Sample::default() }))
+        Ok(Arc::new(NodeSample { info: InfoReply::parse(info), config, ..NodeSample::default() }))
     }
 
     fn group() -> SentinelGroup {
-        let other = |port| OtherSentinel {
+        let other = |port| PeerSentinel {
             id: format!("id-{port}"),
             address: Address::local(port),
             answer: Ok(sentinel(port)),
@@ -348,17 +354,17 @@ mod tests {
     fn assert_problem(expected: &str, change: impl FnOnce(&mut SentinelGroup)) {
         let mut group = group();
         change(&mut group);
-        let problems = Findings::of(&group).problems;
+        let problems = SentinelFindings::of(&group).problems;
         assert!(problems.len() == 1 && problems[0].contains(expected), "no {expected:?} in {problems:#?}");
     }
 
-    fn other(group: &mut SentinelGroup) -> &mut SentinelAnswer {
+    fn other(group: &mut SentinelGroup) -> &mut SentinelReplies {
         group.others[0].answer.as_mut().expect("it has replied")
     }
 
     #[test]
     fn a_healthy_deployment_has_no_findings() {
-        let findings = Findings::of(&group());
+        let findings = SentinelFindings::of(&group());
         assert!(findings.problems.is_empty() && findings.notes.is_empty(), "{:#?}", findings.problems);
     }
 

@@ -1,14 +1,14 @@
 //! Warns about configuration that works now, but would break after a failover, restart or reconnect.
 
-use crate::layout::{Layout, Member};
-use crate::overview::{Kind, Problem, Severity};
-use crate::setup::differences::{self, Finding};
-use crate::target::Targets;
+use crate::layout::{DeploymentLayout, DiscoveredNode};
+use crate::overview::{DeploymentKind, HealthProblem, Severity};
+use crate::setup::differences::{self, SetupFinding};
+use crate::target::PollTargetsByAddress;
 
-pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
+pub(crate) fn problems(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> Vec<HealthProblem> {
     const OF_SERVERS: &str = "masteruser and masterauth";
     let mut found = compare(layout.sentinels.iter(), targets, "sentinel-user and sentinel-pass");
-    if layout.kind == Kind::Cluster {
+    if layout.kind == DeploymentKind::Cluster {
         found.extend(compare(layout.members(), targets, OF_SERVERS));
     } else {
         found.extend(layout.shards.iter().flat_map(|shard| compare(shard.nodes.iter(), targets, OF_SERVERS)));
@@ -18,10 +18,10 @@ pub(crate) fn problems(layout: &Layout, targets: &Targets) -> Vec<Problem> {
 }
 
 fn compare<'a>(
-    members: impl Iterator<Item = &'a Member>,
-    targets: &Targets,
+    members: impl Iterator<Item = &'a DiscoveredNode>,
+    targets: &PollTargetsByAddress,
     credentials: &str,
-) -> Vec<Finding> {
+) -> Vec<SetupFinding> {
     let nodes =
         Vec::from_iter(members.filter_map(|member| Some((&member.address, &*member.sample(targets)?.setup))));
     let mut found = differences::refused_links(&nodes, credentials);

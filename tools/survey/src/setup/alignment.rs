@@ -1,7 +1,7 @@
 //! Computes the users, roles and directives that a node needs to match other nodes.
 
 use super::differences::{self, NodeSetups};
-use super::{Command, NodeSetup, SetupCategory, command, rules};
+use super::{CommandArgv, NodeSetup, SetupCategory, command, rules};
 use client::printable;
 
 /// The directives that cannot be changed without a restart.
@@ -55,7 +55,7 @@ pub fn extra_users<'a>(node: &'a NodeSetup, models: &NodeSetups<'_>) -> Vec<&'a 
 }
 
 impl MissingSetting<'_> {
-    pub fn command(&self) -> Command {
+    pub fn command(&self) -> CommandArgv {
         match self.topic {
             SetupCategory::User => rules::replace_user(self.name, self.wanted),
             SetupCategory::Role => rules::replace_role(self.name, self.wanted),

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub type NodeSetups<'a> = [(&'a Address, &'a NodeSetup)];
 
 /// A user-facing message, and the addresses of the nodes that need attention.
-pub type Finding = (String, Vec<String>);
+pub type SetupFinding = (String, Vec<String>);
 
 /// One value of a configuration item (`None` if the item is missing), and the addresses of the nodes with that value.
 pub type ValueWithNodes<'a> = (Option<&'a [u8]>, Vec<String>);
@@ -41,8 +41,8 @@ pub fn grouped<'a, K: Ord>(found: impl Iterator<Item = (K, &'a Address)>) -> BTr
 }
 
 /// Returns the differences between nodes. Items that differ in the same way share one finding.
-pub fn between(nodes: &NodeSetups<'_>) -> Vec<Finding> {
-    let mut found = BTreeMap::<(SetupCategory, Finding), Vec<&[u8]>>::new();
+pub fn between(nodes: &NodeSetups<'_>) -> Vec<SetupFinding> {
+    let mut found = BTreeMap::<(SetupCategory, SetupFinding), Vec<&[u8]>>::new();
     // Skip `replication-mode`, because the synchronous replication rules already report a mismatch.
     for (topic, name) in
         items(nodes).into_iter().filter(|item| *item != (SetupCategory::Directive, b"replication-mode"))
@@ -79,7 +79,7 @@ fn describe(topic: SetupCategory, usual: &ValueWithNodes<'_>, others: &[ValueWit
         .join("; ")
 }
 
-pub fn unsaved(nodes: &NodeSetups<'_>) -> Vec<Finding> {
+pub fn unsaved(nodes: &NodeSetups<'_>) -> Vec<SetupFinding> {
     let found = grouped(nodes.iter().filter_map(|&(address, setup)| Some((setup.unsaved(None)?, address))));
     let finding = |(names, addresses): (String, Vec<String>)| {
         let loss = format!("a restart of {} would lose unsaved changes to {names}", listed(&addresses));
@@ -91,7 +91,7 @@ pub fn unsaved(nodes: &NodeSetups<'_>) -> Vec<Finding> {
 
 /// Finds connections between nodes that could not be reestablished. `directives` names the settings that hold their
 /// credentials.
-pub fn refused_links(nodes: &NodeSetups<'_>, directives: &str) -> Vec<Finding> {
+pub fn refused_links(nodes: &NodeSetups<'_>, directives: &str) -> Vec<SetupFinding> {
     let finding = |(link, callers): (&Credentials, Vec<String>)| {
         let forbids = |setup: &NodeSetup| setup.forbids_replication && setup.link.as_ref() == Some(link);
         let others = nodes.iter().filter(|(address, _)| callers != [address.to_string()]);
@@ -112,7 +112,7 @@ pub fn refused_links(nodes: &NodeSetups<'_>, directives: &str) -> Vec<Finding> {
     links.into_iter().filter_map(finding).collect()
 }
 
-pub fn refused_sentinels(nodes: &NodeSetups<'_>) -> Option<Finding> {
+pub fn refused_sentinels(nodes: &NodeSetups<'_>) -> Option<SetupFinding> {
     let refusing = nodes.iter().filter(|(_, setup)| setup.report.text("sentinel_login_outdated") == "1");
     let addresses = Vec::from_iter(refusing.map(|(address, _)| address.to_string()));
     let text = format!(

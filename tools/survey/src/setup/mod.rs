@@ -5,7 +5,7 @@ pub mod differences;
 pub mod alignment;
 
 use crate::error::Error;
-use client::{Client, ClientError, Info, MasterLink, Value, field, printable};
+use client::{Client, ClientError, InfoReply, MasterLinkStatus, Value, field, printable};
 use rules::Credentials;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -27,9 +27,9 @@ const OTHER_DIRECTIVES: &[&str] =
     &["databases", "aclfile", "masteruser", "masterauth", "tls-auth-clients-user"];
 
 /// A command name followed by its arguments.
-pub type Command = Vec<Vec<u8>>;
+pub type CommandArgv = Vec<Vec<u8>>;
 
-pub fn command(words: &[&dyn AsRef<[u8]>]) -> Command {
+pub fn command(words: &[&dyn AsRef<[u8]>]) -> CommandArgv {
     words.iter().map(|word| word.as_ref().to_vec()).collect()
 }
 
@@ -82,7 +82,7 @@ pub struct NodeSetup {
     pub has_acl_file: bool,
     is_balas: bool,
     /// `INFO setup`, which only Balas has.
-    pub report: Info,
+    pub report: InfoReply,
 }
 
 impl NodeSetup {
@@ -91,16 +91,16 @@ impl NodeSetup {
             Err(ClientError::Reply(_)) => Ok(None),
             reply => reply.map(Some),
         };
-        let info =
-            ask(&["INFO"]).map(|reply| Info::parse(&reply.map(|reply| reply.text()).unwrap_or_default()));
+        let info = ask(&["INFO"])
+            .map(|reply| InfoReply::parse(&reply.map(|reply| reply.text()).unwrap_or_default()));
         Ok(info.and_then(|info| NodeSetup::read(&info, ask)).map_err(|error| error.at(client.address()))?)
     }
 
-    pub fn read(info: &Info, ask: RequestFn<'_>) -> Result<NodeSetup, ClientError> {
+    pub fn read(info: &InfoReply, ask: RequestFn<'_>) -> Result<NodeSetup, ClientError> {
         let mut setup = NodeSetup { is_balas: info.is_balas(), ..NodeSetup::default() };
         if setup.is_balas {
             setup.report =
-                Info::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
+                InfoReply::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
         }
         if let Some(list) = ask(&["ACL", "LIST"])? {
             setup.topics.insert(SetupCategory::Role, rules::parse_list(&list, "role"));
@@ -115,13 +115,13 @@ impl NodeSetup {
             return Ok(setup);
         }
         setup.read_directives(info, ask)?;
-        if info.text("loading") == "0" && info.link() != Some(MasterLink::Down) {
+        if info.text("loading") == "0" && info.link() != Some(MasterLinkStatus::Down) {
             setup.read_dataset(info, ask)?;
         }
         Ok(setup)
     }
 
-    fn read_directives(&mut self, info: &Info, ask: RequestFn<'_>) -> Result<(), ClientError> {
+    fn read_directives(&mut self, info: &InfoReply, ask: RequestFn<'_>) -> Result<(), ClientError> {
         let Some(reply) = ask(&[&["CONFIG", "GET"], SHARED_DIRECTIVES, OTHER_DIRECTIVES].concat())? else {
             return Ok(());
         };
@@ -150,7 +150,7 @@ impl NodeSetup {
 
     /// Reads function libraries and search indexes. Each is listed only if INFO shows that some exist: the node might
     /// otherwise lack the command, and sending it would inflate the node's error statistics.
-    fn read_dataset(&mut self, info: &Info, ask: RequestFn<'_>) -> Result<(), ClientError> {
+    fn read_dataset(&mut self, info: &InfoReply, ask: RequestFn<'_>) -> Result<(), ClientError> {
         let libraries = match info.number("number_of_libraries") {
             Some(1..) => ask(&["FUNCTION", "LIST", "WITHCODE"])?.as_ref().map(client::libraries),
             _ => Some(SettingsByName::new()),
@@ -161,7 +161,7 @@ impl NodeSetup {
 
         let has_stock_module = !info.is_balas() && !info.text("module").is_empty();
         let search = if has_stock_module { ask(&["INFO", "search"])? } else { None };
-        let search = search.map(|reply| Info::parse(&reply.text()));
+        let search = search.map(|reply| InfoReply::parse(&reply.text()));
         let indexes = match search.as_ref().unwrap_or(info).number("search_number_of_indexes") {
             Some(1..) => ask(&["FT._LIST"])?.map(Value::into_items),
             _ => Some(Vec::new()),
@@ -216,7 +216,7 @@ impl NodeSetup {
 
     /// Returns the commands that persist these categories. Libraries and indexes need none, because they are part of
     /// the dataset.
-    pub fn save_commands(&self, topics: &[SetupCategory]) -> Vec<Command> {
+    pub fn save_commands(&self, topics: &[SetupCategory]) -> Vec<CommandArgv> {
         let has_users = topics.contains(&SetupCategory::User) || topics.contains(&SetupCategory::Role);
         let users = (has_users && self.has_acl_file).then(|| command(&[&"ACL", &"SAVE"]));
         let rewrites = topics.contains(&SetupCategory::Directive) || has_users && !self.has_acl_file;

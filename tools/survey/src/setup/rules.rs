@@ -1,6 +1,6 @@
 //! Helpers for the ACL rules of users and roles, stored as space-separated words.
 
-use super::{Command, SettingsByName, command, digest};
+use super::{CommandArgv, SettingsByName, command, digest};
 use client::{Value, printable};
 
 pub const DEFAULT_USER: &[u8] = b"default";
@@ -73,12 +73,12 @@ pub fn shown(rules: &[u8]) -> String {
 }
 
 /// Returns the command that gives a user exactly these rules.
-pub fn replace_user(name: &[u8], rules: &[u8]) -> Command {
+pub fn replace_user(name: &[u8], rules: &[u8]) -> CommandArgv {
     [command(&[&"ACL", &"SETUSER", &name, &"reset"]), words(rules).map(Vec::from).collect()].concat()
 }
 
 /// Returns the command that gives a role exactly these rules. A role does not accept `reset`.
-pub fn replace_role(name: &[u8], rules: &[u8]) -> Command {
+pub fn replace_role(name: &[u8], rules: &[u8]) -> CommandArgv {
     let rules = words(b"clearselectors resetkeys resetchannels alldbs -@all").chain(words(rules));
     [command(&[&"ACL", &"SETROLE", &name]), rules.map(Vec::from).collect()].concat()
 }

@@ -1,8 +1,8 @@
 //! Estimates what `value-compression` would save on running nodes, by reading some of the sampled strings.
 
-use super::sums::Key;
-use client::{Address, Auth, Client, ClientError, Info, Value};
-use keyspace::compression::{Estimator, LENGTHS, StringMetadata};
+use super::sums::SampledKey;
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, Value};
+use keyspace::compression::{LENGTHS, SavingsEstimator, StringMetadata};
 
 /// Keys that use more memory than this are skipped, because their values must be longer than the compressible range,
 /// [`LENGTHS`].
@@ -23,10 +23,10 @@ struct SampledKeyRef {
 
 /// A sample of the strings of all nodes.
 #[derive(Default)]
-pub(super) struct StringSample(Estimator<SampledKeyRef>);
+pub(super) struct StringSample(SavingsEstimator<SampledKeyRef>);
 
 impl StringSample {
-    pub(super) fn add(&mut self, key: &Key<'_>) {
+    pub(super) fn add(&mut self, key: &SampledKey<'_>) {
         let may_gain = (*LENGTHS.start() as u64..=MAX_KEY_BYTES).contains(&key.bytes);
         if key.type_name != "string" || !may_gain || key.name.len() > MAX_NAME_BYTES {
             return;
@@ -43,8 +43,8 @@ impl StringSample {
     /// caused by our reads to `hits`.
     pub(super) fn saving(
         &self,
-        nodes: &[(&Address, Info)],
-        auth: &Auth,
+        nodes: &[(&Address, InfoReply)],
+        auth: &ConnectConfig,
         hits: &mut u64,
     ) -> Result<u64, ClientError> {
         let uncompressed =
@@ -65,12 +65,12 @@ impl StringSample {
     }
 }
 
-fn can_peek(info: &Info) -> bool {
+fn can_peek(info: &InfoReply) -> bool {
     info.number("compression_enabled").is_some()
 }
 
 /// Opens a connection whose reads do not update the keys' LRU or LFU data, if the server supports that.
-fn connect(address: &Address, auth: &Auth, info: &Info) -> Result<Client, ClientError> {
+fn connect(address: &Address, auth: &ConnectConfig, info: &InfoReply) -> Result<Client, ClientError> {
     let mut client = Client::connect(address, auth)?;
     if info.is_in_cluster() && !info.is_master() {
         client.call(&["READONLY"])?;

@@ -1,12 +1,12 @@
 //! Measures key memory usage on one running node per shard, and reports the accuracy of the result.
 
-use super::reader::{Reader, SamplingRate};
-use super::report::{CompressionSavings, MemoryAccounting, Report};
+use super::reader::{KeySampler, SamplingRate};
+use super::report::{CompressionSavings, MemoryAccounting, MemoryReport};
 use super::tally::UsageAccumulator;
 use crate::error::Error;
 use crate::table::{bytes, plural};
-use crate::{Kind, Node, Overview, Role, State};
-use client::{Auth, Info};
+use crate::{DeploymentKind, DeploymentOverview, NodeOverview, NodeRole, NodeState};
+use client::{ConnectConfig, InfoReply};
 
 pub const DEFAULT_SAMPLES: u64 = 100_000;
 pub const DEFAULT_SEPARATORS: &str = ":/|";
@@ -24,7 +24,7 @@ const OVERHEADS: [&str; 8] = [
     "search_used_memory_indexes",
 ];
 
-pub struct Options {
+pub struct SamplingOptions {
     /// The target sample size, or `None` to measure every key.
     pub samples: Option<u64>,
     pub separators: String,
@@ -34,9 +34,9 @@ pub struct Options {
     pub reads_strings: bool,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for SamplingOptions {
+    fn default() -> SamplingOptions {
+        SamplingOptions {
             samples: Some(DEFAULT_SAMPLES),
             separators: DEFAULT_SEPARATORS.into(),
             database: None,
@@ -48,13 +48,13 @@ impl Default for Options {
 /// Measures key memory on the calling thread. `progress` receives the number of keys processed, and can cancel by
 /// returning an error.
 ///
-/// Node failures are collected in [`Report::errors`]. They fail the call only if no key was measured.
+/// Node failures are collected in [`MemoryReport::errors`]. They fail the call only if no key was measured.
 pub fn measure(
-    overview: &Overview,
-    auth: &Auth,
-    options: &Options,
+    overview: &DeploymentOverview,
+    auth: &ConnectConfig,
+    options: &SamplingOptions,
     progress: &mut dyn FnMut(u64) -> Result<(), Error>,
-) -> Result<Report, Error> {
+) -> Result<MemoryReport, Error> {
     let (nodes, mut errors) = choose_nodes(overview);
     let rate = rate_for(&nodes, options.samples);
     let mut waiting = nodes.iter().filter_map(|node| node.target.as_ref());
@@ -69,7 +69,7 @@ pub fn measure(
         while readers.len() < NODES_AT_ONCE
             && let Some(address) = waiting.next()
         {
-            match Reader::open(address, auth, rate, options.database) {
+            match KeySampler::open(address, auth, rate, options.database) {
                 Ok(reader) => readers.push((address, reader)),
                 Err(error) => errors.push(error.at(address).to_string()),
             }
@@ -105,7 +105,7 @@ pub fn measure(
         saved_bytes: saved.fold(0, u64::saturating_add),
         possible_saving_bytes: saving.as_ref().ok().copied().flatten(),
     };
-    let mut report = Report { errors, compression, ..tally.finish(certain_bytes) };
+    let mut report = MemoryReport { errors, compression, ..tally.finish(certain_bytes) };
     if report.measured_keys == 0 && !report.errors.is_empty() {
         return Err(Error::Unhealthy(report.errors.join("; ")));
     }
@@ -117,7 +117,7 @@ pub fn measure(
     report
         .notes
         .extend(saving.err().map(|error| format!("The savings from value-compression are unknown: {error}")));
-    let replicas = nodes.iter().filter(|node| node.role == Role::Replica);
+    let replicas = nodes.iter().filter(|node| node.role == NodeRole::Replica);
     report.notes.extend(
         replicas.map(|node| format!("The replica {} was measured instead of its master.", node.address)),
     );
@@ -126,19 +126,19 @@ pub fn measure(
 
 /// Chooses one node per shard: the master, or else a replica with data. Also returns an error message for each shard
 /// that has neither.
-fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
+fn choose_nodes(overview: &DeploymentOverview) -> (Vec<&NodeOverview>, Vec<String>) {
     let mut nodes = Vec::new();
     let mut errors = Vec::new();
     for shard in &overview.shards {
-        let has_data = |node: &&Node| match node.state {
-            State::Up => true,
-            State::NoLink => node.metrics.keys > Some(0),
+        let has_data = |node: &&NodeOverview| match node.state {
+            NodeState::Up => true,
+            NodeState::NoLink => node.metrics.keys > Some(0),
             _ => false,
         };
         let reachable = || shard.nodes.iter().filter(|node| node.target.is_some());
         // If no node is known to have data, try the master anyway, because it may only have been slow to reply.
-        let is_needed = overview.kind != Kind::Cluster || !shard.slots.is_empty();
-        let master = reachable().find(|node| is_needed && node.role == Role::Master);
+        let is_needed = overview.kind != DeploymentKind::Cluster || !shard.slots.is_empty();
+        let master = reachable().find(|node| is_needed && node.role == NodeRole::Master);
         match reachable().find(has_data).or(master) {
             Some(node) => nodes.push(node),
             None if is_needed => errors.push(format!("no node of shard {} can be reached", shard.number)),
@@ -148,8 +148,8 @@ fn choose_nodes(overview: &Overview) -> (Vec<&Node>, Vec<String>) {
     (nodes, errors)
 }
 
-fn rate_for(nodes: &[&Node], samples: Option<u64>) -> SamplingRate {
-    let per_sample = |metric: fn(&Node) -> Option<u64>| {
+fn rate_for(nodes: &[&NodeOverview], samples: Option<u64>) -> SamplingRate {
+    let per_sample = |metric: fn(&NodeOverview) -> Option<u64>| {
         let sum = nodes.iter().filter_map(|node| metric(node)).fold(0, u64::saturating_add);
         samples.and_then(|samples| sum.checked_div(samples)).unwrap_or(1).max(1)
     };
@@ -159,14 +159,14 @@ fn rate_for(nodes: &[&Node], samples: Option<u64>) -> SamplingRate {
     }
 }
 
-fn add_node(balance: &mut MemoryAccounting, info: &Info) {
+fn add_node(balance: &mut MemoryAccounting, info: &InfoReply) {
     let used = info.number("used_memory").unwrap_or(0);
     let overhead = OVERHEADS.iter().filter_map(|name| info.number(name)).fold(0, u64::saturating_add);
     balance.used_bytes = balance.used_bytes.saturating_add(used);
     balance.overhead_bytes = balance.overhead_bytes.saturating_add(overhead.min(used));
 }
 
-fn notes(report: &Report, hits: u64) -> Vec<String> {
+fn notes(report: &MemoryReport, hits: u64) -> Vec<String> {
     let sample = format!(
         "The results are based on a sample of {}, with 95% confidence margins.",
         plural(report.measured_keys, "key")

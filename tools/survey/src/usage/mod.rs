@@ -18,7 +18,7 @@ mod tally;
 mod reader;
 mod live;
 
-pub use live::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS, Options, measure};
-pub use report::{CompressionSavings, MemoryUsage, NamedUsage, Prefix, Report};
-pub use sums::Key;
+pub use live::{DEFAULT_SAMPLES, DEFAULT_SEPARATORS, SamplingOptions, measure};
+pub use report::{CompressionSavings, MemoryReport, MemoryUsage, NamedUsage, PrefixUsage};
+pub use sums::SampledKey;
 pub use tally::UsageAccumulator;

@@ -6,25 +6,25 @@ const SEGMENTS_MAX: usize = 8;
 const SEGMENT_BYTES_MAX: usize = 100;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Segment {
+pub(super) struct KeyNameSegment {
     pub text: Vec<u8>,
     /// The separator that follows this segment, or `None` for the last segment.
     pub separator: Option<u8>,
 }
 
-impl Segment {
+impl KeyNameSegment {
     /// Returns a wildcard that matches the rest of a name.
-    pub(super) fn rest() -> Segment {
-        Segment { text: b"*".to_vec(), separator: None }
+    pub(super) fn rest() -> KeyNameSegment {
+        KeyNameSegment { text: b"*".to_vec(), separator: None }
     }
 
-    fn with_star(&self, head: &[u8], tail: &[u8]) -> Segment {
-        Segment { text: [head, b"*", tail].concat(), separator: self.separator }
+    fn with_star(&self, head: &[u8], tail: &[u8]) -> KeyNameSegment {
+        KeyNameSegment { text: [head, b"*", tail].concat(), separator: self.separator }
     }
 
     /// Replaces the ID, from the first to the last word containing a digit, with `*`: `job-7f3a-01.log` becomes
     /// `job-*.log`. A numbered word keeps its letters: `user42` becomes `user*`.
-    pub(super) fn without_id(&self) -> Segment {
+    pub(super) fn without_id(&self) -> KeyNameSegment {
         let text = &self.text[..];
         let (Some(first), Some(last)) =
             (text.iter().position(u8::is_ascii_digit), text.iter().rposition(u8::is_ascii_digit))
@@ -39,26 +39,29 @@ impl Segment {
     }
 
     /// Keeps only the first of several words: `session_qwerty` gives `session_*`.
-    pub(super) fn first_word(&self) -> Segment {
+    pub(super) fn first_word(&self) -> KeyNameSegment {
         let ends_word = |pair: &[u8]| pair[0].is_ascii_alphanumeric() && b"_-.#= ".contains(&pair[1]);
         let end = self.text.windows(2).take(SEGMENT_BYTES_MAX).position(ends_word);
         self.with_star(&self.text[..end.map_or(0, |at| at + 2)], b"")
     }
 
-    pub(super) fn any(&self) -> Segment {
+    pub(super) fn any(&self) -> KeyNameSegment {
         self.with_star(b"", b"")
     }
 }
 
 /// Splits a key name into segments. IDs in the last segment are replaced, or every key would become its own prefix.
-pub(super) fn segments<'n>(name: &'n [u8], separators: &'n [u8]) -> impl Iterator<Item = Segment> + 'n {
+pub(super) fn segments<'n>(
+    name: &'n [u8],
+    separators: &'n [u8],
+) -> impl Iterator<Item = KeyNameSegment> + 'n {
     let mut end = 0;
     name.splitn(SEGMENTS_MAX + 1, |byte| separators.contains(byte)).enumerate().map(move |(depth, text)| {
         end += text.len() + 1;
         let kept = &text[..text.len().min(SEGMENT_BYTES_MAX)];
-        let segment = Segment { text: kept.to_vec(), separator: name.get(end - 1).copied() };
+        let segment = KeyNameSegment { text: kept.to_vec(), separator: name.get(end - 1).copied() };
         match segment.separator {
-            _ if depth == SEGMENTS_MAX => Segment::rest(),
+            _ if depth == SEGMENTS_MAX => KeyNameSegment::rest(),
             _ if kept.len() < text.len() => segment.first_word(),
             Some(_) => segment,
             None => segment.without_id(),

@@ -1,9 +1,9 @@
 //! Samples one node's keys in short rounds. Sending and receiving are separate steps, so one thread can keep many nodes
 //! busy.
 
-use super::sums::Key;
+use super::sums::SampledKey;
 use super::tally::UsageAccumulator;
-use client::{Address, Auth, Client, ClientError, Info, Value};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, Value};
 use std::collections::BTreeSet;
 
 /// The number of keys that each `SCAN ... USAGE` call visits. The USAGE option is a Balas extension.
@@ -49,10 +49,10 @@ struct DatabaseScan {
     outliers: BTreeSet<Vec<u8>>,
 }
 
-pub(super) struct Reader {
+pub(super) struct KeySampler {
     client: Client,
     pub source: String,
-    pub info: Info,
+    pub info: InfoReply,
     /// Every key of at least this size has been sampled. `None` if there is no such guarantee.
     pub certain_bytes: Option<u64>,
     rate: SamplingRate,
@@ -62,13 +62,13 @@ pub(super) struct Reader {
     pass: Option<DatabaseScan>,
 }
 
-impl Reader {
+impl KeySampler {
     pub(super) fn open(
         address: &Address,
-        auth: &Auth,
+        auth: &ConnectConfig,
         rate: SamplingRate,
         database: Option<u64>,
-    ) -> Result<Reader, ClientError> {
+    ) -> Result<KeySampler, ClientError> {
         let mut client = Client::connect(address, auth)?;
         let info = client.info().map_err(|error| error.cause)?;
         let method = method_for(&mut client, &info)?;
@@ -78,7 +78,7 @@ impl Reader {
         let databases = info.databases().filter(|(db, _)| database.is_none_or(|only| only == *db));
         let databases = Vec::from_iter(databases).into_iter();
         let source = client::printable(address.to_string());
-        Ok(Reader { client, source, info, certain_bytes: Some(0), rate, method, databases, pass: None })
+        Ok(KeySampler { client, source, info, certain_bytes: Some(0), rate, method, databases, pass: None })
     }
 
     /// Begins a round. Returns false if the sample is complete.
@@ -140,11 +140,12 @@ impl Reader {
 
     /// Reads a round's replies. Returns the number of keys that they represent.
     pub(super) fn receive(&mut self, tally: &mut UsageAccumulator) -> Result<u64, ClientError> {
-        let Reader { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
+        let KeySampler { client, source, info, pass: Some(pass), .. } = self else { return Ok(0) };
         let database = pass.database;
         let source = source.as_str();
         let weight = pass.one_in as f64;
-        let blank = Key { name: b"", type_name: "", bytes: 0, has_expiry: false, database, source, weight };
+        let blank =
+            SampledKey { name: b"", type_name: "", bytes: 0, has_expiry: false, database, source, weight };
         let covered = pass.names.len() as u64 * pass.one_in;
         pass.receive_details(client, info.number("used_memory").unwrap_or(u64::MAX), &blank, tally)?;
         let items = pass.receive_items(client)?;
@@ -164,7 +165,7 @@ impl DatabaseScan {
         &mut self,
         client: &mut Client,
         used_bytes: u64,
-        blank: &Key<'_>,
+        blank: &SampledKey<'_>,
         tally: &mut UsageAccumulator,
     ) -> Result<(), ClientError> {
         for name in std::mem::take(&mut self.names) {
@@ -187,7 +188,7 @@ impl DatabaseScan {
             let is_outlier = bytes.saturating_mul(self.one_in) > used_bytes / 4;
             if type_name != "none" && (!is_outlier || self.outliers.insert(name.clone())) {
                 let weight = if is_outlier { 1.0 } else { blank.weight };
-                tally.add(&Key {
+                tally.add(&SampledKey {
                     name: &name,
                     type_name: &type_name,
                     bytes,
@@ -223,7 +224,7 @@ impl DatabaseScan {
 }
 
 /// Adds one item of a `SCAN ... USAGE` reply to `tally`.
-fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut UsageAccumulator) {
+fn add_usage(item: &Value, blank: &SampledKey<'_>, tally: &mut UsageAccumulator) {
     use Value::Integer;
     let [name, type_name, Integer(bytes @ 0..), Integer(expiry), Integer(weight @ 1..)] = item.items() else {
         tally.hidden_keys += blank.weight;
@@ -234,10 +235,10 @@ fn add_usage(item: &Value, blank: &Key<'_>, tally: &mut UsageAccumulator) {
     let bytes = *bytes as u64;
     let has_expiry = *expiry >= 0;
     let weight = *weight as f64;
-    tally.add(&Key { name, type_name, bytes, has_expiry, weight, ..*blank });
+    tally.add(&SampledKey { name, type_name, bytes, has_expiry, weight, ..*blank });
 }
 
-fn method_for(client: &mut Client, info: &Info) -> Result<SamplingMethod, ClientError> {
+fn method_for(client: &mut Client, info: &InfoReply) -> Result<SamplingMethod, ClientError> {
     if info.is_balas() {
         return match client.call(&["SCAN", "0", "USAGE", "1", "1"]) {
             // Older releases lack this option. They store keys by slot even outside a cluster, so plain SCAN would be

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// A memory report. All lists are sorted by memory usage in descending order.
 #[derive(Default, Serialize)]
-pub struct Report {
+pub struct MemoryReport {
     /// Whether every key was counted.
     pub is_exact: bool,
     /// The number of keys in the sample.
@@ -12,7 +12,7 @@ pub struct Report {
     /// Every key of at least this size was counted. `None` if a key of any size can be missing.
     pub certain_bytes: Option<u64>,
     pub total: MemoryUsage,
-    pub prefixes: Vec<Prefix>,
+    pub prefixes: Vec<PrefixUsage>,
     pub types: Vec<NamedUsage>,
     pub databases: Vec<NamedUsage>,
     pub largest_keys: Vec<LargeKey>,
@@ -55,14 +55,14 @@ pub struct NamedUsage {
 }
 
 #[derive(Serialize)]
-pub struct Prefix {
+pub struct PrefixUsage {
     /// The pattern, such as `user:*:cart`. A key is never counted under two sibling prefixes.
     pub name: String,
     #[serde(flatten)]
     pub amount: MemoryUsage,
     pub types: Vec<NamedUsage>,
     /// The nested prefixes. If there are any, they add up to this prefix.
-    pub prefixes: Vec<Prefix>,
+    pub prefixes: Vec<PrefixUsage>,
 }
 
 #[derive(PartialEq, Serialize)]

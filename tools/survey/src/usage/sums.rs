@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 const DEVIATIONS: f64 = 1.96;
 
 /// A key of the sample.
-pub struct Key<'k> {
+pub struct SampledKey<'k> {
     pub name: &'k [u8],
     pub type_name: &'k str,
     pub bytes: u64,
@@ -28,7 +28,7 @@ pub(super) struct WeightedTotals {
 }
 
 impl WeightedTotals {
-    pub(super) fn of(key: &Key<'_>) -> WeightedTotals {
+    pub(super) fn of(key: &SampledKey<'_>) -> WeightedTotals {
         let keys = key.weight;
         let bytes = key.weight * key.bytes as f64;
         // This is an upper bound on the variance, for sampling with or without replacement.
@@ -60,9 +60,9 @@ impl WeightedTotals {
 
 /// Totals per type or database, sorted by type or database number.
 #[derive(Clone, Default)]
-pub(super) struct Breakdown(Vec<(u64, WeightedTotals)>);
+pub(super) struct UsageBreakdown(Vec<(u64, WeightedTotals)>);
 
-impl Breakdown {
+impl UsageBreakdown {
     pub(super) fn add(&mut self, number: u64, sums: &WeightedTotals) {
         match self.0.binary_search_by_key(&number, |(number, _)| *number) {
             Ok(at) => self.0[at].1.add(sums),
@@ -73,7 +73,7 @@ impl Breakdown {
         }
     }
 
-    pub(super) fn merge(&mut self, other: &Breakdown) {
+    pub(super) fn merge(&mut self, other: &UsageBreakdown) {
         other.0.iter().for_each(|(number, sums)| self.add(*number, sums));
     }
 

@@ -2,9 +2,9 @@
 
 use super::compression::StringSample;
 use super::names::segments;
-use super::prefixes::Tree;
-use super::report::{LargeKey, Report};
-use super::sums::{Breakdown, Key, WeightedTotals};
+use super::prefixes::PrefixTree;
+use super::report::{LargeKey, MemoryReport};
+use super::sums::{SampledKey, UsageBreakdown, WeightedTotals};
 use client::printable;
 
 const LARGEST_KEYS: usize = 50;
@@ -14,9 +14,9 @@ const NAME_BYTES_MAX: usize = 1024;
 #[derive(Default)]
 pub struct UsageAccumulator {
     separators: Vec<u8>,
-    tree: Tree,
+    tree: PrefixTree,
     type_names: Vec<String>,
-    by_database: Breakdown,
+    by_database: UsageBreakdown,
     largest: Vec<LargeKey>,
     measured_keys: u64,
     /// The estimated number of keys that the user lacks permission to read.
@@ -34,7 +34,7 @@ impl UsageAccumulator {
         UsageAccumulator { separators: separators.into(), ..UsageAccumulator::default() }
     }
 
-    pub fn add(&mut self, key: &Key<'_>) {
+    pub fn add(&mut self, key: &SampledKey<'_>) {
         let type_number =
             self.type_names.iter().position(|name| name == key.type_name).unwrap_or_else(|| {
                 self.type_names.push(key.type_name.to_owned());
@@ -66,9 +66,9 @@ impl UsageAccumulator {
 
     /// Builds the report. `certain_bytes` is the size at or above which every key was counted rather than sampled, or
     /// `None` if there is no such guarantee.
-    pub fn finish(self, certain_bytes: Option<u64>) -> Report {
+    pub fn finish(self, certain_bytes: Option<u64>) -> MemoryReport {
         let all = self.tree.finish(&|number| printable(&self.type_names[number as usize]));
-        Report {
+        MemoryReport {
             is_exact: certain_bytes == Some(0),
             measured_keys: self.measured_keys,
             certain_bytes,
@@ -78,7 +78,7 @@ impl UsageAccumulator {
             databases: self.by_database.parts(&|number| number.to_string()),
             largest_keys: self.largest,
             hidden_keys: self.hidden_keys.round() as u64,
-            ..Report::default()
+            ..MemoryReport::default()
         }
     }
 }

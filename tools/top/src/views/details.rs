@@ -2,7 +2,7 @@
 
 use crate::format::{bytes, count, micros, percent, seconds};
 use crate::table::{Cell, Column, Row, Table};
-use survey::{DetailTable, Overview};
+use survey::{DeploymentOverview, DetailTable};
 
 const NODE: Column = Column::text("NODE").cut_to(21);
 
@@ -32,7 +32,7 @@ fn exact(number: f64) -> String {
     format!("{number:.0}")
 }
 
-pub(super) fn commands(overview: &Overview) -> Table {
+pub(super) fn commands(overview: &DeploymentOverview) -> Table {
     let columns = [
         Column::text("COMMAND").cut_to(20).key(),
         Column::metric("CALLS/S"),
@@ -56,7 +56,7 @@ pub(super) fn commands(overview: &Overview) -> Table {
     })
 }
 
-pub(super) fn clients(overview: &Overview) -> Table {
+pub(super) fn clients(overview: &DeploymentOverview) -> Table {
     let columns = [
         NODE.optional(1),
         Column::metric("ID").optional(7).key(),
@@ -90,7 +90,7 @@ pub(super) fn clients(overview: &Overview) -> Table {
     })
 }
 
-pub(super) fn slow_log(overview: &Overview) -> Table {
+pub(super) fn slow_log(overview: &DeploymentOverview) -> Table {
     let columns = [
         NODE,
         Column::metric("ID").optional(3).key(),
@@ -114,7 +114,7 @@ pub(super) fn slow_log(overview: &Overview) -> Table {
     })
 }
 
-pub(super) fn hot_slots(overview: &Overview) -> Table {
+pub(super) fn hot_slots(overview: &DeploymentOverview) -> Table {
     let [slot, cpu, input, output, keys] = ["SLOT", "CPU", "IN/S", "OUT/S", "KEYS"].map(Column::metric);
     table(
         &overview.hot_slots,
@@ -134,7 +134,7 @@ pub(super) fn hot_slots(overview: &Overview) -> Table {
     )
 }
 
-pub(super) fn hot_keys(overview: &Overview) -> Table {
+pub(super) fn hot_keys(overview: &DeploymentOverview) -> Table {
     let columns = [NODE, Column::metric("TIME"), Column::metric("NET"), Column::text("KEY").cut_to(20).key()];
     table(&overview.hot_keys, "No keys were accessed.", columns, |row| {
         let cells = [

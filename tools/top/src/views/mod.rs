@@ -5,19 +5,19 @@ mod nodes;
 pub(crate) mod summary;
 
 use crate::table::Table;
-use admin::View;
+use admin::TopView;
 use std::collections::{HashMap, VecDeque};
-use survey::{Overview, Request};
+use survey::{DeploymentOverview, DetailSelection};
 
 /// The views and their names, in the order of their number keys.
-pub(crate) const VIEWS: [(View, &str); 7] = [
-    (View::Nodes, "Nodes"),
-    (View::Commands, "Commands"),
-    (View::Clients, "Clients"),
-    (View::Slowlog, "Slow log"),
-    (View::Slots, "Slots"),
-    (View::Keys, "Keys"),
-    (View::Problems, "Problems"),
+pub(crate) const VIEWS: [(TopView, &str); 7] = [
+    (TopView::Nodes, "Nodes"),
+    (TopView::Commands, "Commands"),
+    (TopView::Clients, "Clients"),
+    (TopView::Slowlog, "Slow log"),
+    (TopView::Slots, "Slots"),
+    (TopView::Keys, "Keys"),
+    (TopView::Problems, "Problems"),
 ];
 
 /// The recent operations per second of each node, by node ID.
@@ -35,27 +35,27 @@ pub(crate) enum OutputTarget<'a> {
 }
 
 /// Returns the data to request from the nodes for `view`. `node` optionally restricts the details to one node ID.
-pub(crate) fn request(view: View, node: Option<String>) -> Request {
-    Request {
+pub(crate) fn request(view: TopView, node: Option<String>) -> DetailSelection {
+    DetailSelection {
         p99: true,
         setup: true,
-        commands: view == View::Commands,
-        clients: view == View::Clients,
-        slow_log: view == View::Slowlog,
-        hot_slots: view == View::Slots,
-        hot_keys: view == View::Keys,
+        commands: view == TopView::Commands,
+        clients: view == TopView::Clients,
+        slow_log: view == TopView::Slowlog,
+        hot_slots: view == TopView::Slots,
+        hot_keys: view == TopView::Keys,
         node,
     }
 }
 
-pub(crate) fn table(view: View, overview: &Overview, medium: OutputTarget) -> Table {
+pub(crate) fn table(view: TopView, overview: &DeploymentOverview, medium: OutputTarget) -> Table {
     match view {
-        View::Nodes => nodes::table(overview, medium),
-        View::Commands => details::commands(overview),
-        View::Clients => details::clients(overview),
-        View::Slowlog => details::slow_log(overview),
-        View::Slots => details::hot_slots(overview),
-        View::Keys => details::hot_keys(overview),
-        View::Problems => summary::problems(overview, medium),
+        TopView::Nodes => nodes::table(overview, medium),
+        TopView::Commands => details::commands(overview),
+        TopView::Clients => details::clients(overview),
+        TopView::Slowlog => details::slow_log(overview),
+        TopView::Slots => details::hot_slots(overview),
+        TopView::Keys => details::hot_keys(overview),
+        TopView::Problems => summary::problems(overview, medium),
     }
 }

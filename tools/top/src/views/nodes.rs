@@ -4,7 +4,10 @@ use super::OutputTarget;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
-use survey::{InSyncStatus, Kind, Metrics, NEARLY_FULL, Node, Overview, Role, Severity, Shard, State};
+use survey::{
+    DeploymentKind, DeploymentOverview, InSyncStatus, NEARLY_FULL, NodeMetrics, NodeOverview, NodeRole,
+    NodeState, Severity, ShardOverview,
+};
 
 /// The minimum width for separate inbound and outbound traffic columns.
 const WIDE: usize = 100;
@@ -49,9 +52,9 @@ const SYNC_COLUMNS: [&str; 4] = ["MODE", "SYNC", "WAITS", "UNACK"];
 /// current problem, such as ERR/S.
 const LESSER_COLUMNS: [&str; 3] = ["HIT", "NET/S", "P99"];
 
-pub(super) fn table(overview: &Overview, medium: OutputTarget) -> Table {
+pub(super) fn table(overview: &DeploymentOverview, medium: OutputTarget) -> Table {
     let mut rows = Vec::new();
-    let mut shards: Vec<&Shard> = overview.shards.iter().collect();
+    let mut shards: Vec<&ShardOverview> = overview.shards.iter().collect();
     if let OutputTarget::Screen { .. } = medium {
         shards.sort_by_cached_key(|shard| overview.worst_problem(&shard.nodes).unwrap_or(Severity::Note));
     }
@@ -65,9 +68,9 @@ pub(super) fn table(overview: &Overview, medium: OutputTarget) -> Table {
     let width = if let OutputTarget::Screen { width, .. } = medium { width } else { usize::MAX };
     let has_limits = overview.servers().any(|node| node.metrics.maxmemory_bytes.is_some());
     let is_plain = matches!(medium, OutputTarget::Plain);
-    let is_cluster = overview.kind == Kind::Cluster;
+    let is_cluster = overview.kind == DeploymentKind::Cluster;
     for (title, is_shown) in [
-        ("GROUP", overview.kind == Kind::Sentinel),
+        ("GROUP", overview.kind == DeploymentKind::Sentinel),
         ("RANGES", is_cluster),
         ("SLOTS", is_cluster),
         ("USED", has_limits || is_plain),
@@ -99,7 +102,7 @@ pub(super) fn table(overview: &Overview, medium: OutputTarget) -> Table {
 }
 
 /// Returns the columns that may explain a problem.
-fn urgent_columns(overview: &Overview) -> Vec<&'static str> {
+fn urgent_columns(overview: &DeploymentOverview) -> Vec<&'static str> {
     let totals = &overview.totals;
     let has_problem = overview.problems.iter().any(|problem| problem.severity != Severity::Note);
     let columns = [
@@ -111,7 +114,7 @@ fn urgent_columns(overview: &Overview) -> Vec<&'static str> {
 }
 
 /// Shows slot ranges if they fit, and slot counts otherwise.
-fn choose_slot_column(table: &mut Table, overview: &Overview, width: usize) {
+fn choose_slot_column(table: &mut Table, overview: &DeploymentOverview, width: usize) {
     let with_ranges = table.least_width() - " SLOTS".len();
     if with_ranges <= width && overview.shards.iter().all(|shard| shard.slots.len() <= RANGES_MAX) {
         table.remove_column("SLOTS");
@@ -121,7 +124,7 @@ fn choose_slot_column(table: &mut Table, overview: &Overview, width: usize) {
     }
 }
 
-fn server_row(shard: &Shard, at: usize, medium: OutputTarget) -> Row {
+fn server_row(shard: &ShardOverview, at: usize, medium: OutputTarget) -> Row {
     let branch = match medium {
         OutputTarget::Screen { .. } if at > 0 && at + 1 == shard.nodes.len() => "└ ",
         OutputTarget::Screen { .. } if at > 0 => "├ ",
@@ -131,11 +134,11 @@ fn server_row(shard: &Shard, at: usize, medium: OutputTarget) -> Row {
 }
 
 /// Builds a node's row. `shard` is set only for the first node of a shard.
-fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: OutputTarget) -> Row {
+fn row(node: &NodeOverview, branch: &str, shard: Option<&ShardOverview>, medium: OutputTarget) -> Row {
     let role = match node.role {
-        Role::Master => "master",
-        Role::Replica => "replica",
-        Role::Sentinel => "sentinel",
+        NodeRole::Master => "master",
+        NodeRole::Replica => "replica",
+        NodeRole::Sentinel => "sentinel",
     };
     // Plain text has no empty cells, so that scripts can split on whitespace.
     let or_blank = |text: Option<String>| match text.filter(|text| !text.is_empty()) {
@@ -144,7 +147,7 @@ fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: OutputTarget) -
     };
     let ranges = shard.map(|shard| shard.slots.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
     let first_slot = shard.and_then(|shard| shard.slots.first()).map(|range| f64::from(range.first));
-    let slot_count = shard.map(Shard::slot_count);
+    let slot_count = shard.map(ShardOverview::slot_count);
     let name_style = if shard.is_some() { Style::new().bold() } else { Style::new() };
     let mut cells = vec![
         Cell::text(&format!("{branch}{}", node.address)).styled(name_style),
@@ -167,7 +170,7 @@ fn row(node: &Node, branch: &str, shard: Option<&Shard>, medium: OutputTarget) -
 }
 
 fn metric_cells(
-    metrics: &Metrics,
+    metrics: &NodeMetrics,
     trend: Cell,
     [mode, status, waits, unacknowledged]: [Cell; 4],
 ) -> [Cell; 18] {
@@ -196,8 +199,8 @@ fn metric_cells(
 }
 
 /// Returns the cells of [`SYNC_COLUMNS`].
-fn sync_cells(node: &Node) -> [Cell; 4] {
-    let is_known = node.in_sync.is_some() || node.role != Role::Sentinel && node.metrics.keys.is_some();
+fn sync_cells(node: &NodeOverview) -> [Cell; 4] {
+    let is_known = node.in_sync.is_some() || node.role != NodeRole::Sentinel && node.metrics.keys.is_some();
     let word = |word| Cell::text(if is_known { word } else { "-" });
     let in_sync = node.in_sync.clone().unwrap_or_default();
     let style = match in_sync.status {
@@ -205,7 +208,7 @@ fn sync_cells(node: &Node) -> [Cell; 4] {
         InSyncStatus::Alone | InSyncStatus::Outside => Style::new().yellow().bold(),
         InSyncStatus::TooFew | InSyncStatus::Waiting => Style::new().red().bold(),
     };
-    let waits = node.role == Role::Master && in_sync.status != InSyncStatus::Off;
+    let waits = node.role == NodeRole::Master && in_sync.status != InSyncStatus::Off;
     [
         word(in_sync.mode.name()),
         word(in_sync.status.name()).styled(style),
@@ -214,24 +217,28 @@ fn sync_cells(node: &Node) -> [Cell; 4] {
     ]
 }
 
-fn trend(node: &Node, medium: OutputTarget) -> Cell {
+fn trend(node: &NodeOverview, medium: OutputTarget) -> Cell {
     let OutputTarget::Screen { trends, .. } = medium else { return Cell::default() };
     let bars = trends.get(&node.id).map(|values| format::bars(values.iter().copied())).unwrap_or_default();
     Cell::text(&bars).styled(Style::new().cyan()).sorted_as(node.metrics.ops_per_s)
 }
 
 /// Returns a description of an abnormal state, which replaces the metrics that are meaningless in that state.
-fn banner(node: &Node) -> Option<(&'static str, Cell)> {
+fn banner(node: &NodeOverview) -> Option<(&'static str, Cell)> {
     let style = match node.state {
-        State::Up => return None,
-        State::Connecting => Style::new(),
-        State::Down | State::Failed | State::NoAnswer | State::Busy => Style::new().red().bold(),
-        State::Syncing | State::Loading | State::NoLink | State::Refused => Style::new().yellow().bold(),
+        NodeState::Up => return None,
+        NodeState::Connecting => Style::new(),
+        NodeState::Down | NodeState::Failed | NodeState::NoAnswer | NodeState::Busy => {
+            Style::new().red().bold()
+        }
+        NodeState::Syncing | NodeState::Loading | NodeState::NoLink | NodeState::Refused => {
+            Style::new().yellow().bold()
+        }
     };
     let name = node.state.name().to_uppercase();
     // A replica that is syncing or disconnected from its master still serves reads, so keep its metrics before the LAG
     // column.
-    if matches!(node.state, State::NoLink | State::Syncing) {
+    if matches!(node.state, NodeState::NoLink | NodeState::Syncing) {
         return Some(("LAG", Cell::text(&name).styled(style)));
     }
     let text = node.reason.as_ref().map_or(name.clone(), |reason| format!("{name}: {reason}"));

@@ -5,14 +5,15 @@ use crate::format;
 use crate::table::{Cell, Column, Row, Table};
 use ratatui::style::Style;
 use survey::table::plural;
-use survey::{Kind, Migration, Node, Overview, ReplicationMode, Severity};
+use survey::{DeploymentKind, DeploymentOverview, NodeOverview, ReplicationMode, RunningMigration, Severity};
 
 /// The width of the longest severity label.
 pub(crate) const LABEL_WIDTH: usize = "CRITICAL".len();
 
 /// Describes the deployment, for example `cluster: 3 shards, 6 nodes` or `standalone: 2 nodes, sync`.
-pub(crate) fn deployment(overview: &Overview) -> String {
-    let is_sync = |node: &Node| node.in_sync.as_ref().is_some_and(|own| own.mode == ReplicationMode::Sync);
+pub(crate) fn deployment(overview: &DeploymentOverview) -> String {
+    let is_sync =
+        |node: &NodeOverview| node.in_sync.as_ref().is_some_and(|own| own.mode == ReplicationMode::Sync);
     let answering = || overview.servers().filter(|node| node.metrics.keys.is_some());
     let mode = if !answering().any(is_sync) {
         ""
@@ -24,21 +25,21 @@ pub(crate) fn deployment(overview: &Overview) -> String {
     size(overview) + mode
 }
 
-fn size(overview: &Overview) -> String {
+fn size(overview: &DeploymentOverview) -> String {
     let shards = overview.shards.len();
     let servers = overview.servers().count();
     let nodes = plural(servers, "node");
     match overview.kind {
-        Kind::Unknown => "no answer yet".to_owned(),
-        Kind::Standalone => format!("standalone: {nodes}"),
-        Kind::Cluster => {
+        DeploymentKind::Unknown => "no answer yet".to_owned(),
+        DeploymentKind::Standalone => format!("standalone: {nodes}"),
+        DeploymentKind::Cluster => {
             let with_slots = overview.shards.iter().filter(|shard| !shard.slots.is_empty()).count();
             match with_slots {
                 0 => format!("cluster: {nodes}"),
                 _ => format!("cluster: {}, {nodes}", plural(with_slots, "shard")),
             }
         }
-        Kind::Sentinel => {
+        DeploymentKind::Sentinel => {
             let sentinels = plural(overview.sentinels.len(), "Sentinel");
             format!("{sentinels}: {}, {nodes}", plural(shards, "group"))
         }
@@ -46,7 +47,7 @@ fn size(overview: &Overview) -> String {
 }
 
 /// Returns the totals as (name, value) pairs, most important first. Empty if no node reports metrics.
-pub(crate) fn totals(overview: &Overview) -> Vec<(&'static str, String)> {
+pub(crate) fn totals(overview: &DeploymentOverview) -> Vec<(&'static str, String)> {
     if overview.servers().all(|node| node.metrics.memory_bytes.is_none()) {
         return Vec::new();
     }
@@ -82,8 +83,8 @@ pub(crate) const MIGRATION_LABEL: &str = "MOVING";
 
 /// Describes a migration, such as `60.0%, 387k keys/s, 52.0M/s, 9 slots from a:1 to b:2, snapshotting`. Progress comes
 /// first, because narrow screens truncate the line.
-pub(crate) fn migration(migration: &Migration) -> String {
-    let Migration { source, target, slots, state, .. } = migration;
+pub(crate) fn migration(migration: &RunningMigration) -> String {
+    let RunningMigration { source, target, slots, state, .. } = migration;
     let keys = || migration.keys.map(|keys| plural(format::count(keys as f64), "key"));
     let parts = [
         migration.done().map(format::percent).or_else(keys),
@@ -103,7 +104,7 @@ pub(crate) fn label(severity: Severity) -> (&'static str, Style) {
 }
 
 /// Builds the Problems view: all problems, followed by timestamped events.
-pub(crate) fn problems(overview: &Overview, medium: OutputTarget) -> Table {
+pub(crate) fn problems(overview: &DeploymentOverview, medium: OutputTarget) -> Table {
     let room = match medium {
         OutputTarget::Screen { width, .. } => width.saturating_sub(LABEL_WIDTH + 1),
         OutputTarget::Plain => usize::MAX,

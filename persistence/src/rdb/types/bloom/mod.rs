@@ -9,14 +9,16 @@ use crate::aof::commands::command;
 use crate::rdb::input::ChecksumReader;
 use crate::rdb::module_value::ModuleWriter;
 use keyspace::ValueType;
-use keyspace::types::bloom::{BitmapBuilder, BloomValue, GrowthPolicy, HEADER_CURSOR, Layer, LayerParams};
+use keyspace::types::bloom::{
+    BitmapBuilder, BloomLayer, BloomValue, GrowthPolicy, HEADER_CURSOR, LayerParams,
+};
 
 const VERSION: u64 = 4;
 /// Maximum chunk size in the BF.LOADCHUNK commands that rebuild a filter.
 const CHUNK_BYTES: usize = 256 << 10;
 const INVALID: &str = "Invalid Bloom filter";
 
-impl Codec for BloomValue {
+impl ValueCodec for BloomValue {
     fn kind(&self, _: Dialect) -> u8 {
         kind::MODULE_2
     }
@@ -45,7 +47,7 @@ impl Codec for BloomValue {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let count = input.module_unsigned()?;
         let layer_count = input.module_unsigned()?;
@@ -55,7 +57,7 @@ impl Codec for BloomValue {
         let layers = (0..layer_count).map(|_| layer(input)).collect::<Result<_, _>>()?;
         input.module_end()?;
         let filter = BloomValue::from_layers(layers, count, growth).ok_or_else(|| input.corrupt(INVALID))?;
-        Ok(Some(Value::of(filter)))
+        Ok(Some(DecodedValue::of(filter)))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
@@ -75,7 +77,7 @@ impl Codec for BloomValue {
     }
 }
 
-fn layer(input: &mut ChecksumReader<impl Read>) -> Result<Layer, RdbError> {
+fn layer(input: &mut ChecksumReader<impl Read>) -> Result<BloomLayer, RdbError> {
     let shape = LayerParams {
         capacity: input.module_unsigned()?,
         error_rate: input.module_double()?,
@@ -86,6 +88,6 @@ fn layer(input: &mut ChecksumReader<impl Read>) -> Result<Layer, RdbError> {
     let power_of_two = input.module_unsigned()?;
     let mut bitmap = BitmapBuilder::default();
     input.module_string_in_pieces(|piece| bitmap.append(piece))?;
-    let layer = Layer::from_parts(shape, input.module_unsigned()?, bitmap.finish());
+    let layer = BloomLayer::from_parts(shape, input.module_unsigned()?, bitmap.finish());
     layer.filter(|_| power_of_two == 0).ok_or_else(|| input.corrupt(INVALID))
 }

@@ -3,17 +3,17 @@
 mod decode;
 mod template;
 
-pub(crate) use template::{TEMPLATE_KINDS, Templates};
+pub(crate) use template::{HashTemplateTable, TEMPLATE_KINDS};
 
 use super::prelude::*;
 use super::timed::{self, EXPIRY_LIMIT_MS};
 use crate::aof::commands::batches;
 use crate::rdb::encode::put_len;
 use keyspace::types::ExpiringFields;
-use keyspace::types::hash::{Field, HashEncoding, HashValue};
+use keyspace::types::hash::{HashEncodingView, HashField, HashValue};
 use keyspace::{Keyspace, Type};
 
-pub const FIELD_EXPIRY: Feature = Feature {
+pub const FIELD_EXPIRY: DialectFeature = DialectFeature {
     of: Type::Hash,
     what: "fields that expire",
     dialects: &[Dialect::Redis74, Dialect::Valkey9],
@@ -21,32 +21,32 @@ pub const FIELD_EXPIRY: Feature = Feature {
     first_key: Keyspace::first_timed_hash,
 };
 
-impl Codec for HashValue {
-    const FEATURES: &'static [Feature] = &[FIELD_EXPIRY];
+impl ValueCodec for HashValue {
+    const FEATURES: &'static [DialectFeature] = &[FIELD_EXPIRY];
 
-    fn feature(&self) -> Option<&'static Feature> {
+    fn feature(&self) -> Option<&'static DialectFeature> {
         self.expires().then_some(&FIELD_EXPIRY)
     }
 
     fn kind(&self, dialect: Dialect) -> u8 {
         match self.encoding() {
-            HashEncoding::Listpack(fields) if !fields.has_ambiguous_element() => kind::HASH_LISTPACK,
-            HashEncoding::Listpack(_) | HashEncoding::Table => kind::HASH,
-            HashEncoding::Timed { .. } if dialect.reads(Dialect::Valkey9) => kind::HASH_2,
-            HashEncoding::Timed { .. } => kind::HASH_METADATA,
+            HashEncodingView::Listpack(fields) if !fields.has_ambiguous_element() => kind::HASH_LISTPACK,
+            HashEncodingView::Listpack(_) | HashEncodingView::Table => kind::HASH,
+            HashEncodingView::Timed { .. } if dialect.reads(Dialect::Valkey9) => kind::HASH_2,
+            HashEncodingView::Timed { .. } => kind::HASH_METADATA,
         }
     }
 
     fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         match self.encoding() {
-            HashEncoding::Listpack(fields) if !fields.has_ambiguous_element() => {
+            HashEncodingView::Listpack(fields) if !fields.has_ambiguous_element() => {
                 encoder.pack(out, &fields.to_listpack())
             }
-            HashEncoding::Listpack(_) | HashEncoding::Table => fields(encoder, out, self),
-            HashEncoding::Timed { .. } if encoder.options().dialect.reads(Dialect::Valkey9) => {
+            HashEncodingView::Listpack(_) | HashEncodingView::Table => fields(encoder, out, self),
+            HashEncodingView::Timed { .. } if encoder.options().dialect.reads(Dialect::Valkey9) => {
                 timed_hash_of_valkey(encoder, out, self)
             }
-            HashEncoding::Timed { .. } => timed::encode(out, self, |out, field| {
+            HashEncodingView::Timed { .. } => timed::encode(out, self, |out, field| {
                 encoder.element(out, field.name);
                 encoder.element(out, field.value);
             }),
@@ -64,8 +64,8 @@ impl Codec for HashValue {
         ) || TEMPLATE_KINDS.contains(&form.kind)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
-        Ok(decode::hash(decoder, form.kind)?.map(Value::of))
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+        Ok(decode::hash(decoder, form.kind)?.map(DecodedValue::of))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
@@ -92,7 +92,7 @@ fn fields(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, hash: &HashValue
 /// Appends a hash in which each value is followed by its expire time, or by -1 if the field does not expire.
 fn timed_hash_of_valkey(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, hash: &HashValue) {
     put_len(out, hash.len() as u64);
-    for Field { name: field, value, expires_at_ms: at_ms } in hash.fields() {
+    for HashField { name: field, value, expires_at_ms: at_ms } in hash.fields() {
         encoder.element(out, field);
         encoder.element(out, value);
         out.extend_from_slice(&at_ms.unwrap_or(-1).to_le_bytes());

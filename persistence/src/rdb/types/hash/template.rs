@@ -15,9 +15,9 @@ type FieldNames = Vec<Vec<u8>>;
 
 /// The templates defined in an RDB file, keyed by ID.
 #[derive(Default)]
-pub(crate) struct Templates(BTreeMap<u64, FieldNames>);
+pub(crate) struct HashTemplateTable(BTreeMap<u64, FieldNames>);
 
-impl Templates {
+impl HashTemplateTable {
     /// Reads a template record and stores the template under its ID.
     pub(crate) fn read(&mut self, input: &mut ChecksumReader<impl Read>) -> Result<(), RdbError> {
         match self.0.insert(input.len()?, counted_names(input)?) {
@@ -64,7 +64,7 @@ pub(super) fn hash(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Has
     let own = has_names.then(|| own_names(decoder)).transpose()?;
     // The listpack holds the template ID, followed by the values.
     let pack = is_packed.then(|| decoder.listpack(DAMAGED)).transpose()?;
-    let Templates(templates) = decoder.templates;
+    let HashTemplateTable(templates) = decoder.templates;
     let names = match (&own, &pack) {
         (Some(names), _) => Some(names),
         (None, Some(pack)) => pack.get(0).and_then(|id| templates.get(&u64::try_from(id.as_i64()?).ok()?)),

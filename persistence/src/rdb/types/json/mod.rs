@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::aof::commands::command;
-use crate::rdb::Unsupported;
+use crate::rdb::UnsupportedData;
 use crate::rdb::module_value::ModuleWriter;
 use keyspace::ValueType;
 use keyspace::types::json::JsonValue;
@@ -12,7 +12,7 @@ const TEXT: u64 = 3;
 /// The encoding version that stores the document as CBOR, written by Redis 8.8.
 const CBOR: u64 = 4;
 
-impl Codec for JsonValue {
+impl ValueCodec for JsonValue {
     fn kind(&self, _: Dialect) -> u8 {
         kind::MODULE_2
     }
@@ -27,7 +27,7 @@ impl Codec for JsonValue {
         matches!(form.module_version(Self::NAME), Some(TEXT | CBOR))
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let bytes = input.module_string()?;
         input.module_end()?;
@@ -35,13 +35,13 @@ impl Codec for JsonValue {
             json::Value::from_cbor(&bytes).ok()
         } else if str::from_utf8(&bytes).is_err() {
             // Valkey allows arbitrary bytes in JSON strings, so report the value as unsupported rather than corrupt.
-            let what = Unsupported::Type("JSON that is not UTF-8");
+            let what = UnsupportedData::Type("JSON that is not UTF-8");
             return Err(RdbError::Unsupported { offset: input.offset(), key: None, what });
         } else {
             json::Value::parse_stored(&bytes).ok()
         };
         let root = root.ok_or_else(|| input.corrupt("Invalid JSON document"))?;
-        Ok(Some(Value::of(JsonValue::from(root))))
+        Ok(Some(DecodedValue::of(JsonValue::from(root))))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {

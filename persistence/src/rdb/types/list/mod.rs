@@ -5,13 +5,13 @@ use crate::aof::commands::batches;
 use crate::rdb::encode::{put_len, put_lzf_header};
 use crate::rdb::format::container;
 use keyspace::listpack::{AMBIGUOUS_LEN_MIN, BacklenEncoding, Listpack, is_ambiguous};
-use keyspace::types::list::{End, ListEncoding, ListValue, Node, Quicklist};
+use keyspace::types::list::{ListEncodingView, ListEnd, ListValue, Node, Quicklist};
 use std::borrow::Borrow;
 
-impl Codec for ListValue {
-    const FEATURES: &'static [Feature] = &[];
+impl ValueCodec for ListValue {
+    const FEATURES: &'static [DialectFeature] = &[];
 
-    fn feature(&self) -> Option<&'static Feature> {
+    fn feature(&self) -> Option<&'static DialectFeature> {
         None
     }
 
@@ -21,15 +21,15 @@ impl Codec for ListValue {
 
     fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         match self.encoding() {
-            ListEncoding::Listpack(pack) if pack.has_ambiguous_element() => {
+            ListEncodingView::Listpack(pack) if pack.has_ambiguous_element() => {
                 put_nodes(encoder, out, || [Node::packed(pack)].into_iter())
             }
-            ListEncoding::Listpack(pack) => {
+            ListEncodingView::Listpack(pack) => {
                 put_len(out, 1);
                 put_len(out, container::PACKED);
                 encoder.pack(out, pack);
             }
-            ListEncoding::Quicklist(quick) => put_nodes(encoder, out, || quick.nodes().iter()),
+            ListEncodingView::Quicklist(quick) => put_nodes(encoder, out, || quick.nodes().iter()),
         }
     }
 
@@ -37,13 +37,13 @@ impl Codec for ListValue {
         matches!(form.kind, kind::LIST | kind::LIST_ZIPLIST | kind::LIST_QUICKLIST | kind::LIST_QUICKLIST_2)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let list = match form.kind {
             kind::LIST => elements(decoder)?,
             kind::LIST_ZIPLIST => list_of_ziplist(decoder)?,
             kind => quicklist(decoder, kind)?,
         };
-        Ok(list.map(Value::of))
+        Ok(list.map(DecodedValue::of))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
@@ -135,8 +135,8 @@ fn quicklist(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<Li
             ListNode::Packed(pack) if count == 1 => {
                 return Ok(Some(ListValue::from_listpack(pack, decoder.limits)));
             }
-            ListNode::Packed(pack) => quick.push_node(End::Tail, Node::packed(&pack)),
-            ListNode::Plain(element) => quick.push_node(End::Tail, Node::plain(element)),
+            ListNode::Packed(pack) => quick.push_node(ListEnd::Tail, Node::packed(&pack)),
+            ListNode::Plain(element) => quick.push_node(ListEnd::Tail, Node::plain(element)),
         }
     }
     Ok((!quick.is_empty()).then(|| ListValue::from_quicklist(quick, decoder.limits)))

@@ -6,10 +6,10 @@ use crate::aof::commands::batches;
 use crate::rdb::encode::put_len;
 use keyspace::intset::Intset;
 use keyspace::types::ExpiringFields;
-use keyspace::types::set::{SetEncoding, SetValue};
+use keyspace::types::set::{SetEncodingView, SetValue};
 use keyspace::{Keyspace, Type};
 
-pub const MEMBER_EXPIRY: Feature = Feature {
+pub const MEMBER_EXPIRY: DialectFeature = DialectFeature {
     of: Type::Set,
     what: "members that expire",
     dialects: &[Dialect::Redis812],
@@ -19,21 +19,23 @@ pub const MEMBER_EXPIRY: Feature = Feature {
 
 const SET_LISTPACK: &str = "Set listpack integrity check failed.";
 
-impl Codec for SetValue {
-    const FEATURES: &'static [Feature] = &[MEMBER_EXPIRY];
+impl ValueCodec for SetValue {
+    const FEATURES: &'static [DialectFeature] = &[MEMBER_EXPIRY];
 
-    fn feature(&self) -> Option<&'static Feature> {
+    fn feature(&self) -> Option<&'static DialectFeature> {
         self.timed_fields().map(|_| &MEMBER_EXPIRY)
     }
 
     fn kind(&self, dialect: Dialect) -> u8 {
         match self.encoding() {
             _ if self.timed_fields().is_some() => kind::SET_METADATA,
-            SetEncoding::Intset(_) => kind::SET_INTSET,
-            SetEncoding::Listpack(members) if has_listpacks(dialect) && !members.has_ambiguous_element() => {
+            SetEncodingView::Intset(_) => kind::SET_INTSET,
+            SetEncodingView::Listpack(members)
+                if has_listpacks(dialect) && !members.has_ambiguous_element() =>
+            {
                 kind::SET_LISTPACK
             }
-            SetEncoding::Listpack(_) | SetEncoding::Table => kind::SET,
+            SetEncodingView::Listpack(_) | SetEncodingView::Table => kind::SET,
         }
     }
 
@@ -42,13 +44,13 @@ impl Codec for SetValue {
             return timed::encode(out, fields, |out, field| encoder.element(out, field.name));
         }
         match self.encoding() {
-            SetEncoding::Intset(ints) => encoder.blob(out, ints.as_bytes()),
-            SetEncoding::Listpack(members)
+            SetEncodingView::Intset(ints) => encoder.blob(out, ints.as_bytes()),
+            SetEncodingView::Listpack(members)
                 if has_listpacks(encoder.options().dialect) && !members.has_ambiguous_element() =>
             {
                 encoder.pack(out, &members.to_listpack())
             }
-            SetEncoding::Listpack(_) | SetEncoding::Table => append_members(encoder, out, self),
+            SetEncodingView::Listpack(_) | SetEncodingView::Table => append_members(encoder, out, self),
         }
     }
 
@@ -59,7 +61,7 @@ impl Codec for SetValue {
         )
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let set = match form.kind {
             kind::SET_INTSET => Some(intset(decoder)?),
             kind::SET_LISTPACK => set_of_listpack(decoder)?,
@@ -67,7 +69,7 @@ impl Codec for SetValue {
             kind::SET_METADATA => timed_members(decoder)?,
             _ => members(decoder)?,
         };
-        Ok(set.map(Value::of))
+        Ok(set.map(DecodedValue::of))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {

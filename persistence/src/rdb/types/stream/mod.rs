@@ -19,16 +19,16 @@ mod wrapped;
 use super::prelude::*;
 use crate::rdb::encode::put_len;
 use crate::rdb::input::ChecksumReader;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::stream::{
-    Consumer, Group, GroupLoadError, GroupLoader, Node, StreamId, StreamMetadata, StreamValue,
+    Consumer, ConsumerGroup, GroupLoadError, GroupLoader, StreamId, StreamMetadata, StreamNode, StreamValue,
 };
 use keyspace::{Keyspace, Type};
 use state::{put_idempotency, put_released, read_idempotency};
 
 /// IDMP and XNACK state. RDB formats older than Redis 8.8 cannot represent this state, so those files carry it in a
 /// *supplement*, an extra field that only Balas reads.
-const EXTENDED: Feature = Feature {
+const EXTENDED: DialectFeature = DialectFeature {
     of: Type::Stream,
     what: "state of IDMP and XNACK",
     dialects: &[Dialect::Redis88],
@@ -38,10 +38,10 @@ const EXTENDED: Feature = Feature {
 
 const UNKNOWN: i64 = -1;
 
-impl Codec for StreamValue {
-    const FEATURES: &'static [Feature] = &[EXTENDED];
+impl ValueCodec for StreamValue {
+    const FEATURES: &'static [DialectFeature] = &[EXTENDED];
 
-    fn feature(&self) -> Option<&'static Feature> {
+    fn feature(&self) -> Option<&'static DialectFeature> {
         self.is_extended().then_some(&EXTENDED)
     }
 
@@ -68,8 +68,8 @@ impl Codec for StreamValue {
         )
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
-        Ok(Some(Value::of(stream(decoder, form.kind)?)))
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+        Ok(Some(DecodedValue::of(stream(decoder, form.kind)?)))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
@@ -84,7 +84,7 @@ impl Codec for StreamValue {
     fn read_supplement(
         &mut self,
         input: &mut ChecksumReader<impl Read>,
-        limits: &Limits,
+        limits: &EncodingLimits,
     ) -> Result<(), RdbError> {
         state::read_supplement(input, self, limits)
     }
@@ -123,7 +123,7 @@ fn put_stream(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, stream: &Str
     }
 }
 
-fn put_group(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, kind: u8, group: &Group) {
+fn put_group(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, kind: u8, group: &ConsumerGroup) {
     put_id(out, group.last_id());
     put_len(out, group.entries_read().unwrap_or(UNKNOWN) as u64);
     put_len(out, group.pending_len() as u64);
@@ -210,7 +210,7 @@ fn stream(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<StreamValue,
     Ok(stream)
 }
 
-fn stream_nodes(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<(StreamId, Node)>, RdbError> {
+fn stream_nodes(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<(StreamId, StreamNode)>, RdbError> {
     let mut nodes = Vec::new();
     for _ in 0..decoder.input.len()? {
         let id = decoder.input.string()?;
@@ -218,7 +218,7 @@ fn stream_nodes(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<(StreamId, N
             return decoder.corrupt("Stream node key entry is not the size of a stream ID");
         };
         let bytes = decoder.input.string()?;
-        match Node::from_bytes(bytes) {
+        match StreamNode::from_bytes(bytes) {
             Ok(node) => nodes.push((StreamId::from_bytes(id), node)),
             Err(_) => return decoder.corrupt("Stream listpack integrity check failed."),
         }
@@ -230,7 +230,7 @@ fn stream_group(
     decoder: &mut Decoder<'_, impl Read>,
     kind: u8,
     stream: &StreamValue,
-) -> Result<Group, RdbError> {
+) -> Result<ConsumerGroup, RdbError> {
     let last_id = stream_id(decoder.input)?;
     let entries_read = match kind {
         kind::STREAM_LISTPACKS => stream.entries_added_up_to(last_id),

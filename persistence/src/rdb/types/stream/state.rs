@@ -14,12 +14,12 @@ use super::{put_id, raw_stream_id, stream_id};
 use crate::rdb::encode::put_len;
 use crate::rdb::input::ChecksumReader;
 use crate::rdb::types::prelude::*;
-use keyspace::types::Limits;
-use keyspace::types::stream::{Group, IdmpCounters, IdmpKey, IdmpLimits, IdmpState, StreamValue};
+use keyspace::types::EncodingLimits;
+use keyspace::types::stream::{ConsumerGroup, IdmpCounters, IdmpKey, IdmpLimits, IdmpState, StreamValue};
 
 // ---- Encoding --------------------------------------------------------------------------------------------
 
-pub(super) fn put_released(out: &mut StreamingBuffer<'_, '_>, group: &Group) {
+pub(super) fn put_released(out: &mut StreamingBuffer<'_, '_>, group: &ConsumerGroup) {
     put_len(out, group.released_len() as u64);
     for (id, _) in group.released() {
         out.extend_from_slice(&id.to_bytes());
@@ -65,7 +65,7 @@ pub(super) fn supplement(encoder: &Encoder, stream: &StreamValue) -> Vec<u8> {
 pub(super) fn read_idempotency(
     input: &mut ChecksumReader<impl Read>,
     stream: &mut StreamValue,
-    directives: &Limits,
+    directives: &EncodingLimits,
 ) -> Result<(), RdbError> {
     let limits = IdmpLimits { duration_seconds: input.len()?, max_size: input.len()? };
     if !IdmpLimits::DURATIONS.contains(&limits.duration_seconds)
@@ -108,7 +108,7 @@ fn read_producer(input: &mut ChecksumReader<impl Read>, stream: &mut StreamValue
 pub(super) fn read_supplement(
     input: &mut ChecksumReader<impl Read>,
     stream: &mut StreamValue,
-    limits: &Limits,
+    limits: &EncodingLimits,
 ) -> Result<(), RdbError> {
     for group in stream.groups_mut() {
         for _ in 0..input.len()? {

@@ -1,6 +1,6 @@
 //! Decodes Redis 8.12 Roaring bitmaps. Each is loaded as a plain string with the same bits set.
 
-use crate::rdb::Unsupported;
+use crate::rdb::UnsupportedData;
 use crate::rdb::types::prelude::*;
 use roaring::RoaringBitmap;
 
@@ -14,7 +14,7 @@ pub(super) fn decode(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<u8>, Rd
         return Err(RdbError::Unsupported {
             offset: decoder.input.offset(),
             key: None,
-            what: Unsupported::LongBitmap,
+            what: UnsupportedData::LongBitmap,
         });
     }
     let string = low_bits(&portable).and_then(|bits| to_string(&bits, len as usize));

@@ -9,10 +9,10 @@ use crate::aof::commands::command;
 use crate::rdb::strings::StoredString;
 use keyspace::types::string::StringValue;
 
-impl Codec for StringValue {
-    const FEATURES: &'static [Feature] = &[];
+impl ValueCodec for StringValue {
+    const FEATURES: &'static [DialectFeature] = &[];
 
-    fn feature(&self) -> Option<&'static Feature> {
+    fn feature(&self) -> Option<&'static DialectFeature> {
         None
     }
 
@@ -28,13 +28,13 @@ impl Codec for StringValue {
         matches!(form.kind, kind::STRING | kind::BITMAP)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         if form.kind == kind::BITMAP {
-            return Ok(Some(Value::Str(bitmap::decode(decoder)?)));
+            return Ok(Some(DecodedValue::Str(bitmap::decode(decoder)?)));
         }
         Ok(Some(match decoder.input.stored()? {
-            StoredString::Int(value) => Value::Int(value),
-            StoredString::Bytes(text) => Value::Str(text),
+            StoredString::Int(value) => DecodedValue::Int(value),
+            StoredString::Bytes(text) => DecodedValue::Str(text),
         }))
     }
 

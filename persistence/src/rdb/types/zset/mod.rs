@@ -4,29 +4,29 @@ use super::prelude::*;
 use crate::aof::commands::batches;
 use crate::rdb::encode::put_len;
 use keyspace::types::number::double_text;
-use keyspace::types::zset::{ZSetEncoding, ZSetValue};
+use keyspace::types::zset::{ZSetEncodingView, ZSetValue};
 
 const ZSET_LISTPACK: &str = "Zset listpack integrity check failed.";
 const ZSET_ZIPLIST: &str = "Zset ziplist integrity check failed.";
 
-impl Codec for ZSetValue {
-    const FEATURES: &'static [Feature] = &[];
+impl ValueCodec for ZSetValue {
+    const FEATURES: &'static [DialectFeature] = &[];
 
-    fn feature(&self) -> Option<&'static Feature> {
+    fn feature(&self) -> Option<&'static DialectFeature> {
         None
     }
 
     fn kind(&self, _: Dialect) -> u8 {
         match self.encoding() {
-            ZSetEncoding::Listpack(pack) if !pack.has_ambiguous_element() => kind::ZSET_LISTPACK,
-            ZSetEncoding::Listpack(_) | ZSetEncoding::Tree => kind::ZSET_2,
+            ZSetEncodingView::Listpack(pack) if !pack.has_ambiguous_element() => kind::ZSET_LISTPACK,
+            ZSetEncodingView::Listpack(_) | ZSetEncodingView::Tree => kind::ZSET_2,
         }
     }
 
     fn encode(&self, encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>) {
         match self.encoding() {
-            ZSetEncoding::Listpack(pack) if !pack.has_ambiguous_element() => encoder.pack(out, pack),
-            ZSetEncoding::Listpack(_) | ZSetEncoding::Tree => {
+            ZSetEncodingView::Listpack(pack) if !pack.has_ambiguous_element() => encoder.pack(out, pack),
+            ZSetEncodingView::Listpack(_) | ZSetEncodingView::Tree => {
                 put_len(out, self.len() as u64);
                 // Write the members in descending order, as Redis does. Redis loads this order faster, because every
                 // insertion is then at the head of the skip list.
@@ -43,13 +43,13 @@ impl Codec for ZSetValue {
         matches!(form.kind, kind::ZSET | kind::ZSET_2 | kind::ZSET_LISTPACK | kind::ZSET_ZIPLIST)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<Value>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let zset = match form.kind {
             kind::ZSET_LISTPACK => zset_of(decoder, form.kind, ZSET_LISTPACK)?,
             kind::ZSET_ZIPLIST => zset_of(decoder, form.kind, ZSET_ZIPLIST)?,
             kind => scores(decoder, kind)?,
         };
-        Ok(zset.map(Value::of))
+        Ok(zset.map(DecodedValue::of))
     }
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {

@@ -3,7 +3,7 @@
 use super::arguments::{at_most, slot};
 use super::machine::require_cluster;
 use crate::common::prelude::*;
-use keyspace::table::Item;
+use keyspace::table::TableItem;
 use protocol::{Slot, slot_of};
 use store::lazyfree::{deletion, drop_entry};
 

@@ -2,7 +2,7 @@
 
 use crate::common::prelude::*;
 use cluster::Cluster;
-use cluster_bus::{CommandError, Cx as BusCx, Machine};
+use cluster_bus::{BusStateMachine, CommandError, Cx as BusCx};
 use threads::LoadingMode;
 
 pub(super) fn require_cluster<'a>(cx: &Cx<'a>) -> Result<&'a Cluster, ReplyError> {
@@ -36,7 +36,7 @@ pub(super) fn settled_for_reading<'a>(cx: &mut Cx<'a>) -> Result<&'a Cluster, Re
 pub(super) fn step<R>(
     cx: &mut Cx<'_>,
     cluster: &Cluster,
-    f: impl FnOnce(&mut Machine, &mut BusCx<'_>) -> R,
+    f: impl FnOnce(&mut BusStateMachine, &mut BusCx<'_>) -> R,
 ) -> R {
     if cx.exclusive.is_some() {
         cluster::promise_to_settle(cluster);

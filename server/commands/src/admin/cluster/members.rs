@@ -3,7 +3,7 @@
 use super::arguments::at_most;
 use super::machine::{reply_ok, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
-use cluster_bus::{BumpOutcome, Epoch, FailoverMode, NodeId};
+use cluster_bus::{BumpEpochOutcome, Epoch, FailoverMode, NodeId};
 use protocol::number::parse_i64;
 
 pub(super) fn meet(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -124,8 +124,8 @@ pub(super) fn bumpepoch(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let cluster = settled_for_change(cx)?;
     let outcome = step(cx, cluster, |machine, bus| machine.bump_epoch(bus));
     let (word, epoch) = match outcome {
-        BumpOutcome::Bumped(epoch) => ("BUMPED", epoch),
-        BumpOutcome::Still(epoch) => ("STILL", epoch),
+        BumpEpochOutcome::Bumped(epoch) => ("BUMPED", epoch),
+        BumpEpochOutcome::Still(epoch) => ("STILL", epoch),
     };
     cx.reply.simple(&format!("{word} {}", epoch.0));
     Ok(())

@@ -4,15 +4,15 @@
 use super::arguments::slot;
 use super::machine::{refused, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
-use crate::exec::import::Importer;
+use crate::exec::import::SlotImportApplier;
 use cluster_bus::{CommandError, ID_LEN, MigrationId, NodeId, SlotSet};
-use migration::{Job, MigrationDirection, Migrations, State};
+use migration::{MigrationDirection, MigrationJob, MigrationService, MigrationState};
 use protocol::Slot;
 use protocol::number::parse_i64;
-use session::{ConnRequest, WaitCondition};
+use session::{DeferredConnAction, WaitCondition};
 use std::sync::Arc;
 
-fn migrations<'a>(cx: &Cx<'a>) -> Result<&'a Arc<Migrations>, ReplyError> {
+fn migrations<'a>(cx: &Cx<'a>) -> Result<&'a Arc<MigrationService>, ReplyError> {
     cx.server.migrations.as_ref().ok_or(ReplyError::CLUSTER_DISABLED)
 }
 
@@ -97,7 +97,7 @@ pub(super) fn migrateslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResul
         exports.push(((slots, text), target));
     }
     for (slots, target) in exports {
-        migrations.export(Migrations::new_name(), slots, target).map_err(refused)?;
+        migrations.export(MigrationService::new_name(), slots, target).map_err(refused)?;
     }
     cx.reply.ok();
     Ok(())
@@ -209,9 +209,9 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     }
     cluster.view(|machine| machine.check_import(&slots.0, &peer)).map_err(refused)?;
     let (migrations, importer) =
-        (migrations.clone(), Box::new(Importer::new(cx.server.clone(), migrations, cx.session)));
+        (migrations.clone(), Box::new(SlotImportApplier::new(cx.server.clone(), migrations, cx.session)));
     let import = move |socket| migrations.import((name, peer), slots, socket, importer);
-    cx.session.ask(ConnRequest::ShareSocket(Box::new(import)));
+    cx.session.ask(DeferredConnAction::ShareSocket(Box::new(import)));
     cx.wait = Some(WaitCondition::HandedOver);
     Ok(())
 }
@@ -263,8 +263,9 @@ fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(error("this node is already the owner of the slot range"));
     }
     cluster.view(|machine| machine.check_import(&slots, &source)).map_err(refused)?;
-    let overlaps = |job: &Arc<Job>| {
-        job.status().state == State::Connecting && slots.iter().any(|slot| job.slots().contains(slot))
+    let overlaps = |job: &Arc<MigrationJob>| {
+        job.status().state == MigrationState::Connecting
+            && slots.iter().any(|slot| job.slots().contains(slot))
     };
     if migrations.running().iter().any(overlaps) {
         return Err(refused(CommandError::AlreadyImporting));
@@ -274,11 +275,11 @@ fn import(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Replies with a job in the task format of Redis' CLUSTER MIGRATION STATUS.
-fn reply_task(cx: &mut Cx<'_>, job: &Job) {
+fn reply_task(cx: &mut Cx<'_>, job: &MigrationJob) {
     let status = job.status();
     let state = match status.state {
-        State::Success => "completed",
-        State::Cancelled => "canceled",
+        MigrationState::Success => "completed",
+        MigrationState::Cancelled => "canceled",
         state => state.into_str(),
     };
     cx.reply.map(12);

@@ -9,7 +9,7 @@
 use super::arguments::slot;
 use super::machine::require_cluster;
 use crate::common::prelude::*;
-use crate::common::{ScanOptions, ScanTarget};
+use crate::common::{ScanElementKind, ScanOptions};
 use crate::keys::scan::{scan_keys, slot_of_pattern};
 use cluster::{Routing, redirect_target};
 use config::Identity;
@@ -26,18 +26,18 @@ const ON_TARGET: &[u8] = b">";
 
 /// A parsed cursor: the point at which a scan resumes.
 #[derive(Clone, Copy)]
-struct Cursor {
+struct ClusterScanCursor {
     slot: Slot,
     position: u64,
     is_on_target: bool,
 }
 
-impl Cursor {
-    fn at(slot: Slot) -> Cursor {
-        Cursor { slot, position: 0, is_on_target: false }
+impl ClusterScanCursor {
+    fn at(slot: Slot) -> ClusterScanCursor {
+        ClusterScanCursor { slot, position: 0, is_on_target: false }
     }
 
-    fn parse(text: &[u8], own_origin: &[u8]) -> Option<Cursor> {
+    fn parse(text: &[u8], own_origin: &[u8]) -> Option<ClusterScanCursor> {
         let open = text.iter().position(|&b| b == b'{')?;
         let close = open + text[open..].iter().position(|&b| b == b'}')?;
         let origin = text[..open].strip_suffix(b"-")?;
@@ -45,7 +45,7 @@ impl Cursor {
         let on_target = origin.strip_prefix(ON_TARGET);
         let is_own = on_target.unwrap_or(origin) == own_origin;
         let position = if is_own && position.checked_mul(SLOT_COUNT as u64).is_some() { position } else { 0 };
-        Some(Cursor { slot: Slot::of(text), position, is_on_target: on_target.is_some() })
+        Some(ClusterScanCursor { slot: Slot::of(text), position, is_on_target: on_target.is_some() })
     }
 
     fn text(self, own_origin: &[u8]) -> Vec<u8> {
@@ -80,9 +80,9 @@ fn clusterscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = args.bytes()?;
     let (only, others) = split_options(args)?;
     let options =
-        ScanOptions::parse(&mut Args::new(others.as_argv(), 0), ScanTarget::Keys, Identity::Valkey)?;
-    let cursor =
-        (text != b"0").then(|| Cursor::parse(text, origin).ok_or(ReplyError::fixed("ERR Invalid cursor")));
+        ScanOptions::parse(&mut Args::new(others.as_argv(), 0), ScanElementKind::Keys, Identity::Valkey)?;
+    let cursor = (text != b"0")
+        .then(|| ClusterScanCursor::parse(text, origin).ok_or(ReplyError::fixed("ERR Invalid cursor")));
     let cursor = cursor.transpose()?;
     if only.zip(cursor).is_some_and(|(only, cursor)| only != cursor.slot) {
         return Err(ReplyError::fixed("ERR Cursor slot mismatch with SLOT argument"));
@@ -94,7 +94,7 @@ fn clusterscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (next, items, found) = match cursor {
         _ if first > last => (None, 0, Vec::new()),
         Some(cursor) if cursor.slot.get() == first => scan_from(cx, &routing, cursor, last, &options)?,
-        _ => (Slot::new(first).map(Cursor::at), 0, Vec::new()),
+        _ => (Slot::new(first).map(ClusterScanCursor::at), 0, Vec::new()),
     };
     cx.reply.array(2);
     cx.reply.bulk(&next.map_or(b"0".to_vec(), |next| next.text(origin)));
@@ -108,10 +108,10 @@ fn clusterscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn scan_from(
     cx: &mut Cx<'_>,
     routing: &Routing,
-    cursor: Cursor,
+    cursor: ClusterScanCursor,
     last: u16,
     options: &ScanOptions<'_>,
-) -> Result<(Option<Cursor>, usize, Vec<u8>), ReplyError> {
+) -> Result<(Option<ClusterScanCursor>, usize, Vec<u8>), ReplyError> {
     let first = cursor.slot;
     let target = routing.migrating_to(first);
     if let Some(target) = target.filter(|_| cursor.is_on_target) {
@@ -126,10 +126,12 @@ fn scan_from(
     let next = match Slot::new((found.cursor % slot_count) as u16).filter(|_| found.cursor != 0) {
         Some(slot) => {
             let is_on_target = routing.importing_from(slot).is_some();
-            Some(Cursor { slot, position: found.cursor / slot_count, is_on_target })
+            Some(ClusterScanCursor { slot, position: found.cursor / slot_count, is_on_target })
         }
-        None if target.is_some() => Some(Cursor { is_on_target: true, ..Cursor::at(first) }),
-        None => Slot::new(end.get() + 1).filter(|slot| slot.get() <= last).map(Cursor::at),
+        None if target.is_some() => {
+            Some(ClusterScanCursor { is_on_target: true, ..ClusterScanCursor::at(first) })
+        }
+        None => Slot::new(end.get() + 1).filter(|slot| slot.get() <= last).map(ClusterScanCursor::at),
     };
     Ok((next, found.count, found.replies))
 }
@@ -142,4 +144,4 @@ pub(super) const CLUSTERSCAN: CommandSpec =
         .summary("Iterates over the keys of the whole cluster.")
         .complexity("O(COUNT) per call. Empty slots are skipped.")
         .syntax("cursor [MATCH=match-pattern:pattern] [COUNT=count:integer] [TYPE=type] [SLOT=slot:integer]")
-        .tips(&[Tip::NondeterministicOutput, Tip::SpecialRequest, Tip::SpecialResponse]);
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::SpecialRequest, CommandTip::SpecialResponse]);

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 const MEASURED_KEYS: usize = 16 * SLOT_COUNT;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Metric {
+enum SlotMetric {
     Keys,
     Memory,
     Cpu,
@@ -20,28 +20,28 @@ enum Metric {
     BytesOut,
 }
 
-impl Metric {
+impl SlotMetric {
     /// Returns the metrics to report, in reply order. Memory is omitted when identifying as Valkey, which has no such
     /// metric.
-    fn shown(settings: &Settings) -> Vec<Metric> {
+    fn shown(settings: &Settings) -> Vec<SlotMetric> {
         let has = |metrics| settings.slot_metrics.contains(metrics);
         let all = [
-            (Metric::Keys, true),
-            (Metric::Memory, has(SlotMetrics::MEM) && settings.identity == Identity::Redis),
-            (Metric::Cpu, has(SlotMetrics::CPU)),
-            (Metric::BytesIn, has(SlotMetrics::NET)),
-            (Metric::BytesOut, has(SlotMetrics::NET)),
+            (SlotMetric::Keys, true),
+            (SlotMetric::Memory, has(SlotMetrics::MEM) && settings.identity == Identity::Redis),
+            (SlotMetric::Cpu, has(SlotMetrics::CPU)),
+            (SlotMetric::BytesIn, has(SlotMetrics::NET)),
+            (SlotMetric::BytesOut, has(SlotMetrics::NET)),
         ];
         all.into_iter().filter(|(_, is_shown)| *is_shown).map(|(metric, _)| metric).collect()
     }
 
     fn name(self) -> &'static str {
         match self {
-            Metric::Keys => "key-count",
-            Metric::Memory => "memory-bytes",
-            Metric::Cpu => "cpu-usec",
-            Metric::BytesIn => "network-bytes-in",
-            Metric::BytesOut => "network-bytes-out",
+            SlotMetric::Keys => "key-count",
+            SlotMetric::Memory => "memory-bytes",
+            SlotMetric::Cpu => "cpu-usec",
+            SlotMetric::BytesIn => "network-bytes-in",
+            SlotMetric::BytesOut => "network-bytes-out",
         }
     }
 
@@ -49,15 +49,15 @@ impl Metric {
     fn values(self, cx: &Cx<'_>, slots: &[Slot]) -> Vec<u64> {
         let stats = &cx.server.stats;
         match self {
-            Metric::Keys => slots.iter().map(|slot| cx.server.data.keys_in_slot(*slot) as u64).collect(),
-            Metric::Memory => {
+            SlotMetric::Keys => slots.iter().map(|slot| cx.server.data.keys_in_slot(*slot) as u64).collect(),
+            SlotMetric::Memory => {
                 slots.iter().map(|slot| memory_bytes(cx, *slot, MEASURED_KEYS / slots.len())).collect()
             }
-            Metric::Cpu => {
+            SlotMetric::Cpu => {
                 stats.of_slots(slots, |slot| &slot.nanos).iter().map(|nanos| nanos / 1000).collect()
             }
-            Metric::BytesIn => stats.of_slots(slots, |slot| &slot.in_bytes),
-            Metric::BytesOut => stats.of_slots(slots, |slot| &slot.out_bytes),
+            SlotMetric::BytesIn => stats.of_slots(slots, |slot| &slot.in_bytes),
+            SlotMetric::BytesOut => stats.of_slots(slots, |slot| &slot.out_bytes),
         }
     }
 }
@@ -75,13 +75,13 @@ fn memory_bytes(cx: &Cx<'_>, slot: Slot, samples: usize) -> u64 {
 
 /// The options of ORDERBY.
 struct OrderByOptions {
-    metric: Metric,
+    metric: SlotMetric,
     limit: usize,
     is_descending: bool,
 }
 
 impl OrderByOptions {
-    fn parse(args: &mut Args<'_>, shown: &[Metric]) -> Result<OrderByOptions, ReplyError> {
+    fn parse(args: &mut Args<'_>, shown: &[SlotMetric]) -> Result<OrderByOptions, ReplyError> {
         const BAD_LIMIT: ReplyError =
             ReplyError::fixed("ERR Limit has to lie in between 1 and 16384 (maximum number of slots).");
         let metric = shown.iter().find(|metric| args.flag(metric.name()));
@@ -126,7 +126,7 @@ impl OrderByOptions {
 
 fn slot_stats(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let routing = require_cluster(cx)?.routing();
-    let shown = Metric::shown(cx.settings);
+    let shown = SlotMetric::shown(cx.settings);
     let own = Slot::all().filter(|slot| routing.is_in_my_shard(*slot));
     cx.keys.unlock();
     let (slots, sorted) = if args.left() == 3 && args.flag("SLOTSRANGE") {
@@ -144,7 +144,7 @@ fn slot_stats(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::subcommand_syntax(cx.argv.name(), cx.argv.get(1)));
     };
     // Reuse the sorted values: other threads keep changing them, so reading them again could break the order.
-    let column = |metric: &Metric| match &sorted {
+    let column = |metric: &SlotMetric| match &sorted {
         Some((by, values)) if by == metric => values.clone(),
         _ => metric.values(cx, &slots),
     };
@@ -171,4 +171,4 @@ pub(super) const SLOT_STATS: CommandSpec =
             "filter(SLOTSRANGE=slotsrange{start-slot:integer end-slot:integer}|\
          ORDERBY=orderby{metric [LIMIT=limit:integer] [order(ASC|DESC)]})",
         )
-        .tips(&[Tip::NondeterministicOutput, Tip::ToAllShards]);
+        .tips(&[CommandTip::NondeterministicOutput, CommandTip::ToAllShards]);

@@ -3,7 +3,7 @@
 use super::arguments::slot;
 use super::machine::{refused, reply_ok, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
-use cluster_bus::{CommandError, ReplicaSoftware, SlotChange, SlotSet};
+use cluster_bus::{CommandError, ReplicaSoftware, SetSlotAction, SlotSet};
 use config::Identity;
 use protocol::{Argv, SLOT_COUNT, Slot};
 use session::WaitCondition;
@@ -82,7 +82,7 @@ pub(super) fn flushslots(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 /// The arguments of CLUSTER SETSLOT.
 struct SetSlotArgs<'a> {
     slot: Slot,
-    change: SlotChange<'a>,
+    change: SetSlotAction<'a>,
     /// How long to wait for replicas to acknowledge the change. 0 means no limit.
     timeout_ms: Option<i64>,
 }
@@ -93,13 +93,13 @@ impl<'a> SetSlotArgs<'a> {
             ReplyError::fixed("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP");
         let slot = slot(args.bytes()?)?;
         let change = if args.flag("STABLE") {
-            SlotChange::Stable
+            SetSlotAction::Stable
         } else if args.flag("MIGRATING") {
-            SlotChange::Migrating(args.next_opt().ok_or(INVALID)?)
+            SetSlotAction::Migrating(args.next_opt().ok_or(INVALID)?)
         } else if args.flag("IMPORTING") {
-            SlotChange::Importing(args.next_opt().ok_or(INVALID)?)
+            SetSlotAction::Importing(args.next_opt().ok_or(INVALID)?)
         } else if args.flag("NODE") {
-            SlotChange::Node(args.next_opt().ok_or(INVALID)?)
+            SetSlotAction::Node(args.next_opt().ok_or(INVALID)?)
         } else {
             return Err(INVALID);
         };
@@ -125,10 +125,10 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let SetSlotArgs { slot, change, timeout_ms } = SetSlotArgs::parse(args, cx.now_ms)?;
     let keys = cx.server.data.keys_in_slot(slot);
     let result = step(cx, cluster, |machine, bus| match change {
-        SlotChange::Stable => machine.set_slot_stable(bus, slot),
-        SlotChange::Migrating(id) => machine.set_slot_migrating(bus, slot, id),
-        SlotChange::Importing(id) => machine.set_slot_importing(bus, slot, id),
-        SlotChange::Node(id) => machine.set_slot_node(bus, slot, id, keys),
+        SetSlotAction::Stable => machine.set_slot_stable(bus, slot),
+        SetSlotAction::Migrating(id) => machine.set_slot_migrating(bus, slot, id),
+        SetSlotAction::Importing(id) => machine.set_slot_importing(bus, slot, id),
+        SetSlotAction::Node(id) => machine.set_slot_node(bus, slot, id, keys),
     });
     result.map_err(refused)?;
     // When identifying as Valkey, wait for replicas even without a TIMEOUT option, as Valkey does.
@@ -144,7 +144,7 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // while writes are paused either, because a failover may be waiting for a replica to catch up with the current
     // replication offset.
     if is_sent && !cx.server.data.is_replica() && !cx.batch.writes_paused {
-        send_to_replicas(cx, args.argv().head(if change == SlotChange::Stable { 4 } else { 5 }));
+        send_to_replicas(cx, args.argv().head(if change == SetSlotAction::Stable { 4 } else { 5 }));
         let online = cx.server.replication.acked_by(0).min(known);
         if let Some(timeout_ms) = timeout_ms.filter(|_| online > 0 && cx.may_wait()) {
             return wait_for_confirmation(cx, online, timeout_ms);

@@ -5,7 +5,7 @@ use crate::exec::Cx;
 use cluster::Cluster;
 use config::{ApplyAction, Config, ParamValues, Settings, strerror};
 use disk::Aof;
-use os::{Listeners, identity, limits, log, oom, title};
+use os::{ClientListeners, identity, limits, log, oom, title};
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -140,7 +140,7 @@ fn perform(
     Ok(())
 }
 
-fn listen(listeners: &Listeners, old: &Settings, new: &Settings) -> Result<(), ApplyError> {
+fn listen(listeners: &ClientListeners, old: &Settings, new: &Settings) -> Result<(), ApplyError> {
     listeners.listen_to(new).map_err(|_| {
         if new.port != old.port {
             failure("port", PORT_IS_TAKEN)

@@ -4,7 +4,7 @@ use super::config_set;
 use crate::common::prelude::*;
 use crate::exec::handlers::Handler;
 use config::{SEARCH_OPTIONS, row_of, search_directive};
-use protocol::{ArgVec, Resp, glob};
+use protocol::{ArgVec, RespVersion, glob};
 
 fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let directive = search_directive(args.bytes()?).ok_or(ReplyError::fixed("Invalid option"))?;
@@ -21,7 +21,7 @@ fn set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn get(cx: &mut Cx<'_>, args: &mut Args<'_>, explains: bool) -> HandlerResult {
     let pattern = args.bytes()?;
-    let is_resp3 = cx.reply.resp == Resp::V3;
+    let is_resp3 = cx.reply.resp == RespVersion::V3;
     let found = Vec::from_iter(
         SEARCH_OPTIONS.iter().filter(|(name, _)| glob::matches_any_case(pattern, name.as_bytes())),
     );

@@ -1,6 +1,6 @@
 //! Formats metrics as INFO text.
 
-use crate::metrics::declare::{InfoExposure, Metric, MetricGroup, MetricVisitor, Value};
+use crate::metrics::declare::{InfoExposure, MetricDescriptor, MetricGroup, MetricValue, MetricVisitor};
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
@@ -42,7 +42,7 @@ impl InfoWriter {
         self.text
     }
 
-    fn field(&mut self, name: &str, value: Value<'_>) {
+    fn field(&mut self, name: &str, value: MetricValue<'_>) {
         let Some(separator) = self.separator.as_mut().map(|next| std::mem::replace(next, ",")) else {
             self.text.extend([name, ":"]);
             self.value(value);
@@ -50,24 +50,26 @@ impl InfoWriter {
         };
         self.text.push_str(separator);
         // Each percentile is written with its own name, such as `p50=`, so omit the metric's name.
-        if !matches!(value, Value::Percentiles(_)) {
+        if !matches!(value, MetricValue::Percentiles(_)) {
             self.text.extend([name, "="]);
         }
         self.value(value);
     }
 
-    fn value(&mut self, value: Value<'_>) {
+    fn value(&mut self, value: MetricValue<'_>) {
         match value {
-            Value::Integer(number) => self.text.push_str(itoa::Buffer::new().format(number)),
-            Value::Decimal { number, decimals } => _ = write!(self.text, "{number:.decimals$}"),
-            Value::Status { word, .. } => self.text.push_str(word),
-            Value::Text(text) => self.escaped(text),
-            Value::Percentiles(percentiles) => {
+            MetricValue::Integer(number) => self.text.push_str(itoa::Buffer::new().format(number)),
+            MetricValue::Decimal { number, decimals } => _ = write!(self.text, "{number:.decimals$}"),
+            MetricValue::Status { word, .. } => self.text.push_str(word),
+            MetricValue::Text(text) => self.escaped(text),
+            MetricValue::Percentiles(percentiles) => {
                 for (at, (percentile, micros)) in percentiles.usec.iter().enumerate() {
                     let _ = write!(self.text, "{}p{percentile}={micros:.3}", if at > 0 { "," } else { "" });
                 }
             }
-            Value::Named(_) | Value::Histogram(_) => debug_assert!(false, "INFO has no form for this value"),
+            MetricValue::Named(_) | MetricValue::Histogram(_) => {
+                debug_assert!(false, "INFO has no form for this value")
+            }
         }
     }
 
@@ -82,13 +84,13 @@ impl InfoWriter {
 }
 
 impl MetricVisitor for InfoWriter {
-    fn wants(&self, metric: &Metric) -> bool {
+    fn wants(&self, metric: &MetricDescriptor) -> bool {
         metric.role.info != InfoExposure::Absent
     }
 
     fn begin_group(&mut self) {}
 
-    fn metric(&mut self, metric: &'static Metric, value: Value<'_>) {
+    fn metric(&mut self, metric: &'static MetricDescriptor, value: MetricValue<'_>) {
         match metric.role.info {
             InfoExposure::Field => self.field(metric.name, value),
             InfoExposure::Named(name) => self.field(name, value),

@@ -2,10 +2,10 @@
 
 use super::{reply_statuses, reply_texts, syntax};
 use command_table::Command;
-use protocol::{Module, Reply};
+use protocol::{Module, ReplyWriter};
 
 /// Replies with the documentation of a command.
-pub(super) fn reply(reply: &mut Reply<'_>, command: &Command) {
+pub(super) fn reply(reply: &mut ReplyWriter<'_>, command: &Command) {
     let docs = command.docs;
     let flags = [("deprecated", docs.deprecated.is_some()), ("syscmd", docs.is_internal)];
     let flags: Vec<String> =

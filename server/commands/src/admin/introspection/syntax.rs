@@ -12,21 +12,21 @@
 //! ```
 
 use super::{reply_statuses, reply_texts};
-use protocol::Reply;
+use protocol::ReplyWriter;
 
 /// Replies with the arguments described by a `syntax` string.
-pub(super) fn reply(reply: &mut Reply<'_>, line: &'static str) {
+pub(super) fn reply(reply: &mut ReplyWriter<'_>, line: &'static str) {
     write_all(reply, &arguments_of(line));
 }
 
 /// Parses a command's `syntax` string.
-pub fn arguments_of(line: &'static str) -> Vec<Argument> {
+pub fn arguments_of(line: &'static str) -> Vec<ArgumentDoc> {
     if line.is_empty() { Vec::new() } else { Parser { rest: line }.all(' ') }
 }
 
 /// An argument as COMMAND DOCS describes it.
 #[derive(PartialEq, Eq, Debug, Default)]
-pub struct Argument {
+pub struct ArgumentDoc {
     pub name: &'static str,
     name_is_token: bool,
     pub token: Option<&'static str>,
@@ -44,8 +44,8 @@ pub struct Argument {
 pub enum ArgumentKind {
     /// A single token or value. Holds the type name, such as `integer` or `pure-token`.
     Plain(&'static str),
-    OneOf(Vec<Argument>),
-    Block(Vec<Argument>),
+    OneOf(Vec<ArgumentDoc>),
+    Block(Vec<ArgumentDoc>),
 }
 
 impl Default for ArgumentKind {
@@ -81,7 +81,7 @@ impl Parser {
         taken
     }
 
-    fn all(&mut self, separator: char) -> Vec<Argument> {
+    fn all(&mut self, separator: char) -> Vec<ArgumentDoc> {
         let mut arguments = vec![self.argument()];
         while self.rest.starts_with(separator) {
             self.rest = &self.rest[separator.len_utf8()..];
@@ -90,9 +90,9 @@ impl Parser {
         arguments
     }
 
-    fn argument(&mut self) -> Argument {
+    fn argument(&mut self) -> ArgumentDoc {
         let is_optional = self.take("[");
-        let mut argument = Argument { is_optional, ..self.head() };
+        let mut argument = ArgumentDoc { is_optional, ..self.head() };
         if self.take("(") {
             argument.kind = ArgumentKind::OneOf(self.all('|'));
             self.take(")");
@@ -110,8 +110,8 @@ impl Parser {
 
     /// Parses an argument's token, name, type, display text and key spec, stopping before nested arguments and
     /// suffixes.
-    fn head(&mut self) -> Argument {
-        let mut argument = Argument::default();
+    fn head(&mut self) -> ArgumentDoc {
+        let mut argument = ArgumentDoc::default();
         let word = self.until(ENDS);
         (argument.token, argument.name) = match word.rsplit_once('=') {
             Some((token, name)) => (Some(token), name),
@@ -135,12 +135,12 @@ impl Parser {
     }
 }
 
-fn write_all(reply: &mut Reply<'_>, arguments: &[Argument]) {
+fn write_all(reply: &mut ReplyWriter<'_>, arguments: &[ArgumentDoc]) {
     reply.array(arguments.len());
     arguments.iter().for_each(|argument| write(reply, argument));
 }
 
-fn write(reply: &mut Reply<'_>, argument: &Argument) {
+fn write(reply: &mut ReplyWriter<'_>, argument: &ArgumentDoc) {
     let name = if argument.name_is_token { argument.name.to_ascii_lowercase() } else { argument.name.into() };
     let (kind, inner) = match &argument.kind {
         ArgumentKind::Plain(kind) => (*kind, None),
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn every_syntax_parses_completely_and_names_existing_key_specs() {
-        fn check(arguments: &[Argument], command: &Command) {
+        fn check(arguments: &[ArgumentDoc], command: &Command) {
             let (name, key_specs) = (&command.full_name, 0..command.spec.keys.len() as i64);
             for argument in arguments {
                 assert!(!argument.name.is_empty(), "{name}");

@@ -15,17 +15,17 @@ use protocol::Argv;
 use protocol::number::parse_i64;
 
 /// The options of a new filter.
-struct Options {
+struct NewFilterOptions {
     capacity: u64,
     error_rate: f64,
     growth: GrowthPolicy,
 }
 
-impl Options {
-    fn default_of(settings: &Settings) -> Options {
+impl NewFilterOptions {
+    fn default_of(settings: &Settings) -> NewFilterOptions {
         let expansion = settings.bloom_expansion;
         let growth = GrowthPolicy { expansion, is_scaling: expansion > 0 };
-        Options { capacity: settings.bloom_capacity, error_rate: settings.bloom_error_rate, growth }
+        NewFilterOptions { capacity: settings.bloom_capacity, error_rate: settings.bloom_error_rate, growth }
     }
 
     /// Creates an empty filter at `key`. Requires: the key does not exist.
@@ -47,7 +47,7 @@ fn is_error_rate(rate: &f64) -> bool {
 }
 
 /// Parses the options of BF.RESERVE. As in Redis, unknown options are ignored.
-fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<Options, ReplyError> {
+fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<NewFilterOptions, ReplyError> {
     let fail = |text| Err(ReplyError::fixed(text));
     let Some(error_rate) = parse_double(argv.get(2)) else { return fail("ERR bad error rate") };
     if !is_error_rate(&error_rate) {
@@ -59,7 +59,7 @@ fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<Options, Reply
         None => return fail("ERR bad capacity"),
     };
     let find = |word: &[u8]| (4..argv.len()).find(|&at| argv.get(at).eq_ignore_ascii_case(word));
-    let mut growth = Options::default_of(settings).growth;
+    let mut growth = NewFilterOptions::default_of(settings).growth;
     growth.is_scaling &= find(b"NONSCALING").is_none();
     if let Some(at) = find(b"EXPANSION") {
         match argv.iter().nth(at + 1).map(parse_i64) {
@@ -71,7 +71,7 @@ fn reserve_options(argv: Argv<'_>, settings: &Settings) -> Result<Options, Reply
             Some(Some(_)) => return fail("ERR expansion must be in the range [0, 32768]"),
         }
     }
-    Ok(Options { capacity, error_rate, growth })
+    Ok(NewFilterOptions { capacity, error_rate, growth })
 }
 
 fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -91,8 +91,8 @@ fn reserve(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Parses the options of BF.INSERT up to the items. Returns `None` for NOCREATE. As in Redis, options are recognized by
 /// their first letters.
-fn insert_options(args: &mut Args<'_>, settings: &Settings) -> Result<Option<Options>, ReplyError> {
-    let mut options = Options::default_of(settings);
+fn insert_options(args: &mut Args<'_>, settings: &Settings) -> Result<Option<NewFilterOptions>, ReplyError> {
+    let mut options = NewFilterOptions::default_of(settings);
     let mut may_create = true;
     let next = |args: &mut Args<'_>| {
         args.next_opt().map(<[u8]>::to_vec).ok_or_else(|| ReplyError::arity("bf.insert"))
@@ -130,11 +130,23 @@ fn insert(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn add(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), ReplyShape::One)
+    add_items(
+        cx,
+        args.key()?,
+        args.argv().tail(2),
+        Some(NewFilterOptions::default_of(cx.settings)),
+        ReplyShape::One,
+    )
 }
 
 fn madd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    add_items(cx, args.key()?, args.argv().tail(2), Some(Options::default_of(cx.settings)), ReplyShape::Array)
+    add_items(
+        cx,
+        args.key()?,
+        args.argv().tail(2),
+        Some(NewFilterOptions::default_of(cx.settings)),
+        ReplyShape::Array,
+    )
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -149,7 +161,7 @@ fn add_items(
     cx: &mut Cx<'_>,
     key: &[u8],
     items: Argv<'_>,
-    options: Option<Options>,
+    options: Option<NewFilterOptions>,
     replies: ReplyShape,
 ) -> HandlerResult {
     let room = MemoryCheck::of(cx);

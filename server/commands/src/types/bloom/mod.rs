@@ -7,7 +7,7 @@ mod type_commands;
 use crate::common::prelude::*;
 use keyspace::types::bloom::BloomValue;
 use keyspace::types::number::general_text;
-use protocol::Resp;
+use protocol::RespVersion;
 
 const NOT_FOUND: ReplyError = ReplyError::of_state("ERR not found");
 
@@ -59,7 +59,7 @@ fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let field = all.iter().find(|(word, ..)| args.flag(word));
         std::slice::from_ref(field.ok_or(ReplyError::fixed("Invalid information value"))?)
     };
-    let has_names = fields.len() > 1 || reply.resp == Resp::V3;
+    let has_names = fields.len() > 1 || reply.resp == RespVersion::V3;
     if has_names {
         reply.map(fields.len());
     } else {

@@ -3,7 +3,7 @@
 
 use super::reply_field;
 use super::syntax::{FieldCommand, FieldCommandArgs, INVALID_COUNT, only_fields};
-use crate::common::expiry::Expiry;
+use crate::common::expiry::ExpiryUpdate;
 use crate::common::prelude::*;
 use crate::types::field_expiry::{is_past, log_persist, log_times, publish_expired};
 use keyspace::types::hash::HashValue;
@@ -26,7 +26,7 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let expiry = parsed.expiry;
     let pairs = parsed.fields.pairs();
     let limits = &cx.settings.limits;
-    let removes = matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms));
+    let removes = matches!(expiry, ExpiryUpdate::At(at_ms) if is_past(cx, at_ms));
     let names = pairs.clone().map(|(name, _)| name);
     let hash = if parsed.key_must_exist == Some(true) || parsed.fields_must_exist == Some(true) {
         cx.keys.timed_mut::<HashValue>(key, names.clone())?
@@ -41,9 +41,9 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     for (name, value) in pairs {
         match expiry {
             _ if removes => hash.remove(name),
-            Expiry::Remove => hash.set(name, value, limits),
-            Expiry::Keep => hash.update(name, value, limits),
-            Expiry::At(at_ms) => hash.set_expiring(name, value, at_ms, limits),
+            ExpiryUpdate::Remove => hash.set(name, value, limits),
+            ExpiryUpdate::Keep => hash.update(name, value, limits),
+            ExpiryUpdate::At(at_ms) => hash.set_expiring(name, value, at_ms, limits),
         };
     }
     drop(hash);
@@ -51,7 +51,7 @@ fn hsetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if removes {
         end_with_past_time(cx, key, parsed.fields);
     } else {
-        if let Expiry::At(_) = expiry {
+        if let ExpiryUpdate::At(_) = expiry {
             cx.keys.note_field_expiry(key);
             cx.keys.field_event("hexpire", key, names);
         }
@@ -74,15 +74,17 @@ fn end_with_past_time(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>) {
 }
 
 /// Propagates HSETEX as an HSET, followed by commands that set the field TTLs, because HSET clears them.
-fn log_hsetex(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>, expiry: Expiry) {
+fn log_hsetex(cx: &mut Cx<'_>, key: &[u8], pairs: Argv<'_>, expiry: ExpiryUpdate) {
     if !cx.keys.is_logged() {
         return;
     }
     cx.keys.rewrite_with(&[b"HSET", key], pairs);
     match expiry {
-        Expiry::Remove => {}
-        Expiry::At(at_ms) => log_times::<HashValue>(cx, key, at_ms, pairs.len() / 2, |at| pairs.get(2 * at)),
-        Expiry::Keep => {
+        ExpiryUpdate::Remove => {}
+        ExpiryUpdate::At(at_ms) => {
+            log_times::<HashValue>(cx, key, at_ms, pairs.len() / 2, |at| pairs.get(2 * at))
+        }
+        ExpiryUpdate::Keep => {
             for (name, _) in pairs.pairs() {
                 let at_ms = cx.keys.held_typed::<HashValue>(key).and_then(|hash| hash.expires_at(name));
                 if let Some(at_ms) = at_ms {
@@ -126,12 +128,12 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // Look up the key only to count a keyspace hit or miss, as Valkey does.
         cx.keys.is_found(key);
     }
-    let removes = matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms));
+    let removes = matches!(expiry, ExpiryUpdate::At(at_ms) if is_past(cx, at_ms));
     let changed = reply_and_change(cx, key, fields, |hash, name| match expiry {
         _ if removes => hash.remove(name),
-        Expiry::Keep => false,
-        Expiry::Remove => hash.persist(name),
-        Expiry::At(at_ms) => hash.expire_at(name, at_ms),
+        ExpiryUpdate::Keep => false,
+        ExpiryUpdate::Remove => hash.persist(name),
+        ExpiryUpdate::At(at_ms) => hash.expire_at(name, at_ms),
     })?;
     let changes = changed.count();
     if changes == 0 {
@@ -142,7 +144,7 @@ fn hgetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if removes {
         cx.keys.rewrite_with(&[b"HDEL", key], fields);
         publish_expired::<HashValue>(cx, key, changes, changed.names());
-    } else if let Expiry::At(at_ms) = expiry {
+    } else if let ExpiryUpdate::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
         log_times::<HashValue>(cx, key, at_ms, fields.len(), |at| fields.get(at));
         cx.keys.changed_fields(changes, key, "hexpire", changed.names());

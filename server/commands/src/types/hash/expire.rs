@@ -3,17 +3,17 @@
 use super::syntax::{INVALID_COUNT, only_fields};
 use crate::common::expiry::ExpiryUnit;
 use crate::common::prelude::*;
-use crate::types::field_expiry::{self, ChangeNames, ExpireArgs, FieldExpiryCommands};
+use crate::types::field_expiry::{self, CommandAndEventNames, ExpireArgs, FieldExpiryNames};
 use keyspace::types::hash::HashValue;
-use persistence::Feature;
+use persistence::DialectFeature;
 use persistence::rdb::types::hash::FIELD_EXPIRY;
 
-impl FieldExpiryCommands for HashValue {
-    const FEATURE: &'static Feature = &FIELD_EXPIRY;
+impl FieldExpiryNames for HashValue {
+    const FEATURE: &'static DialectFeature = &FIELD_EXPIRY;
     const KEYWORD: &'static [u8] = b"FIELDS";
-    const EXPIRE: ChangeNames = ChangeNames { command: b"HPEXPIREAT", event: "hexpire" };
-    const PERSIST: ChangeNames = ChangeNames { command: b"HPERSIST", event: "hpersist" };
-    const REMOVE: ChangeNames = ChangeNames { command: b"HDEL", event: "hdel" };
+    const EXPIRE: CommandAndEventNames = CommandAndEventNames { command: b"HPEXPIREAT", event: "hexpire" };
+    const PERSIST: CommandAndEventNames = CommandAndEventNames { command: b"HPERSIST", event: "hpersist" };
+    const REMOVE: CommandAndEventNames = CommandAndEventNames { command: b"HDEL", event: "hdel" };
 }
 
 fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
@@ -105,14 +105,14 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns the time to live of hash fields in seconds.")
         .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::hash("hpttl", -5, flags!(READONLY | FAST), hpttl)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")
         .summary("Returns the time to live of hash fields in milliseconds.")
         .complexity("O(F) for F fields.")
         .syntax("key:key FIELDS=fields{numfields:integer field...}")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::hash("hexpiretime", -5, flags!(READONLY | FAST), hexpiretime)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("7.4.0")

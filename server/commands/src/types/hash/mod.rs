@@ -7,12 +7,13 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{
-    RandomOptions, ScanOptions, ScanTarget, element, random_rounds, reply_empty_scan, reply_scan, scan_cursor,
+    RandomMemberOptions, ScanElementKind, ScanOptions, element, random_rounds, reply_empty_scan, reply_scan,
+    scan_cursor,
 };
 use keyspace::listpack::Element;
 use keyspace::types::hash::{HashValue, LiveFields};
 use keyspace::types::number::LongDouble;
-use protocol::Reply;
+use protocol::ReplyWriter;
 use store::VisibleHash;
 
 fn set_fields(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<usize, ReplyError> {
@@ -56,7 +57,7 @@ fn hsetnx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Replies with the value of one field, or null. Returns whether the field exists.
 #[inline]
-pub(super) fn reply_field(reply: &mut Reply<'_>, hash: Option<LiveFields<'_>>, field: &[u8]) -> bool {
+pub(super) fn reply_field(reply: &mut ReplyWriter<'_>, hash: Option<LiveFields<'_>>, field: &[u8]) -> bool {
     let value = hash.and_then(|hash| hash.get(field));
     match value {
         Some(value) => element(reply, value),
@@ -202,7 +203,7 @@ fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         reply_empty_scan(reply);
         return Ok(());
     };
-    let options = ScanOptions::parse(args, ScanTarget::Fields, cx.settings.identity)?;
+    let options = ScanOptions::parse(args, ScanElementKind::Fields, cx.settings.identity)?;
     reply_scan(reply, &options, cursor, |cursor, found| {
         hash.fields().scan(cursor, |field, value| {
             if found.offer(field) {
@@ -215,7 +216,7 @@ fn hscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let draw = RandomOptions::parse(args, "WITHVALUES")?;
+    let draw = RandomMemberOptions::parse(args, "WITHVALUES")?;
     let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let hash = keys.hash(key)?;
@@ -230,7 +231,7 @@ fn hrandfield(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         reply.array(0);
         return Ok(());
     };
-    let show = |reply: &mut Reply<'_>, (field, value)| {
+    let show = |reply: &mut ReplyWriter<'_>, (field, value)| {
         draw.pair(reply);
         element(reply, field);
         if draw.pairs {
@@ -289,21 +290,21 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns all fields and values of a hash.")
         .complexity("O(N) for N fields.")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::hash("hkeys", 2, flags!(READONLY), hkeys)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.0.0")
         .summary("Returns all field names of a hash.")
         .complexity("O(N) for N fields.")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::hash("hvals", 2, flags!(READONLY), hvals)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.0.0")
         .summary("Returns all values of a hash.")
         .complexity("O(N) for N fields.")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::hash("hlen", 2, flags!(READONLY | FAST), hlen)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("2.0.0")
@@ -346,12 +347,12 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Iterates over the fields of a hash.")
         .complexity("O(COUNT) per call. A small collection is returned in one call.")
         .syntax("key:key cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer] [NOVALUES@7.4.0]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::hash("hrandfield", -2, flags!(READONLY), hrandfield)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("6.2.0")
         .summary("Returns random fields of a hash.")
         .complexity("O(M) for M returned fields.")
         .syntax("key:key [options{count:integer [WITHVALUES]}]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
 ];

@@ -10,7 +10,7 @@
 //! | WRONGTYPE is reported | before other errors, except by HSETEX | after syntax errors |
 //! | a time after [`EXPIRY_MAX_MS`] | an error | accepted |
 
-use crate::common::expiry::{Expiry, ExpiryConditions, ExpiryOption, ExpiryUnit};
+use crate::common::expiry::{ExpiryConditions, ExpiryOption, ExpiryUnit, ExpiryUpdate};
 use crate::common::prelude::*;
 use crate::types::field_expiry::ExpireArgs;
 use crate::types::string::options::existence;
@@ -153,8 +153,8 @@ impl FieldCommand {
     }
 
     /// Returns the command's effect on field TTLs when no expiry option is given.
-    fn usual_expiry(self) -> Expiry {
-        if self == FieldCommand::Set { Expiry::Remove } else { Expiry::Keep }
+    fn usual_expiry(self) -> ExpiryUpdate {
+        if self == FieldCommand::Set { ExpiryUpdate::Remove } else { ExpiryUpdate::Keep }
     }
 
     /// Returns the keyword that selects the opposite of [`FieldCommand::usual_expiry`].
@@ -169,7 +169,7 @@ pub(crate) struct FieldCommandArgs<'a> {
     pub key_must_exist: Option<bool>,
     /// True for FXX, false for FNX.
     pub fields_must_exist: Option<bool>,
-    pub expiry: Expiry,
+    pub expiry: ExpiryUpdate,
     /// The field names. For HSETEX, each name is followed by its value.
     pub fields: Argv<'a>,
 }
@@ -217,7 +217,7 @@ impl<'a> FieldCommandArgs<'a> {
                 expiry = Some(match unit {
                     Some(unit) => {
                         let time = args.next_opt().ok_or(ReplyError::fixed("ERR missing expire time"))?;
-                        Expiry::At(at_ms(cx, unit, time)?)
+                        ExpiryUpdate::At(at_ms(cx, unit, time)?)
                     }
                     None => access.usual_expiry().opposite(),
                 });
@@ -261,10 +261,12 @@ impl<'a> FieldCommandArgs<'a> {
             ExpiryOption::Missing => access.usual_expiry(),
             ExpiryOption::Opposite => access.usual_expiry().opposite(),
             ExpiryOption::Time(unit, time) => match at_ms(cx, unit, time) {
-                Ok(at_ms) => Expiry::At(at_ms),
+                Ok(at_ms) => ExpiryUpdate::At(at_ms),
                 // Ignore an invalid time if the NX or XX condition fails: the command then does nothing, and Valkey
                 // does not validate the time.
-                Err(_) if key_must_exist.is_some_and(|must| must != cx.keys.exists(key)) => Expiry::Keep,
+                Err(_) if key_must_exist.is_some_and(|must| must != cx.keys.exists(key)) => {
+                    ExpiryUpdate::Keep
+                }
                 Err(error) => return Err(unless_wrong_type(cx, key, error)),
             },
         };

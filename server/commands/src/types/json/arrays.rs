@@ -5,8 +5,8 @@ use super::valkey::syntax;
 use super::values::{self, NEEDS_RESP3, ReplyFormat};
 use super::{NO_ARRAY, READS_AND_WRITES, ROOT, WRITES, error, integer, rules};
 use crate::common::prelude::*;
-use json::{Array, CopyMode, Format, Path, Value, View};
-use protocol::Resp;
+use json::{ArrayRef, CopyMode, JsonValueView, Path, PrintOptions, Value};
+use protocol::RespVersion;
 use protocol::number::parse_i64;
 
 fn of_arrays<'a>(key: &'a [u8], path: &'a [u8]) -> MatchUpdate<'a> {
@@ -14,7 +14,7 @@ fn of_arrays<'a>(key: &'a [u8], path: &'a [u8]) -> MatchUpdate<'a> {
 }
 
 fn length(array: &Value) -> usize {
-    array.view().as_array().map_or(0, Array::len)
+    array.view().as_array().map_or(0, ArrayRef::len)
 }
 
 fn arrappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -72,7 +72,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut form = ReplyFormat::Text;
     if args.left() > 1 && args.flag("FORMAT") {
         form = ReplyFormat::named(args.bytes()?, "STRINGS")?;
-        if cx.reply.resp == Resp::V2 {
+        if cx.reply.resp == RespVersion::V2 {
             return Err(NEEDS_RESP3);
         }
     }
@@ -85,7 +85,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let change = of_arrays(key, path);
     let results = change.run(cx, |array, _, _| {
         let at = array.view().as_array().map_or(0, |array| array.nearest(index));
-        let element = array.view().as_array().and_then(|array| array.get(at)).map(View::to_value);
+        let element = array.view().as_array().and_then(|array| array.get(at)).map(JsonValueView::to_value);
         Ok(element.inspect(|_| array.splice(at..at + 1, &[])))
     })?;
     if results.is_legacy || results.all.iter().flatten().any(Option::is_some) {
@@ -94,7 +94,7 @@ fn arrpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.unchanged();
     }
     results.reply(&mut cx.reply, NO_ARRAY, |reply, element| match element {
-        Some(element) => values::in_form(reply, element.view(), form, &Format::default()),
+        Some(element) => values::in_form(reply, element.view(), form, &PrintOptions::default()),
         None => reply.null(),
     })
 }

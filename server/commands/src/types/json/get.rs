@@ -6,18 +6,19 @@ use super::{NO_PATH, READS, ROOT, budget, document, error, parse_path, rules};
 use crate::common::prelude::*;
 use command_table::KeyFlags;
 use foldhash::HashSet;
-use json::{Budget, Format, Path, SelectedValues, Value};
-use protocol::{Argv, Reply, Resp};
+use json::{EvaluationBudget, Path, PrintOptions, SelectedValues, Value};
+use protocol::{Argv, ReplyWriter, RespVersion};
 
-struct Options<'a> {
-    format: Format<'a>,
+struct JsonGetOptions<'a> {
+    format: PrintOptions<'a>,
     form: ReplyFormat,
     paths: Vec<&'a [u8]>,
 }
 
-impl<'a> Options<'a> {
-    fn parse(args: &mut Args<'a>, resp: Resp) -> Result<Options<'a>, ReplyError> {
-        let mut options = Options { format: Format::default(), form: ReplyFormat::Text, paths: Vec::new() };
+impl<'a> JsonGetOptions<'a> {
+    fn parse(args: &mut Args<'a>, resp: RespVersion) -> Result<JsonGetOptions<'a>, ReplyError> {
+        let mut options =
+            JsonGetOptions { format: PrintOptions::default(), form: ReplyFormat::Text, paths: Vec::new() };
         let text = |args: &mut Args<'a>| {
             let text = args.next_opt().ok_or_else(|| ReplyError::arity("json.get"))?;
             str::from_utf8(text).map(str::as_bytes).map_err(|reason| error(json::ParseError::from(reason)))
@@ -30,7 +31,7 @@ impl<'a> Options<'a> {
             } else if args.flag("SPACE") {
                 options.format.space = text(args)?;
             } else if args.flag("FORMAT") {
-                if resp == Resp::V2 {
+                if resp == RespVersion::V2 {
                     return Err(NEEDS_RESP3);
                 }
                 options.form = ReplyFormat::named(text(args)?, "STRING")?;
@@ -44,7 +45,7 @@ impl<'a> Options<'a> {
 
 pub(super) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let options = Options::parse(args, cx.reply.resp)?;
+    let options = JsonGetOptions::parse(args, cx.reply.resp)?;
     let mut budget = budget::of(cx);
     let Some(document) = document(&mut cx.keys, key)? else {
         cx.reply.null();
@@ -70,7 +71,7 @@ fn select<'a>(
     root: &'a Value,
     path: &Path,
     is_legacy: bool,
-    budget: &mut Budget,
+    budget: &mut EvaluationBudget,
 ) -> Result<Option<SelectedValues<'a>>, ReplyError> {
     if is_legacy {
         return Ok(path.first(root, budget).map_err(error)?.map(SelectedValues::One));
@@ -82,7 +83,7 @@ fn select<'a>(
 fn by_path<'a>(
     root: &'a Value,
     paths: &[&'a [u8]],
-    budget: &mut Budget,
+    budget: &mut EvaluationBudget,
 ) -> Result<SelectedValues<'a>, ReplyError> {
     let is_legacy = paths.iter().all(|text| Path::is_legacy_text(text));
     let mut members = Vec::new();
@@ -96,11 +97,11 @@ fn by_path<'a>(
 
 /// Replies with an array of matches for each path. As in Redis, an invalid path has no matches.
 fn expanded(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     root: &Value,
     paths: &[&[u8]],
-    options: &Options<'_>,
-    budget: &mut Budget,
+    options: &JsonGetOptions<'_>,
+    budget: &mut EvaluationBudget,
 ) -> HandlerResult {
     reply.array(paths.len());
     for text in paths {
@@ -116,7 +117,7 @@ fn expanded(
 }
 
 /// JSON.MGET. A per-key error becomes a null. The command fails only if evaluating the path exceeds its work limit
-/// (`Budget`).
+/// (`EvaluationBudget`).
 fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let last = args.argv().len() - 1;
     let path = Path::parse(args.argv().get(last)).ok();
@@ -128,7 +129,7 @@ fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             continue;
         };
         match select(document.root(), path, path.is_legacy(), budget.with(key, document.root()))? {
-            Some(selection) => values::text(&mut cx.reply, &selection, &Format::default()),
+            Some(selection) => values::text(&mut cx.reply, &selection, &PrintOptions::default()),
             None => cx.reply.null(),
         }
     }

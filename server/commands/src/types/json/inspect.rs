@@ -6,8 +6,8 @@ use super::{
     parse_path, rules, values,
 };
 use crate::common::prelude::*;
-use json::{Array, Number, Object, Path, View};
-use protocol::{Reply, Resp};
+use json::{ArrayRef, JsonValueView, Number, ObjectRef, Path};
+use protocol::{ReplyWriter, RespVersion};
 
 const NO_OBJECT: ReplyError = ReplyError::of_state("ERR Path does not exist or not an object");
 
@@ -27,12 +27,12 @@ fn inspect(
     key: &[u8],
     path: Option<&[u8]>,
     errors: ErrorReplies,
-    write_reply: impl Fn(&mut Reply<'_>, View<'_>) -> Option<()>,
+    write_reply: impl Fn(&mut ReplyWriter<'_>, JsonValueView<'_>) -> Option<()>,
 ) -> HandlerResult {
     let path = path.unwrap_or(ROOT);
     let mut budget = budget::of(cx);
     let reply = &mut cx.reply;
-    let fail = |reply: &mut Reply<'_>, error: Option<ReplyError>| {
+    let fail = |reply: &mut ReplyWriter<'_>, error: Option<ReplyError>| {
         error.map_or(Ok(()), Err)?;
         reply.null();
         Ok(())
@@ -67,20 +67,20 @@ fn measure(
     key: &[u8],
     path: Option<&[u8]>,
     errors: ErrorReplies,
-    number: impl Fn(View<'_>) -> Option<i64>,
+    number: impl Fn(JsonValueView<'_>) -> Option<i64>,
 ) -> HandlerResult {
     inspect(cx, key, path, errors, |reply, value| number(value).map(|number| reply.integer(number)))
 }
 
-pub(super) fn type_name(value: View<'_>) -> &'static str {
+pub(super) fn type_name(value: JsonValueView<'_>) -> &'static str {
     match value {
-        View::Null => "null",
-        View::Bool(_) => "boolean",
-        View::Number(Number::Float(_)) => "number",
-        View::Number(_) => "integer",
-        View::String(_) => "string",
-        View::Array(_) => "array",
-        View::Object(_) => "object",
+        JsonValueView::Null => "null",
+        JsonValueView::Bool(_) => "boolean",
+        JsonValueView::Number(Number::Float(_)) => "number",
+        JsonValueView::Number(_) => "integer",
+        JsonValueView::String(_) => "string",
+        JsonValueView::Array(_) => "array",
+        JsonValueView::Object(_) => "object",
     }
 }
 
@@ -91,7 +91,7 @@ fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         reply.text(type_name(value));
         Some(())
     })?;
-    if cx.reply.resp == Resp::V3 {
+    if cx.reply.resp == RespVersion::V3 {
         cx.reply.insert_at(start, |reply| reply.array(1));
     }
     Ok(())
@@ -112,7 +112,7 @@ fn strlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         other_type: Some(EXPECTED_STRING),
     };
     measure(cx, args.key()?, args.next_opt(), errors, |value| match value {
-        View::String(text) => Some(text.len() as i64),
+        JsonValueView::String(text) => Some(text.len() as i64),
         _ => None,
     })
 }
@@ -131,7 +131,7 @@ fn objlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let errors = ErrorReplies { no_key: [None, Some(NO_KEY)], no_match: None, other_type: Some(NO_OBJECT) };
-    let names = |reply: &mut Reply<'_>, object: Object<'_>| {
+    let names = |reply: &mut ReplyWriter<'_>, object: ObjectRef<'_>| {
         reply.array(object.len());
         object.iter().for_each(|(name, _)| reply.bulk(name));
     };
@@ -157,7 +157,7 @@ fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Returns the first index of `wanted` in `start..end`, or -1. An `end` of 0 means the end of the array. As in Redis, a
 /// `start` past the end is clamped to the last element.
-fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
+fn position(array: ArrayRef<'_>, wanted: JsonValueView<'_>, start: i64, end: i64) -> i64 {
     let len = array.len() as i64;
     let start = if start < 0 { start + len } else { start.min(len - 1) }.max(0);
     let end = if end <= 0 { end + len } else { end }.max(0);

@@ -3,21 +3,21 @@
 use super::{NO_KEY, NO_PATH, budget, document_mut, error, parse_path};
 use crate::common::memory_check::MemoryCheck;
 use crate::common::prelude::*;
-use json::{CopyMode, Location, Value, View};
-use protocol::Reply;
+use json::{CopyMode, JsonValueView, Value, ValueLocation};
+use protocol::ReplyWriter;
 
 /// What a command does with each match.
 pub(super) struct MatchUpdate<'a> {
     pub key: &'a [u8],
     pub path: &'a [u8],
     /// Whether a match has the type that the command operates on.
-    pub applies_to: fn(View<'_>) -> bool,
+    pub applies_to: fn(JsonValueView<'_>) -> bool,
     /// The number of bytes by which each match grows.
     pub added_bytes: usize,
     /// Whether the change appends to strings, which may require copying each string. An append can fail only on the
     /// first match, so it needs no rollback.
     pub appends_text: bool,
-    /// Whether the change shifts array elements. If so, matches are processed in [`Location::change_order`], so that
+    /// Whether the change shifts array elements. If so, matches are processed in [`ValueLocation::change_order`], so that
     /// the remaining locations stay valid.
     pub moves_elements: bool,
 }
@@ -32,7 +32,11 @@ pub(super) struct MatchResults<R> {
 }
 
 impl<'a> MatchUpdate<'a> {
-    pub(super) fn new(key: &'a [u8], path: &'a [u8], applies_to: fn(View<'_>) -> bool) -> MatchUpdate<'a> {
+    pub(super) fn new(
+        key: &'a [u8],
+        path: &'a [u8],
+        applies_to: fn(JsonValueView<'_>) -> bool,
+    ) -> MatchUpdate<'a> {
         MatchUpdate { key, path, applies_to, added_bytes: 0, appends_text: false, moves_elements: false }
     }
 
@@ -42,7 +46,7 @@ impl<'a> MatchUpdate<'a> {
     pub(super) fn run<R>(
         &self,
         cx: &mut Cx<'_>,
-        mut change: impl FnMut(&mut Value, &Location, CopyMode) -> Result<R, ReplyError>,
+        mut change: impl FnMut(&mut Value, &ValueLocation, CopyMode) -> Result<R, ReplyError>,
     ) -> Result<MatchResults<R>, ReplyError> {
         let room = MemoryCheck::of(cx);
         let mut budget = budget::of(cx);
@@ -59,8 +63,10 @@ impl<'a> MatchUpdate<'a> {
         let further = order.get(1..).unwrap_or_default();
         let added_bytes = further.len().saturating_mul(self.added_bytes);
         if self.appends_text {
-            let copied =
-                further.iter().filter_map(|&index| root.at(&locations[index])).map(View::memory_bytes);
+            let copied = further
+                .iter()
+                .filter_map(|&index| root.at(&locations[index]))
+                .map(JsonValueView::memory_bytes);
             room.for_copies(copied.fold(added_bytes, usize::saturating_add) as u64)?;
         }
         let copies = budget::pay_for_copies(&mut budget, room, added_bytes, 0)?;
@@ -95,9 +101,9 @@ impl<R> MatchResults<R> {
     /// without a match.
     pub(super) fn reply(
         &self,
-        reply: &mut Reply<'_>,
+        reply: &mut ReplyWriter<'_>,
         no_match: ReplyError,
-        write: impl Fn(&mut Reply<'_>, &R),
+        write: impl Fn(&mut ReplyWriter<'_>, &R),
     ) -> HandlerResult {
         if self.is_legacy {
             write(reply, self.last().ok_or(no_match)?);
@@ -107,7 +113,7 @@ impl<R> MatchResults<R> {
         Ok(())
     }
 
-    pub(super) fn reply_all(&self, reply: &mut Reply<'_>, write: impl Fn(&mut Reply<'_>, &R)) {
+    pub(super) fn reply_all(&self, reply: &mut ReplyWriter<'_>, write: impl Fn(&mut ReplyWriter<'_>, &R)) {
         reply.array(self.all.len());
         for result in &self.all {
             match result {
@@ -118,6 +124,6 @@ impl<R> MatchResults<R> {
     }
 }
 
-pub(super) fn reply_length(reply: &mut Reply<'_>, length: &usize) {
+pub(super) fn reply_length(reply: &mut ReplyWriter<'_>, length: &usize) {
     reply.integer(*length as i64);
 }

@@ -25,7 +25,7 @@ use keyspace::types::json::JsonValue;
 use keyspace::{Ref, RefMut};
 use protocol::number::parse_i64;
 use std::fmt::Display;
-use store::Keys;
+use store::KeyspaceAccess;
 
 /// The key spec for read commands. Even length and type queries need `ACCESS`, because a path filter can test any
 /// value.
@@ -66,10 +66,16 @@ fn integer(text: &[u8]) -> Result<i64, ReplyError> {
     parse_i64(text).ok_or(ReplyError::fixed("Couldn't parse as integer"))
 }
 
-fn document<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<Option<Ref<'k, JsonValue>>, ReplyError> {
+fn document<'k>(
+    keys: &'k mut KeyspaceAccess<'_>,
+    key: &[u8],
+) -> Result<Option<Ref<'k, JsonValue>>, ReplyError> {
     keys.typed(key).map_err(|_| WRONG_TYPE)
 }
 
-fn document_mut<'k>(keys: &'k mut Keys<'_>, key: &[u8]) -> Result<Option<RefMut<'k, JsonValue>>, ReplyError> {
+fn document_mut<'k>(
+    keys: &'k mut KeyspaceAccess<'_>,
+    key: &[u8],
+) -> Result<Option<RefMut<'k, JsonValue>>, ReplyError> {
     keys.typed_mut(key).map_err(|_| WRONG_TYPE)
 }

@@ -3,7 +3,7 @@
 use super::valkey::syntax;
 use super::{NO_KEY, ROOT, WRITES, budget, document_mut, error, parse_path, rules};
 use crate::common::prelude::*;
-use json::{Location, Value, View};
+use json::{JsonValueView, Value, ValueLocation};
 use protocol::json_rules::JsonWriteOrigin;
 use store::lazyfree;
 
@@ -31,8 +31,8 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             is_gone = true;
         } else {
             let mut locations = path.locate(root, budget.with(root)).map_err(error)?;
-            Location::keep_outermost(&mut locations);
-            if is_in_doubt && Location::empty_the_root(&locations, root) {
+            ValueLocation::keep_outermost(&mut locations);
+            if is_in_doubt && ValueLocation::empty_the_root(&locations, root) {
                 // This command empties the document. Redis 8.8 then deletes the key, but some servers keep it, and it
                 // is unknown which kind first ran the command. On a replica, fail the command, so that a full sync can
                 // fetch the correct result. AOF replay has no such fallback, so it only records the ambiguity for a
@@ -67,7 +67,7 @@ fn clear(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let mut document = document_mut(&mut cx.keys, key)?.ok_or(NO_KEY)?;
         let root = document.root_mut();
         let mut locations = parse_path(path)?.locate(root, budget.with(root)).map_err(error)?;
-        locations.retain(|location| root.at(location).and_then(View::cleared).is_some());
+        locations.retain(|location| root.at(location).and_then(JsonValueView::cleared).is_some());
         let clear = |value: &mut Value| value.view().cleared().map(|empty| *value = empty);
         locations.iter().filter_map(|location| root.update(location, clear)).count()
     };

@@ -4,21 +4,29 @@ use super::matches::{MatchUpdate, reply_length};
 use super::valkey::syntax;
 use super::{EXPECTED_STRING, READS_AND_WRITES, ROOT, WRITES, error, operand, rules, values};
 use crate::common::prelude::*;
-use json::{ArithmeticError, Format, Location, Operator, SelectedValues, Value, View};
+use json::{
+    ArithmeticError, ArithmeticOperator, JsonValueView, PrintOptions, SelectedValues, Value, ValueLocation,
+};
 use keyspace::types::json::JsonValue;
-use protocol::Resp;
+use protocol::RespVersion;
 
 /// Applies an arithmetic operator to the numbers at a path. As in Redis, an invalid operand is an error only if the
 /// path matches a number.
-fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &str) -> HandlerResult {
+fn calculate(
+    cx: &mut Cx<'_>,
+    args: &mut Args<'_>,
+    operator: ArithmeticOperator,
+    event: &str,
+) -> HandlerResult {
     let key = args.key()?;
     let path = args.bytes()?;
     let operand = operand(args.bytes()?);
-    let change = MatchUpdate::new(key, path, |value| matches!(value, View::Number(_)));
+    let change = MatchUpdate::new(key, path, |value| matches!(value, JsonValueView::Number(_)));
     let mut failed_at = None;
     let results = change.run(cx, |value, location, _| {
         let operand = operand.as_ref().map_err(Clone::clone)?;
-        let (View::Number(old), View::Number(operand)) = (value.view(), operand.view()) else {
+        let (JsonValueView::Number(old), JsonValueView::Number(operand)) = (value.view(), operand.view())
+        else {
             return Err(ReplyError::fixed("bad input number"));
         };
         let new = old
@@ -33,7 +41,7 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
     }
     let results = results?;
     change.announce(cx, &results, event);
-    if cx.reply.resp == Resp::V3 {
+    if cx.reply.resp == RespVersion::V3 {
         results.reply_all(&mut cx.reply, |reply, number| values::number(reply, *number));
         return Ok(());
     }
@@ -46,27 +54,27 @@ fn calculate(cx: &mut Cx<'_>, args: &mut Args<'_>, operator: Operator, event: &s
         let all = results.all.iter().map(|result| result.map_or(Value::NULL, Value::from));
         Value::array(&mut all.collect::<Vec<_>>())
     };
-    values::text(&mut cx.reply, &SelectedValues::One(shown.view()), &Format::default());
+    values::text(&mut cx.reply, &SelectedValues::One(shown.view()), &PrintOptions::default());
     Ok(())
 }
 
 /// Whether a non-finite result must be reported as an overflow. Redis stores some all-numeric arrays as packed doubles,
 /// and returns its overflow error instead of the usual one for a number in such an array.
-fn is_overflow(cx: &mut Cx<'_>, key: &[u8], location: &Location) -> bool {
+fn is_overflow(cx: &mut Cx<'_>, key: &[u8], location: &ValueLocation) -> bool {
     let document = cx.keys.find_typed::<JsonValue>(key).ok().flatten();
     document.is_some_and(|document| document.root().is_among_doubles(location))
 }
 
 fn numincrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    calculate(cx, args, Operator::Add, "json.numincrby")
+    calculate(cx, args, ArithmeticOperator::Add, "json.numincrby")
 }
 
 fn nummultby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    calculate(cx, args, Operator::Multiply, "json.nummultby")
+    calculate(cx, args, ArithmeticOperator::Multiply, "json.nummultby")
 }
 
 fn numpowby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    calculate(cx, args, Operator::Power, "json.numpowby")
+    calculate(cx, args, ArithmeticOperator::Power, "json.numpowby")
 }
 
 fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -77,7 +85,7 @@ fn strappend(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let change = MatchUpdate {
         added_bytes: text.len(),
         appends_text: true,
-        ..MatchUpdate::new(key, path, |value| matches!(value, View::String(_)))
+        ..MatchUpdate::new(key, path, |value| matches!(value, JsonValueView::String(_)))
     };
     let results = change.run(cx, |value, _, _| {
         let suffix = suffix.as_ref().map_err(Clone::clone)?.as_str();

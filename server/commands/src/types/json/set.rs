@@ -4,7 +4,7 @@ use super::valkey::syntax;
 use super::{WRITES, WRONG_TYPE, budget, document_mut, error, parse_path, rules};
 use crate::common::memory_check::MemoryCheck;
 use crate::common::prelude::*;
-use json::{FloatType, SetMode, Target, Value, View};
+use json::{FloatType, JsonValueView, SetMode, SetTarget, Value};
 use keyspace::object::{SharedObject, TypedValue};
 use keyspace::types::json::JsonValue;
 use store::lazyfree;
@@ -138,19 +138,19 @@ fn write(
 }
 
 /// Returns all matched locations except the first.
-fn further_places(target: &Target) -> &[json::Location] {
-    if let Target::Matches(locations) = target { locations.get(1..).unwrap_or_default() } else { &[] }
+fn further_places(target: &SetTarget) -> &[json::ValueLocation] {
+    if let SetTarget::Matches(locations) = target { locations.get(1..).unwrap_or_default() } else { &[] }
 }
 
-fn copied_bytes(target: &Target, value: &Value) -> usize {
+fn copied_bytes(target: &SetTarget, value: &Value) -> usize {
     further_places(target).len().saturating_mul(value.memory_bytes())
 }
 
 /// Returns the total size of the values replaced at all matches but the first. The total is capped at the document's
 /// size, because a path can match the same value many times.
-fn replaced_bytes(root: &Value, target: &Target) -> usize {
+fn replaced_bytes(root: &Value, target: &SetTarget) -> usize {
     let old = further_places(target).iter().filter_map(|location| root.at(location));
-    old.map(View::memory_bytes).sum::<usize>().min(root.memory_bytes())
+    old.map(JsonValueView::memory_bytes).sum::<usize>().min(root.memory_bytes())
 }
 
 pub(super) fn create(cx: &mut Cx<'_>, key: &[u8], root: Value) {
@@ -168,7 +168,7 @@ pub(super) fn replace_root(root: &mut Value, new: Value) {
 /// The destination of one JSON.MSET value.
 enum MsetTarget {
     Root,
-    Within(Target),
+    Within(SetTarget),
     Nowhere,
 }
 

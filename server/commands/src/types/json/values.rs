@@ -1,8 +1,8 @@
 //! Writes JSON values to a reply in each of the supported formats.
 
 use crate::common::score;
-use json::{BoundedOutput, Format, Number, SelectedValues, View};
-use protocol::{Reply, ReplyError};
+use json::{BoundedOutput, JsonValueView, Number, PrintOptions, SelectedValues};
+use protocol::{ReplyError, ReplyWriter};
 
 /// The argument of FORMAT.
 #[derive(Clone, Copy, PartialEq)]
@@ -30,7 +30,7 @@ impl ReplyFormat {
 
 pub(super) const NEEDS_RESP3: ReplyError = ReplyError::fixed("ERR FORMAT argument is not supported on RESP2");
 
-struct ReplyOutput<'r, 'b>(&'r mut Reply<'b>);
+struct ReplyOutput<'r, 'b>(&'r mut ReplyWriter<'b>);
 
 impl BoundedOutput for ReplyOutput<'_, '_> {
     #[inline]
@@ -40,7 +40,7 @@ impl BoundedOutput for ReplyOutput<'_, '_> {
 }
 
 /// Replies with JSON text as a bulk string.
-pub(super) fn text(reply: &mut Reply<'_>, selection: &SelectedValues<'_>, format: &Format<'_>) {
+pub(super) fn text(reply: &mut ReplyWriter<'_>, selection: &SelectedValues<'_>, format: &PrintOptions<'_>) {
     let start = reply.out.len();
     format.write(selection, &mut ReplyOutput(reply));
     let len = reply.out.len() - start;
@@ -48,22 +48,30 @@ pub(super) fn text(reply: &mut Reply<'_>, selection: &SelectedValues<'_>, format
     reply.raw(b"\r\n");
 }
 
-pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: ReplyFormat, format: &Format<'_>) {
+pub(super) fn in_form(
+    reply: &mut ReplyWriter<'_>,
+    value: JsonValueView<'_>,
+    form: ReplyFormat,
+    format: &PrintOptions<'_>,
+) {
     match (value, form) {
         _ if reply.overflow.is_some() => {}
         (_, ReplyFormat::Text)
-        | (View::String(_) | View::Array(_) | View::Object(_), ReplyFormat::NativeScalars) => {
+        | (
+            JsonValueView::String(_) | JsonValueView::Array(_) | JsonValueView::Object(_),
+            ReplyFormat::NativeScalars,
+        ) => {
             text(reply, &SelectedValues::One(value), format);
         }
-        (View::Null, _) => reply.null(),
-        (View::Bool(value), _) => reply.boolean(value),
-        (View::Number(value), _) => number(reply, value),
-        (View::String(text), _) => reply.bulk(text),
-        (View::Array(array), _) => {
+        (JsonValueView::Null, _) => reply.null(),
+        (JsonValueView::Bool(value), _) => reply.boolean(value),
+        (JsonValueView::Number(value), _) => number(reply, value),
+        (JsonValueView::String(text), _) => reply.bulk(text),
+        (JsonValueView::Array(array), _) => {
             reply.array(array.len());
             array.iter().for_each(|element| in_form(reply, element, form, format));
         }
-        (View::Object(object), _) => {
+        (JsonValueView::Object(object), _) => {
             reply.map(object.len());
             for (name, value) in object.iter() {
                 reply.bulk(name);
@@ -73,7 +81,7 @@ pub(super) fn in_form(reply: &mut Reply<'_>, value: View<'_>, form: ReplyFormat,
     }
 }
 
-pub(super) fn number(reply: &mut Reply<'_>, number: Number) {
+pub(super) fn number(reply: &mut ReplyWriter<'_>, number: Number) {
     match number {
         Number::Int(value) => reply.integer(value),
         _ => score(reply, number.as_f64()),
@@ -82,19 +90,19 @@ pub(super) fn number(reply: &mut Reply<'_>, number: Number) {
 
 /// Writes a value in the format of JSON.RESP, where an array or object becomes a RESP array whose first element is `[`
 /// or `{`.
-pub(super) fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
+pub(super) fn bracketed(reply: &mut ReplyWriter<'_>, value: JsonValueView<'_>) {
     match value {
         _ if reply.overflow.is_some() => {}
-        View::Null => reply.null(),
-        View::Bool(value) => reply.simple(if value { "true" } else { "false" }),
-        View::Number(value) => number(reply, value),
-        View::String(text) => reply.bulk(text),
-        View::Array(array) => {
+        JsonValueView::Null => reply.null(),
+        JsonValueView::Bool(value) => reply.simple(if value { "true" } else { "false" }),
+        JsonValueView::Number(value) => number(reply, value),
+        JsonValueView::String(text) => reply.bulk(text),
+        JsonValueView::Array(array) => {
             reply.array(1 + array.len());
             reply.simple("[");
             array.iter().for_each(|element| bracketed(reply, element));
         }
-        View::Object(object) => {
+        JsonValueView::Object(object) => {
             reply.array(1 + 2 * object.len());
             reply.simple("{");
             for (name, value) in object.iter() {

@@ -6,10 +6,10 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{bounded, count_to_pop, element, keys_to_pop, positive};
-use keyspace::types::list::{End, InsertSide, ListValue, index_range};
+use keyspace::types::list::{InsertSide, ListEnd, ListValue, index_range};
 use std::ops::{ControlFlow, Range};
 
-fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> HandlerResult {
+fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: ListEnd, creates: bool) -> HandlerResult {
     let key = args.key()?;
     let limits = &cx.settings.limits;
     let elements = args.rest();
@@ -31,31 +31,31 @@ fn push(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End, creates: bool) -> Handle
     Ok(())
 }
 
-fn push_event(end: End) -> &'static str {
-    if end == End::Head { "lpush" } else { "rpush" }
+fn push_event(end: ListEnd) -> &'static str {
+    if end == ListEnd::Head { "lpush" } else { "rpush" }
 }
 
-pub(super) fn pop_event(end: End) -> &'static str {
-    if end == End::Head { "lpop" } else { "rpop" }
+pub(super) fn pop_event(end: ListEnd) -> &'static str {
+    if end == ListEnd::Head { "lpop" } else { "rpop" }
 }
 
 fn lpush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    push(cx, args, End::Head, true)
+    push(cx, args, ListEnd::Head, true)
 }
 
 fn rpush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    push(cx, args, End::Tail, true)
+    push(cx, args, ListEnd::Tail, true)
 }
 
 fn lpushx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    push(cx, args, End::Head, false)
+    push(cx, args, ListEnd::Head, false)
 }
 
 fn rpushx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    push(cx, args, End::Tail, false)
+    push(cx, args, ListEnd::Tail, false)
 }
 
-fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
+fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: ListEnd) -> HandlerResult {
     let key = args.key()?;
     if args.left() > 1 {
         return Err(ReplyError::arity(cx.name()));
@@ -92,20 +92,20 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
 /// Pops up to `count` elements from one end and replies with them. Returns the number of elements popped.
 pub(super) fn pop_many(
     list: &mut ListValue,
-    end: End,
+    end: ListEnd,
     count: usize,
-    limits: &keyspace::types::Limits,
-    reply: &mut protocol::Reply<'_>,
+    limits: &keyspace::types::EncodingLimits,
+    reply: &mut protocol::ReplyWriter<'_>,
 ) -> usize {
     let len = list.len();
     let count = count.min(len);
     reply.array(count);
     list.visit(outermost(end, count, len), end, |popped| element(reply, popped));
     match end {
-        End::Head => {
+        ListEnd::Head => {
             list.trim(count as i64, -1, limits);
         }
-        End::Tail => {
+        ListEnd::Tail => {
             // Popping every element is a special case: the last index to keep would be -1, which `trim` interprets as
             // the end of the list.
             if count == len {
@@ -119,16 +119,16 @@ pub(super) fn pop_many(
 }
 
 /// Returns the indices of up to `count` elements at one end of a list of length `len`.
-fn outermost(end: End, count: usize, len: usize) -> Range<usize> {
-    if end == End::Head { 0..count.min(len) } else { len.saturating_sub(count)..len }
+fn outermost(end: ListEnd, count: usize, len: usize) -> Range<usize> {
+    if end == ListEnd::Head { 0..count.min(len) } else { len.saturating_sub(count)..len }
 }
 
 fn lpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    pop(cx, args, End::Head)
+    pop(cx, args, ListEnd::Head)
 }
 
 fn rpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    pop(cx, args, End::Tail)
+    pop(cx, args, ListEnd::Tail)
 }
 
 fn lmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -144,7 +144,7 @@ fn lmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         drop(list);
         cx.keys.changed_by(popped, key, EventClasses::LIST, pop_event(end));
         cx.keys.remove_if_empty(key);
-        let name: &[u8] = if end == End::Head { b"LPOP" } else { b"RPOP" };
+        let name: &[u8] = if end == ListEnd::Head { b"LPOP" } else { b"RPOP" };
         cx.keys.rewrite(&[name, key, popped.to_string().as_bytes()]);
         return Ok(());
     }
@@ -152,11 +152,11 @@ fn lmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-pub(super) fn end(args: &mut Args<'_>) -> Result<End, ReplyError> {
+pub(super) fn end(args: &mut Args<'_>) -> Result<ListEnd, ReplyError> {
     if args.flag("LEFT") {
-        Ok(End::Head)
+        Ok(ListEnd::Head)
     } else if args.flag("RIGHT") {
-        Ok(End::Tail)
+        Ok(ListEnd::Tail)
     } else {
         Err(ReplyError::SYNTAX)
     }
@@ -166,8 +166,8 @@ pub(super) fn move_element(
     cx: &mut Cx<'_>,
     from: &[u8],
     to: &[u8],
-    from_end: End,
-    to_end: End,
+    from_end: ListEnd,
+    to_end: ListEnd,
 ) -> HandlerResult {
     let limits = &cx.settings.limits;
     let Some(len) = cx.keys.find_typed::<ListValue>(from)?.map(|list| list.len()) else {
@@ -199,7 +199,7 @@ fn lmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn rpoplpush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    move_element(cx, args.key()?, args.key()?, End::Tail, End::Head)
+    move_element(cx, args.key()?, args.key()?, ListEnd::Tail, ListEnd::Head)
 }
 
 fn llen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -245,7 +245,7 @@ fn lrange(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let indices = index_range(start, stop, list.len());
     reply.array(indices.len());
-    list.visit(indices, End::Head, |found| element(reply, found));
+    list.visit(indices, ListEnd::Head, |found| element(reply, found));
     Ok(())
 }
 
@@ -343,7 +343,7 @@ impl LposOptions {
     /// Returns the indices of the matches, in the order in which they were found.
     fn run(&self, list: &ListValue, value: &[u8]) -> Vec<usize> {
         let all = |n: usize| if n == 0 { usize::MAX } else { n };
-        let from = if self.rank > 0 { End::Head } else { End::Tail };
+        let from = if self.rank > 0 { ListEnd::Head } else { ListEnd::Tail };
         let len = list.len();
         let mut compared = 0;
         let mut matches = 0;
@@ -355,7 +355,7 @@ impl LposOptions {
             }
             matches += 1;
             if matches >= self.rank.unsigned_abs() {
-                found.push(if from == End::Head { compared - 1 } else { len - compared });
+                found.push(if from == ListEnd::Head { compared - 1 } else { len - compared });
             }
             if found.len() < all(self.count.unwrap_or(1)) {
                 ControlFlow::Continue(())

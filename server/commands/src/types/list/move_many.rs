@@ -5,7 +5,7 @@ use super::{end, pop_event, push_event, wait};
 use crate::common::prelude::*;
 use crate::common::{COUNT, at_least, deadline_ms};
 use crate::exec::wait::{must_queue, wait};
-use keyspace::types::list::{End, ListValue};
+use keyspace::types::list::{ListEnd, ListValue};
 use session::BlockedOn;
 
 /// The number and order of the elements to move, parsed from `[<COUNT n | EXACTLY n> <OBO | BULK>]`.
@@ -38,8 +38,8 @@ impl MoveCount {
 struct MoveArgs<'a> {
     from: &'a [u8],
     to: &'a [u8],
-    from_end: End,
-    to_end: End,
+    from_end: ListEnd,
+    to_end: ListEnd,
 }
 
 impl<'a> MoveArgs<'a> {
@@ -76,7 +76,7 @@ impl<'a> MoveArgs<'a> {
         cx.keys.changed_by(moved.len(), from, EventClasses::LIST, pop_event(from_end));
         cx.keys.remove_if_empty(from);
         self.log(cx, &moved, is_all);
-        if to_end == End::Head {
+        if to_end == ListEnd::Head {
             moved.reverse();
         }
         cx.reply.array(moved.len());
@@ -87,7 +87,7 @@ impl<'a> MoveArgs<'a> {
     /// Propagates the move as a pop and a push. `is_all` is true if all of the source's elements were moved.
     fn log(&self, cx: &mut Cx<'_>, pushed: &[Vec<u8>], is_all: bool) {
         let (name, far_end) =
-            if self.to_end == End::Head { (b"LPUSH", End::Tail) } else { (b"RPUSH", End::Head) };
+            if self.to_end == ListEnd::Head { (b"LPUSH", ListEnd::Tail) } else { (b"RPUSH", ListEnd::Head) };
         let push: Vec<&[u8]> = [name, self.to].into_iter().chain(pushed.iter().map(Vec::as_slice)).collect();
         let count = pushed.len().to_string();
         let pop = |end| vec![wait::name(end), self.from, count.as_bytes()];

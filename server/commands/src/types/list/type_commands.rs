@@ -2,8 +2,8 @@
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
-use keyspace::types::Limits;
-use keyspace::types::list::{ListEncoding, ListValue, Node};
+use keyspace::types::EncodingLimits;
+use keyspace::types::list::{ListEncodingView, ListValue, Node};
 
 impl TypeCommands for ListValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
@@ -11,8 +11,8 @@ impl TypeCommands for ListValue {
     const EVENTS: EventClasses = EventClasses::LIST;
     const DIGEST_NUMBER: u32 = 1;
 
-    fn debug_details(&self, limits: &Limits) -> String {
-        let ListEncoding::Quicklist(quick) = self.encoding() else { return String::new() };
+    fn debug_details(&self, limits: &EncodingLimits) -> String {
+        let ListEncodingView::Quicklist(quick) = self.encoding() else { return String::new() };
         format!(
             " ql_nodes:{} ql_avg_node:{:.2} ql_listpack_max:{} ql_compressed:{} ql_uncompressed_size:{}",
             quick.nodes().len(),

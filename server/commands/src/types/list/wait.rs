@@ -4,7 +4,7 @@
 use super::{end, move_element, pop_event, pop_many};
 use crate::common::prelude::*;
 use crate::common::{count_to_pop, deadline_ms, keys_to_pop};
-use keyspace::types::list::{End, ListValue};
+use keyspace::types::list::{ListEnd, ListValue};
 use session::BlockedOn;
 
 /// Returns the first key that holds a non-empty list, skipping keys for which other blocked clients must be served
@@ -30,11 +30,11 @@ fn wait_for_any(cx: &mut Cx<'_>, keys: &[&[u8]], deadline_ms: Option<i64>) {
     crate::exec::wait::wait(cx, BlockedOn::List, keys, deadline_ms, argv);
 }
 
-pub(super) fn name(end: End) -> &'static [u8] {
-    if end == End::Head { b"LPOP" } else { b"RPOP" }
+pub(super) fn name(end: ListEnd) -> &'static [u8] {
+    if end == ListEnd::Head { b"LPOP" } else { b"RPOP" }
 }
 
-fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
+fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: ListEnd) -> HandlerResult {
     let mut keys: Vec<&[u8]> = args.rest().collect();
     let timeout = keys.pop().ok_or(ReplyError::SYNTAX)?;
     let deadline_ms = deadline_ms(timeout, cx.now_ms)?;
@@ -54,11 +54,11 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: End) -> HandlerResult {
 }
 
 fn blpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    pop(cx, args, End::Head)
+    pop(cx, args, ListEnd::Head)
 }
 
 fn brpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    pop(cx, args, End::Tail)
+    pop(cx, args, ListEnd::Tail)
 }
 
 fn blmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -88,7 +88,7 @@ fn move_or_wait(
     cx: &mut Cx<'_>,
     from: &[u8],
     to: &[u8],
-    ends: (End, End),
+    ends: (ListEnd, ListEnd),
     deadline_ms: Option<i64>,
 ) -> Result<bool, ReplyError> {
     if first_ready(cx, &[from])?.is_some() {
@@ -120,7 +120,7 @@ fn blmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn brpoplpush(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (from, to) = (args.key()?, args.key()?);
     let deadline_ms = deadline_ms(args.bytes()?, cx.now_ms)?;
-    if move_or_wait(cx, from, to, (End::Tail, End::Head), deadline_ms)? {
+    if move_or_wait(cx, from, to, (ListEnd::Tail, ListEnd::Head), deadline_ms)? {
         cx.keys.rewrite(&[b"RPOPLPUSH", from, to]);
     }
     Ok(())

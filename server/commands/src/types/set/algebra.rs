@@ -7,13 +7,16 @@ use crate::types::source::{SetOperand, subtract};
 use keyspace::Ref;
 use keyspace::listpack::Element;
 use keyspace::types::set::{LiveMembers, SetBuilder, SetValue};
-use keyspace::types::{ExpiringFields, Limits};
+use keyspace::types::{EncodingLimits, ExpiringFields};
 use std::ops::ControlFlow;
-use store::Keys;
+use store::KeyspaceAccess;
 
 /// Looks up the sets at `names`; `None` for a key that does not exist. Fails if one of the keys has another
 /// type.
-fn sets<'k>(keys: &'k mut Keys<'_>, names: &[&[u8]]) -> Result<Vec<Option<Ref<'k, SetValue>>>, ReplyError> {
+fn sets<'k>(
+    keys: &'k mut KeyspaceAccess<'_>,
+    names: &[&[u8]],
+) -> Result<Vec<Option<Ref<'k, SetValue>>>, ReplyError> {
     let mut present = Vec::with_capacity(names.len());
     for name in names {
         keys.focus_on(name);
@@ -95,7 +98,7 @@ fn select<'k>(
 const FEW_SETS: usize = 3;
 
 /// Calls `show` once for each member that is in any of the sets.
-fn unite(sets: &[Option<LiveMembers<'_>>], limits: &Limits, mut show: impl FnMut(Element<'_>)) {
+fn unite(sets: &[Option<LiveMembers<'_>>], limits: &EncodingLimits, mut show: impl FnMut(Element<'_>)) {
     let mut sets: Vec<_> = sets.iter().flatten().copied().collect();
     if sets.len() > FEW_SETS {
         return union_of(&sets, limits).iter().for_each(show);
@@ -114,7 +117,7 @@ fn unite(sets: &[Option<LiveMembers<'_>>], limits: &Limits, mut show: impl FnMut
 }
 
 /// Returns a set with the members of all sets.
-fn union_of(sets: &[LiveMembers<'_>], limits: &Limits) -> SetValue {
+fn union_of(sets: &[LiveMembers<'_>], limits: &EncodingLimits) -> SetValue {
     let mut union = SetBuilder::default();
     // Skip repeated sets, because the builder keeps duplicates until `build`.
     let mut seen = foldhash::HashSet::default();
@@ -125,7 +128,7 @@ fn union_of(sets: &[LiveMembers<'_>], limits: &Limits) -> SetValue {
 }
 
 #[derive(Clone, Copy)]
-enum Operation {
+enum SetOperation {
     Intersect,
     Unite,
     Subtract,
@@ -133,11 +136,11 @@ enum Operation {
 
 type ExpiryByMember = foldhash::HashMap<Vec<u8>, i64>;
 
-impl Operation {
+impl SetOperation {
     /// Returns the expiry time that each member of the result inherits from the input sets: the latest for a union, and
     /// otherwise the earliest. A member without a TTL is treated as expiring last.
     fn expiries(self, result: &SetValue, sets: &[Option<LiveMembers<'_>>]) -> ExpiryByMember {
-        let choose = if matches!(self, Operation::Unite) { i64::max } else { i64::min };
+        let choose = if matches!(self, SetOperation::Unite) { i64::max } else { i64::min };
         let mut expiries = ExpiryByMember::default();
         for live in sets.iter().flatten().filter(|live| live.set.timed_fields().is_some()) {
             let smaller = if live.len() < result.len() { live.iter() } else { result.iter() };
@@ -150,7 +153,7 @@ impl Operation {
                 }
             }
         }
-        if matches!(self, Operation::Unite) && !expiries.is_empty() {
+        if matches!(self, SetOperation::Unite) && !expiries.is_empty() {
             for live in sets.iter().flatten() {
                 let lasting = live
                     .iter()
@@ -162,14 +165,19 @@ impl Operation {
         expiries
     }
 
-    fn run(self, sets: &[Option<LiveMembers<'_>>], limits: &Limits, mut show: impl FnMut(Element<'_>)) {
+    fn run(
+        self,
+        sets: &[Option<LiveMembers<'_>>],
+        limits: &EncodingLimits,
+        mut show: impl FnMut(Element<'_>),
+    ) {
         match self {
-            Operation::Unite => unite(sets, limits, show),
-            Operation::Subtract => {
+            SetOperation::Unite => unite(sets, limits, show),
+            SetOperation::Subtract => {
                 let sources: Vec<_> = sets.iter().map(|set| set.map(SetOperand::Set)).collect();
                 subtract(&sources).into_iter().for_each(|(member, _)| show(member));
             }
-            Operation::Intersect => intersect(sets, |member| {
+            SetOperation::Intersect => intersect(sets, |member| {
                 show(member);
                 ControlFlow::Continue(())
             }),
@@ -179,17 +187,17 @@ impl Operation {
     /// Counts the members of the result, up to `limit`. Requires: `limit` is not 0.
     fn count_up_to(self, limit: usize, sets: &[Option<LiveMembers<'_>>]) -> usize {
         match self {
-            Operation::Unite => {
+            SetOperation::Unite => {
                 let mut seen = foldhash::HashSet::default();
                 let members = sets.iter().flatten().flat_map(|set| set.iter());
                 members.filter(|member| seen.insert(member.to_text())).take(limit).count()
             }
-            Operation::Subtract => {
+            SetOperation::Subtract => {
                 let Some((Some(first), others)) = sets.split_first() else { return 0 };
                 let is_in_other = |member| others.iter().flatten().any(|set| set.contains_element(member));
                 first.iter().filter(|&member| !is_in_other(member)).take(limit).count()
             }
-            Operation::Intersect => {
+            SetOperation::Intersect => {
                 let mut count = 0;
                 intersect(sets, |_| {
                     count += 1;
@@ -201,7 +209,7 @@ impl Operation {
     }
 }
 
-fn reply_members(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> HandlerResult {
+fn reply_members(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation) -> HandlerResult {
     let names: Vec<&[u8]> = args.rest().collect();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let now_ms = keys.hides_before_ms();
@@ -218,18 +226,18 @@ fn reply_members(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> 
 }
 
 fn sinter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_members(cx, args, Operation::Intersect)
+    reply_members(cx, args, SetOperation::Intersect)
 }
 
 fn sunion(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_members(cx, args, Operation::Unite)
+    reply_members(cx, args, SetOperation::Unite)
 }
 
 fn sdiff(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_members(cx, args, Operation::Subtract)
+    reply_members(cx, args, SetOperation::Subtract)
 }
 
-fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str) -> HandlerResult {
+fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation, event: &str) -> HandlerResult {
     let to = args.key()?;
     let names: Vec<&[u8]> = args.rest().collect();
     let limits = &cx.settings.limits;
@@ -237,7 +245,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str
     let held = sets(&mut cx.keys, &names)?;
     let sets = live(&held, &names, now_ms);
     let result = match operation {
-        Operation::Unite => union_of(&sets.iter().flatten().copied().collect::<Vec<_>>(), limits),
+        SetOperation::Unite => union_of(&sets.iter().flatten().copied().collect::<Vec<_>>(), limits),
         operation => {
             let mut result = SetBuilder::default();
             operation.run(&sets, limits, |member| result.push(member, limits));
@@ -283,18 +291,18 @@ fn store_timed(
 }
 
 fn sinterstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    store(cx, args, Operation::Intersect, "sinterstore")
+    store(cx, args, SetOperation::Intersect, "sinterstore")
 }
 
 fn sunionstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    store(cx, args, Operation::Unite, "sunionstore")
+    store(cx, args, SetOperation::Unite, "sunionstore")
 }
 
 fn sdiffstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    store(cx, args, Operation::Subtract, "sdiffstore")
+    store(cx, args, SetOperation::Subtract, "sdiffstore")
 }
 
-fn reply_count(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> HandlerResult {
+fn reply_count(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation) -> HandlerResult {
     let numkeys = at_least(args, 1, NUMKEYS)?;
     if numkeys > args.left() as i64 {
         return Err(ReplyError::fixed("ERR Number of keys can't be greater than number of args"));
@@ -303,7 +311,7 @@ fn reply_count(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> Ha
     let mut limit = 0;
     while !args.is_empty() {
         // APPROX is accepted and ignored, because the exact count is a valid estimate.
-        if matches!(operation, Operation::Unite) && args.flag("APPROX") {
+        if matches!(operation, SetOperation::Unite) && args.flag("APPROX") {
             continue;
         }
         if args.left() < 2 || !args.flag("LIMIT") {
@@ -324,15 +332,15 @@ fn reply_count(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> Ha
 }
 
 fn sintercard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_count(cx, args, Operation::Intersect)
+    reply_count(cx, args, SetOperation::Intersect)
 }
 
 fn sunioncard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_count(cx, args, Operation::Unite)
+    reply_count(cx, args, SetOperation::Unite)
 }
 
 fn sdiffcard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_count(cx, args, Operation::Subtract)
+    reply_count(cx, args, SetOperation::Subtract)
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -342,21 +350,21 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns the intersection of sets.")
         .complexity("O(S*K): the S members of the smallest of K sets are looked up in the others.")
         .syntax("key:key...")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::set("sunion", -2, flags!(READONLY), sunion)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Returns the union of sets.")
         .complexity("O(T) for T members in all sets together.")
         .syntax("key:key...")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::set("sdiff", -2, flags!(READONLY), sdiff)
         .keys(&[KeySpec::index(1).range(-1, 1, 0).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Returns the members of the first set that are in none of the others.")
         .complexity("O(T) at most, for T members in all sets together.")
         .syntax("key:key...")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::set("sinterstore", -3, flags!(WRITE | DENYOOM), sinterstore)
         .keys(&[
             KeySpec::index(1).flags(key!(OW | UPDATE)),

@@ -2,25 +2,25 @@
 
 use crate::common::counted_members;
 use crate::common::expiry::ExpiryUnit::{self, Ex, ExAt, Px, PxAt};
-use crate::common::expiry::{Expiry, ExpiryConditions};
+use crate::common::expiry::{ExpiryConditions, ExpiryUpdate};
 use crate::common::prelude::*;
-use crate::types::field_expiry::{self, ChangeNames, ExpireArgs, FieldExpiryCommands};
+use crate::types::field_expiry::{self, CommandAndEventNames, ExpireArgs, FieldExpiryNames};
 use crate::types::hash::syntax::{at_ms, only_one_of};
 use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
-use persistence::Feature;
+use persistence::DialectFeature;
 use persistence::rdb::types::set::MEMBER_EXPIRY;
 use protocol::Argv;
 
 const MEMBERS_MISSING: ReplyError =
     ReplyError::fixed("ERR Mandatory argument MEMBERS is missing or not at the right position");
 
-impl FieldExpiryCommands for SetValue {
-    const FEATURE: &'static Feature = &MEMBER_EXPIRY;
+impl FieldExpiryNames for SetValue {
+    const FEATURE: &'static DialectFeature = &MEMBER_EXPIRY;
     const KEYWORD: &'static [u8] = b"MEMBERS";
-    const EXPIRE: ChangeNames = ChangeNames { command: b"SPEXPIREAT", event: "sexpire" };
-    const PERSIST: ChangeNames = ChangeNames { command: b"SPERSIST", event: "spersist" };
-    const REMOVE: ChangeNames = ChangeNames { command: b"SREM", event: "srem" };
+    const EXPIRE: CommandAndEventNames = CommandAndEventNames { command: b"SPEXPIREAT", event: "sexpire" };
+    const PERSIST: CommandAndEventNames = CommandAndEventNames { command: b"SPERSIST", event: "spersist" };
+    const REMOVE: CommandAndEventNames = CommandAndEventNames { command: b"SREM", event: "srem" };
 }
 
 /// Parses the remaining arguments, and returns the list in `MEMBERS nummembers member …`. For arguments outside that
@@ -64,14 +64,14 @@ fn spersist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// The arguments of SADDEX, after the key.
-struct AddArgs<'a> {
+struct SaddexArgs<'a> {
     /// True for MXX, false for MNX.
     must_exist: Option<bool>,
-    expiry: Expiry,
+    expiry: ExpiryUpdate,
     members: Argv<'a>,
 }
 
-impl<'a> AddArgs<'a> {
+impl<'a> SaddexArgs<'a> {
     fn parse(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<Self, ReplyError> {
         let mut must_exist = None;
         let mut expiry = None;
@@ -80,19 +80,21 @@ impl<'a> AddArgs<'a> {
                 return must_exist.replace(word == "MXX").map_or(Ok(()), |_| Err(only_one_of("MXX or MNX")));
             }
             let given = match args.peek().and_then(ExpiryUnit::of) {
-                Some(unit) => Expiry::At(at_ms(cx, unit, args.take(2).ok_or(ReplyError::SYNTAX)?.get(1))?),
-                None if args.flag("KEEPTTL") => Expiry::Keep,
+                Some(unit) => {
+                    ExpiryUpdate::At(at_ms(cx, unit, args.take(2).ok_or(ReplyError::SYNTAX)?.get(1))?)
+                }
+                None if args.flag("KEEPTTL") => ExpiryUpdate::Keep,
                 None => return Ok(()),
             };
             expiry.replace(given).map_or(Ok(()), |_| Err(only_one_of("EX, PX, EXAT, PXAT or KEEPTTL")))
         })?;
-        Ok(AddArgs { must_exist, expiry: expiry.unwrap_or(Expiry::Remove), members })
+        Ok(SaddexArgs { must_exist, expiry: expiry.unwrap_or(ExpiryUpdate::Remove), members })
     }
 }
 
 fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let AddArgs { must_exist, expiry, members } = AddArgs::parse(cx, args)?;
+    let SaddexArgs { must_exist, expiry, members } = SaddexArgs::parse(cx, args)?;
     cx.keys.expire_fields(key, members.iter());
     let set = cx.keys.find_typed::<SetValue>(key)?;
     let exists = |member| set.as_ref().is_some_and(|set| set.contains(member));
@@ -100,7 +102,7 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     drop(set);
     let changes = match expiry {
         _ if !is_allowed => 0,
-        Expiry::At(at_ms) if field_expiry::is_past(cx, at_ms) => {
+        ExpiryUpdate::At(at_ms) if field_expiry::is_past(cx, at_ms) => {
             let removed = super::remove(cx, key, members)?;
             if removed > 0 {
                 cx.keys.rewrite_with(&[b"SREM", key], members);
@@ -115,7 +117,7 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Adds members, and propagates the change as SADD followed by any expiry update. Returns the number of members that
 /// were added or had their expiry set or removed.
-fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result<usize, ReplyError> {
+fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: ExpiryUpdate) -> Result<usize, ReplyError> {
     let limits = &cx.settings.limits;
     let mut changes = 0;
     let mut has_persisted = false;
@@ -123,8 +125,8 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
     for member in members.iter() {
         let is_new = set.insert(member, limits);
         match expiry {
-            Expiry::At(at_ms) => _ = set.set_expiry(member, Some(at_ms), limits),
-            Expiry::Remove if set.stored().expires_at(member).is_some() => {
+            ExpiryUpdate::At(at_ms) => _ = set.set_expiry(member, Some(at_ms), limits),
+            ExpiryUpdate::Remove if set.stored().expires_at(member).is_some() => {
                 set.set_expiry(member, None, limits);
                 has_persisted = true;
             }
@@ -138,7 +140,7 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: Expiry) -> Result
     if changes > 0 {
         cx.keys.rewrite_with(&[b"SADD", key], members);
     }
-    if let Expiry::At(at_ms) = expiry {
+    if let ExpiryUpdate::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
         cx.keys.event(EventClasses::SET, "sexpire", key);
         field_expiry::log_times::<SetValue>(cx, key, at_ms, members.len(), |at| members.get(at));
@@ -211,14 +213,14 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns the time to live of set members in seconds.")
         .complexity("O(M) for M members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::set("spttl", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, Px))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")
         .summary("Returns the time to live of set members in milliseconds.")
         .complexity("O(M) for M members.")
         .syntax("key:key MEMBERS=members{nummembers:integer member...}")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::set("sexpiretime", -5, flags!(READONLY | FAST), |cx, args| reply_expiry(cx, args, ExAt))
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("8.12.0")

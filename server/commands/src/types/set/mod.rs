@@ -6,7 +6,7 @@ mod type_commands;
 
 use crate::common::prelude::*;
 use crate::common::{
-    ScanOptions, ScanTarget, delete, element, positive, random_count, random_rounds, reply_empty_scan,
+    ScanElementKind, ScanOptions, delete, element, positive, random_count, random_rounds, reply_empty_scan,
     reply_scan, scan_cursor,
 };
 use keyspace::types::ExpiringFields;
@@ -125,7 +125,7 @@ fn sscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         reply_empty_scan(reply);
         return Ok(());
     };
-    let options = ScanOptions::parse(args, ScanTarget::Members, cx.settings.identity)?;
+    let options = ScanOptions::parse(args, ScanElementKind::Members, cx.settings.identity)?;
     reply_scan(reply, &options, cursor, |cursor, found| {
         set.members().scan(cursor, |member| {
             found.offer(member);
@@ -262,21 +262,21 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns all members of a set.")
         .complexity("O(N) for N members.")
         .syntax("key:key")
-        .tips(&[Tip::NondeterministicOrder]),
+        .tips(&[CommandTip::NondeterministicOrder]),
     row::set("spop", -2, flags!(WRITE | FAST), spop)
         .keys(&[KeySpec::index(1).flags(key!(RW | ACCESS | DELETE))])
         .since("1.0.0")
         .summary("Removes and returns random members of a set.")
         .complexity("O(M) for M popped members.")
         .syntax("key:key [count:integer@3.2.0]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::set("srandmember", -2, flags!(READONLY), srandmember)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("1.0.0")
         .summary("Returns random members of a set.")
         .complexity("O(M) for M returned members.")
         .syntax("key:key [count:integer@2.6.0]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::set("smove", 4, flags!(WRITE | FAST), smove)
         .keys(&[
             KeySpec::index(1).flags(key!(RW | ACCESS | DELETE)),
@@ -292,5 +292,5 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .summary("Iterates over the members of a set.")
         .complexity("O(COUNT) per call. A small collection is returned in one call.")
         .syntax("key:key cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
 ];

@@ -3,32 +3,32 @@
 use super::idempotency::{IdmpOption, report_change, take_idmp_option};
 use super::log;
 use super::*;
-use keyspace::types::Limits;
+use keyspace::types::EncodingLimits;
 use keyspace::types::stream::{
-    AppendError, IdmpKey, NewId, TrimOptions, TrimResult, TrimStrategy, content_id,
+    AppendError, IdmpKey, TrimOptions, TrimResult, TrimStrategy, XaddIdSpec, content_id,
 };
 
 /// The options of XADD and XTRIM.
 #[derive(Default)]
-struct Options<'a> {
+struct AddOrTrimOptions<'a> {
     to: Option<TrimStrategy>,
     approximate: bool,
     limit: Option<i64>,
     /// The argument index of the threshold, which may be preceded by `~` or `=`.
     threshold_at: usize,
     no_mkstream: bool,
-    new_id: Option<NewId>,
+    new_id: Option<XaddIdSpec>,
     references: Option<ReferencePolicy>,
     sender: Option<IdmpOption<'a>>,
 }
 
-impl<'a> Options<'a> {
+impl<'a> AddOrTrimOptions<'a> {
     /// Parses the options, and for XADD the ID after them.
     fn parse(args: &mut Args<'a>, is_add: bool) -> Result<Self, ReplyError> {
-        let mut options = Options::default();
+        let mut options = AddOrTrimOptions::default();
         while let Some(word) = args.peek() {
             if is_add && word == b"*" {
-                options.new_id = Some(NewId::Auto);
+                options.new_id = Some(XaddIdSpec::Auto);
             } else if option(args, "MAXLEN") {
                 let max = options.threshold(args)?.i64()?;
                 let max = u64::try_from(max);
@@ -43,7 +43,7 @@ impl<'a> Options<'a> {
                 }
             } else if is_add && args.flag("NOMKSTREAM") {
                 options.no_mkstream = true;
-            } else if is_add && let Some(new_id) = NewId::parse(word) {
+            } else if is_add && let Some(new_id) = XaddIdSpec::parse(word) {
                 options.new_id = Some(new_id);
             } else if !(take_references(args, &mut options.references)
                 || is_add && take_idmp_option(args, &mut options.sender)?)
@@ -76,7 +76,12 @@ impl<'a> Options<'a> {
     /// Validates the trimming options and returns the trim to perform, if any. `obeyed` means that the command comes
     /// from the master or the AOF. Its threshold was then rewritten to the exact result of the original trim, which
     /// already reflects LIMIT, so LIMIT is ignored.
-    fn trim(&self, is_add: bool, obeyed: bool, limits: &Limits) -> Result<Option<TrimOptions>, ReplyError> {
+    fn trim(
+        &self,
+        is_add: bool,
+        obeyed: bool,
+        limits: &EncodingLimits,
+    ) -> Result<Option<TrimOptions>, ReplyError> {
         let refuse = |text| Err(ReplyError::fixed(text));
         if self.to.is_none() && self.limit.is_some_and(|limit| limit > 0) {
             return refuse("ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
@@ -109,7 +114,7 @@ impl<'a> Options<'a> {
 /// The entry that XADD adds.
 struct NewEntry<'a> {
     key: &'a [u8],
-    id: NewId,
+    id: XaddIdSpec,
     fields: &'a [(&'a [u8], &'a [u8])],
 }
 
@@ -124,11 +129,11 @@ impl NewEntry<'_> {
 
 fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let options = Options::parse(args, true)?;
+    let options = AddOrTrimOptions::parse(args, true)?;
     let id_at = args.position() - 1;
     let limits = &cx.settings.limits;
     let obeys = cx.session.must_obey();
-    if options.sender.is_some() && !obeys && options.new_id.is_some_and(|id| id != NewId::Auto) {
+    if options.sender.is_some() && !obeys && options.new_id.is_some_and(|id| id != XaddIdSpec::Auto) {
         return Err(ReplyError::fixed(
             "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs",
         ));
@@ -138,7 +143,7 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (Some(new_id), Some(pairs)) = (options.new_id, pairs) else {
         return Err(ReplyError::arity(cx.name()));
     };
-    if new_id == NewId::Exact(StreamId::MIN) {
+    if new_id == XaddIdSpec::Exact(StreamId::MIN) {
         return Err(stream_error(AppendError::Zero));
     }
     let fields: Vec<(&[u8], &[u8])> = pairs.collect();
@@ -161,7 +166,7 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if trimmed > 0 {
         cx.keys.event(EventClasses::STREAM, "xtrim", key);
     }
-    let generated_id = (!matches!(new_id, NewId::Exact(_))).then(|| added.to_string());
+    let generated_id = (!matches!(new_id, XaddIdSpec::Exact(_))).then(|| added.to_string());
     log_exactly(
         cx,
         args,
@@ -180,7 +185,7 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn add_with_options(
     cx: &mut Cx<'_>,
     entry: &NewEntry<'_>,
-    options: &Options<'_>,
+    options: &AddOrTrimOptions<'_>,
     trim: Option<TrimOptions>,
 ) -> HandlerResult {
     let key = entry.key;
@@ -195,7 +200,7 @@ fn add_with_options(
         None if options.no_mkstream => return reply_null(cx),
         None => (create(&mut cx.keys, key, limits)?, true),
     };
-    if let Some(message) = message.filter(|_| entry.id == NewId::Auto && !is_new) {
+    if let Some(message) = message.filter(|_| entry.id == XaddIdSpec::Auto && !is_new) {
         let known = stream.idempotency().and_then(|records| records.find(message));
         // An XADD that adds an entry is propagated with the generated ID in place of `*`. So if a `*` arrives from the
         // master or the AOF, the original command was rejected as a duplicate. Treat it as one here too, even if this
@@ -248,9 +253,9 @@ fn report_duplicate(cx: &mut Cx<'_>, key: &[u8], message: IdmpKey<'_>, entry: Op
 }
 
 fn create<'k>(
-    keys: &'k mut store::Keys<'_>,
+    keys: &'k mut store::KeyspaceAccess<'_>,
     key: &[u8],
-    limits: &Limits,
+    limits: &EncodingLimits,
 ) -> Result<&'k mut StreamValue, ReplyError> {
     let stream = keys.get_or_create_stream(key)?;
     stream.inherit_idmp_limits(limits);
@@ -298,7 +303,7 @@ fn log_exactly(cx: &mut Cx<'_>, args: &Args<'_>, replacements: &[(usize, Option<
 
 fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let options = Options::parse(args, false)?;
+    let options = AddOrTrimOptions::parse(args, false)?;
     let trim = options.trim(false, cx.session.must_obey(), &cx.settings.limits)?;
     let (Some(trim), Some(stream)) = (trim, cx.keys.stream_mut(key)?) else {
         cx.keys.unchanged();
@@ -387,7 +392,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
              [operator(==equal:token|~=approximately:token)] threshold [LIMIT=count:integer@6.2.0]}] \
              id-selector(*=auto-id:token|id) data{field value}...",
         )
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::stream("xlen", 2, flags!(READONLY | FAST), xlen)
         .keys(&[KeySpec::index(1).flags(key!(RO))])
         .since("5.0.0")
@@ -406,7 +411,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             "key:key trim{strategy(MAXLEN|MINID@6.2.0) [operator(==equal:token|~=approximately:token)] \
              threshold [LIMIT=count:integer@6.2.0] [condition(KEEPREF|DELREF|ACKED)]}",
         )
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::stream("xsetid", -3, flags!(WRITE | DENYOOM | FAST), xsetid)
         .keys(&[KeySpec::index(1).flags(key!(RW | UPDATE))])
         .since("5.0.0")

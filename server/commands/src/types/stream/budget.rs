@@ -3,7 +3,7 @@
 use super::{no_limit_if_zero, option};
 use crate::common::at_least;
 use crate::common::prelude::*;
-use protocol::Reply;
+use protocol::ReplyWriter;
 use std::cell::Cell;
 
 /// A lower bound on an entry's size in a reply.
@@ -22,7 +22,7 @@ pub(super) struct ReplyBudget {
 }
 
 impl ReplyBudget {
-    pub(super) fn unlimited(reply: &Reply<'_>) -> ReplyBudget {
+    pub(super) fn unlimited(reply: &ReplyWriter<'_>) -> ReplyBudget {
         ReplyBudget {
             per_stream: 0,
             entries_left: Cell::new(usize::MAX),
@@ -61,7 +61,7 @@ impl ReplyBudget {
 
     /// Counts an entry that was added to the reply. Returns whether another may follow.
     #[inline]
-    pub(super) fn spend(&self, reply: &Reply<'_>) -> bool {
+    pub(super) fn spend(&self, reply: &ReplyWriter<'_>) -> bool {
         let is_full = reply.out.len().saturating_sub(self.start) >= self.max_bytes;
         self.entries_left.set(if is_full { 0 } else { self.entries_left.get() - 1 });
         self.has_room()

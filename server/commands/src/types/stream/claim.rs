@@ -79,7 +79,7 @@ fn integer(args: &mut Args<'_>, error: &'static str) -> Result<i64, ReplyError> 
 
 /// The options of XCLAIM.
 #[derive(Default)]
-struct Options {
+struct XclaimOptions {
     /// The delivery time from IDLE or TIME, whichever came last.
     delivery_time_ms: Option<i64>,
     delivery_count: Option<u64>,
@@ -88,9 +88,9 @@ struct Options {
     last_id: StreamId,
 }
 
-impl Options {
-    fn parse(args: &mut Args<'_>, now_ms: i64) -> Result<Options, ReplyError> {
-        let mut options = Options::default();
+impl XclaimOptions {
+    fn parse(args: &mut Args<'_>, now_ms: i64) -> Result<XclaimOptions, ReplyError> {
+        let mut options = XclaimOptions::default();
         while !args.is_empty() {
             if args.flag("FORCE") {
                 options.force = true;
@@ -143,7 +143,7 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         args.bytes()?;
     }
     let now_ms = cx.now_ms;
-    let options = Options::parse(args, now_ms)?;
+    let options = XclaimOptions::parse(args, now_ms)?;
     let claim = options.claim(min_idle_ms, now_ms);
     let advanced = target.stream(cx)?.advance_group(target.group, options.last_id);
     cx.keys.changed_quietly(usize::from(advanced));
@@ -232,7 +232,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
              [TIME=unix-time-milliseconds:unix-time] [RETRYCOUNT=count:integer] [FORCE] [JUSTID] \
              [LASTID=lastid]",
         )
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::stream("xautoclaim", -6, flags!(WRITE | FAST), xautoclaim)
         .keys(&[KeySpec::index(1).flags(key!(RW | DELETE))])
         .since("6.2.0")
@@ -242,5 +242,5 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
              pending entries.",
         )
         .syntax("key:key group consumer min-idle-time start [COUNT=count:integer] [JUSTID]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
 ];

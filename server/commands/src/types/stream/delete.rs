@@ -37,7 +37,7 @@ impl<'a> DeleteArgs<'a> {
         Ok(DeleteArgs { references: references.unwrap_or_default(), ids })
     }
 
-    fn reply_not_found(&self, reply: &mut Reply<'_>) {
+    fn reply_not_found(&self, reply: &mut ReplyWriter<'_>) {
         reply.array(self.ids.len);
         (0..self.ids.len).for_each(|_| reply.integer(DeleteOutcome::NotFound as i64));
     }

@@ -4,7 +4,7 @@ use super::log;
 use super::*;
 use crate::common::help::help;
 use config::Identity;
-use keyspace::types::stream::Group as ConsumerGroup;
+use keyspace::types::stream::ConsumerGroup;
 
 const NO_KEY: ReplyError = ReplyError::of_state(
     "ERR The XGROUP subcommand requires the key to exist. XGROUP CREATE with MKSTREAM also creates the \
@@ -13,15 +13,15 @@ const NO_KEY: ReplyError = ReplyError::of_state(
 
 /// The options of XGROUP CREATE and XGROUP SETID.
 #[derive(Default)]
-struct Options {
+struct XgroupOptions {
     mkstream: bool,
     /// ENTRIESREAD: the number of entries that the group has read, or `None` if unknown (-1 in the command).
     entries_read: Option<i64>,
 }
 
-impl Options {
-    fn parse(args: &mut Args<'_>, creates: bool) -> Result<Options, ReplyError> {
-        let mut options = Options::default();
+impl XgroupOptions {
+    fn parse(args: &mut Args<'_>, creates: bool) -> Result<XgroupOptions, ReplyError> {
+        let mut options = XgroupOptions::default();
         while !args.is_empty() {
             if creates && args.flag("MKSTREAM") {
                 options.mkstream = true;
@@ -85,7 +85,7 @@ fn xgroup_create(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let name = args.bytes()?;
     let from = args.bytes()?;
-    let options = Options::parse(args, true)?;
+    let options = XgroupOptions::parse(args, true)?;
     let stream = cx.keys.stream_mut(key)?;
     if stream.is_none() && !options.mkstream {
         return Err(NO_KEY);
@@ -116,7 +116,7 @@ fn xgroup_setid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let name = args.bytes()?;
     let from = args.bytes()?;
-    let options = Options::parse(args, false)?;
+    let options = XgroupOptions::parse(args, false)?;
     group_mut(cx, key, name)?;
     if !matches!(args.argv().len(), 5 | 7) {
         return Err(subcommand_syntax(args));

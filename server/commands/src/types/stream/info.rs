@@ -3,12 +3,12 @@
 use super::*;
 use crate::common::help::help;
 use config::Identity;
-use keyspace::types::stream::{Consumer, Group as ConsumerGroup, IdmpState, PendingEntry};
+use keyspace::types::stream::{Consumer, ConsumerGroup, IdmpState, PendingEntry};
 
 /// The default number of entries, and of pending entries, that FULL shows.
 const FULL_COUNT: usize = 10;
 
-fn stream_of<'k>(keys: &'k mut store::Keys<'_>, key: &[u8]) -> Result<&'k StreamValue, ReplyError> {
+fn stream_of<'k>(keys: &'k mut store::KeyspaceAccess<'_>, key: &[u8]) -> Result<&'k StreamValue, ReplyError> {
     keys.stream(key)?.ok_or(ReplyError::NO_SUCH_KEY)
 }
 
@@ -67,7 +67,7 @@ fn xinfo_stream(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Replies with the fields that XINFO STREAM shows both with and without FULL.
-fn reply_common_fields(reply: &mut Reply<'_>, stream: &StreamValue) {
+fn reply_common_fields(reply: &mut ReplyWriter<'_>, stream: &StreamValue) {
     let marks = stream.marks();
     for (name, n) in [
         ("length", marks.len),
@@ -102,7 +102,7 @@ fn idmp_fields(stream: &StreamValue) -> [(&'static str, u64); 6] {
 }
 
 /// Replies with the fields of a group that both XINFO GROUPS and XINFO STREAM FULL show.
-fn reply_group_progress(reply: &mut Reply<'_>, stream: &StreamValue, group: &ConsumerGroup) {
+fn reply_group_progress(reply: &mut ReplyWriter<'_>, stream: &StreamValue, group: &ConsumerGroup) {
     reply.bulk(b"last-delivered-id");
     reply_id(reply, group.last_id());
     reply.bulk(b"entries-read");
@@ -112,7 +112,7 @@ fn reply_group_progress(reply: &mut Reply<'_>, stream: &StreamValue, group: &Con
 }
 
 fn full_group(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     stream: &StreamValue,
     (name, group): (&[u8], &ConsumerGroup),
     count: usize,
@@ -140,7 +140,7 @@ fn full_group(
     }
 }
 
-fn full_consumer(reply: &mut Reply<'_>, group: &ConsumerGroup, consumer: &Consumer, count: usize) {
+fn full_consumer(reply: &mut ReplyWriter<'_>, group: &ConsumerGroup, consumer: &Consumer, count: usize) {
     reply.map(5);
     reply.bulk(b"name");
     reply.bulk(consumer.name());
@@ -157,7 +157,7 @@ fn full_consumer(reply: &mut Reply<'_>, group: &ConsumerGroup, consumer: &Consum
     });
 }
 
-fn full_pending(reply: &mut Reply<'_>, id: StreamId, owner: Option<&[u8]>, pending: &PendingEntry) {
+fn full_pending(reply: &mut ReplyWriter<'_>, id: StreamId, owner: Option<&[u8]>, pending: &PendingEntry) {
     reply.array(3 + usize::from(owner.is_some()));
     reply_id(reply, id);
     if let Some(owner) = owner {
@@ -237,7 +237,7 @@ const XINFO: &[CommandSpec] = &[
         .summary("Returns the consumers of a group.")
         .complexity("O(C) for C consumers.")
         .syntax("key:key group")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::stream("help", 2, flags!(LOADING | STALE), xinfo_help)
         .since("5.0.0")
         .summary("Lists the subcommands.")

@@ -3,7 +3,7 @@
 //! time.
 
 use super::*;
-use keyspace::types::stream::{AcksByGroup, Group as ConsumerGroup, TrimResult};
+use keyspace::types::stream::{AcksByGroup, ConsumerGroup, TrimResult};
 use persistence::aof::wrapped::CommandWrapper;
 
 /// The maximum number of IDs in a logged XCLAIM.

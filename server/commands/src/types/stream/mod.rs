@@ -22,8 +22,8 @@ mod type_commands;
 
 use crate::common::element;
 use crate::common::prelude::*;
-use keyspace::types::stream::{Entry as StreamEntry, ReferencePolicy, StreamId, StreamValue};
-use protocol::{Argv, Reply};
+use keyspace::types::stream::{ReferencePolicy, StreamEntry, StreamId, StreamValue};
+use protocol::{Argv, ReplyWriter};
 use std::fmt::Display;
 
 // ---- Arguments -------------------------------------------------------------------------------------------
@@ -114,17 +114,17 @@ fn subcommand_syntax(args: &Args<'_>) -> ReplyError {
 
 // ---- Replies ---------------------------------------------------------------------------------------------
 
-fn reply_id(reply: &mut Reply<'_>, id: StreamId) {
+fn reply_id(reply: &mut ReplyWriter<'_>, id: StreamId) {
     reply.bulk(id.text(&mut [0; StreamId::TEXT_LEN]));
 }
 
-fn reply_entry(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
+fn reply_entry(reply: &mut ReplyWriter<'_>, entry: &StreamEntry<'_>) {
     reply.array(2);
     reply_id_and_fields(reply, entry);
 }
 
 #[inline(always)]
-fn reply_id_and_fields(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
+fn reply_id_and_fields(reply: &mut ReplyWriter<'_>, entry: &StreamEntry<'_>) {
     reply_id(reply, entry.id);
     reply.array(2 * entry.len());
     for (field, value) in entry.fields() {
@@ -133,14 +133,14 @@ fn reply_id_and_fields(reply: &mut Reply<'_>, entry: &StreamEntry<'_>) {
     }
 }
 
-fn reply_entry_or_null(reply: &mut Reply<'_>, entry: Option<StreamEntry<'_>>) {
+fn reply_entry_or_null(reply: &mut ReplyWriter<'_>, entry: Option<StreamEntry<'_>>) {
     match entry {
         Some(entry) => reply_entry(reply, &entry),
         None => reply.null(),
     }
 }
 
-fn reply_integer_or_null(reply: &mut Reply<'_>, n: Option<i64>) {
+fn reply_integer_or_null(reply: &mut ReplyWriter<'_>, n: Option<i64>) {
     match n {
         Some(n) => reply.integer(n),
         None => reply.null(),
@@ -149,7 +149,7 @@ fn reply_integer_or_null(reply: &mut Reply<'_>, n: Option<i64>) {
 
 /// Replies with an array of up to `count` entries; 0 means no limit.
 fn reply_entries<'a>(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     entries: impl Iterator<Item = StreamEntry<'a>>,
     count: usize,
 ) -> usize {
@@ -161,7 +161,7 @@ fn reply_entries<'a>(
 
 /// Replies with an array whose length is not known in advance. `body` writes the elements and returns how many it
 /// wrote.
-fn reply_counted(reply: &mut Reply<'_>, body: impl FnOnce(&mut Reply<'_>) -> usize) -> usize {
+fn reply_counted(reply: &mut ReplyWriter<'_>, body: impl FnOnce(&mut ReplyWriter<'_>) -> usize) -> usize {
     let start = reply.out.len();
     let len = body(reply);
     insert_header(reply, start, |reply| reply.array(len));
@@ -169,9 +169,9 @@ fn reply_counted(reply: &mut Reply<'_>, body: impl FnOnce(&mut Reply<'_>) -> usi
 }
 
 /// Calls `head` to write a header, and inserts it at offset `start` in the output buffer.
-fn insert_header(reply: &mut Reply<'_>, start: usize, head: impl FnOnce(&mut Reply<'_>)) {
+fn insert_header(reply: &mut ReplyWriter<'_>, start: usize, head: impl FnOnce(&mut ReplyWriter<'_>)) {
     let mut text = Vec::with_capacity(16);
-    head(&mut Reply::new(&mut text, reply.resp));
+    head(&mut ReplyWriter::new(&mut text, reply.resp));
     reply.out.splice(start..start, text);
 }
 

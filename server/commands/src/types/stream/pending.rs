@@ -1,11 +1,11 @@
 //! XPENDING.
 
 use super::*;
-use keyspace::types::stream::Group as ConsumerGroup;
+use keyspace::types::stream::ConsumerGroup;
 use protocol::number::parse_i64;
 
 /// The arguments of XPENDING's extended form, which select the pending entries to list.
-struct Filter<'a> {
+struct PendingEntryFilter<'a> {
     start: StreamId,
     end: StreamId,
     count: usize,
@@ -13,10 +13,10 @@ struct Filter<'a> {
     consumer: Option<&'a [u8]>,
 }
 
-impl<'a> Filter<'a> {
+impl<'a> PendingEntryFilter<'a> {
     /// Parses the filter, validating the arguments in the same order as Redis. Returns `None` for XPENDING's summary
     /// form.
-    fn parse(args: &mut Args<'a>) -> Result<Option<Filter<'a>>, ReplyError> {
+    fn parse(args: &mut Args<'a>) -> Result<Option<PendingEntryFilter<'a>>, ReplyError> {
         match args.left() {
             0 => return Ok(None),
             3..=6 => {}
@@ -35,10 +35,10 @@ impl<'a> Filter<'a> {
         let count = parse_i64(count).ok_or(ReplyError::NOT_INTEGER)?.max(0) as usize;
         let start = StreamId::parse_start(start).map_err(stream_error)?;
         let end = StreamId::parse_end(end).map_err(stream_error)?;
-        Ok(Some(Filter { start, end, count, min_idle_ms, consumer: args.next_opt() }))
+        Ok(Some(PendingEntryFilter { start, end, count, min_idle_ms, consumer: args.next_opt() }))
     }
 
-    fn reply(&self, reply: &mut Reply<'_>, group: &ConsumerGroup, now_ms: i64) {
+    fn reply(&self, reply: &mut ReplyWriter<'_>, group: &ConsumerGroup, now_ms: i64) {
         let range = self.start..=self.end;
         let found: Box<dyn Iterator<Item = _>> = match self.consumer {
             None => Box::new(group.pending_in(range)),
@@ -70,7 +70,7 @@ impl<'a> Filter<'a> {
     }
 }
 
-fn summary(reply: &mut Reply<'_>, group: &ConsumerGroup) {
+fn summary(reply: &mut ReplyWriter<'_>, group: &ConsumerGroup) {
     reply.array(4);
     reply.integer(group.pending_len() as i64);
     let Some((first, last)) = group.pending_edges() else {
@@ -94,7 +94,7 @@ fn summary(reply: &mut Reply<'_>, group: &ConsumerGroup) {
 
 fn xpending(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, name) = (args.key()?, args.bytes()?);
-    let filter = Filter::parse(args)?;
+    let filter = PendingEntryFilter::parse(args)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let group = keys.stream(key)?.and_then(|stream| stream.group(name));
     let group = group.ok_or_else(|| no_key_or_group(key, name))?;
@@ -114,4 +114,4 @@ pub(super) const COMMANDS: &[CommandSpec] = &[row::stream("xpending", -3, flags!
              O(C) for C consumers.",
     )
     .syntax("key:key group [filters{[IDLE=min-idle-time:integer@6.2.0] start end count:integer [consumer]}]")
-    .tips(&[Tip::NondeterministicOutput])];
+    .tips(&[CommandTip::NondeterministicOutput])];

@@ -6,8 +6,8 @@ use super::log;
 use super::log::GroupPosition;
 use super::*;
 use crate::common::deadline;
-use keyspace::types::stream::{Group as ConsumerGroup, PendingEntry};
-use protocol::{ArgVec, Resp};
+use keyspace::types::stream::{ConsumerGroup, PendingEntry};
+use protocol::{ArgVec, RespVersion};
 use session::BlockedOn;
 
 /// The arguments of XREAD or XREADGROUP.
@@ -174,8 +174,8 @@ fn read(cx: &mut Cx<'_>, args: &mut Args<'_>, is_group: bool) -> HandlerResult {
     match served {
         0 => wait(cx, &query, &after),
         _ => insert_header(&mut cx.reply, start, |reply| match reply.resp {
-            Resp::V2 => reply.array(served),
-            Resp::V3 => reply.map(served),
+            RespVersion::V2 => reply.array(served),
+            RespVersion::V3 => reply.map(served),
         }),
     }
     Ok(())
@@ -216,8 +216,8 @@ fn with_last_ids(cx: &Cx<'_>, after: &[StreamId]) -> ArgVec {
 }
 
 /// Writes the header and key name that begin one stream's part of the reply.
-fn reply_key(reply: &mut Reply<'_>, key: &[u8]) {
-    if reply.resp == Resp::V2 {
+fn reply_key(reply: &mut ReplyWriter<'_>, key: &[u8]) {
+    if reply.resp == RespVersion::V2 {
         reply.array(2);
     }
     reply.bulk(key);
@@ -368,7 +368,7 @@ fn claim_and_deliver(
 }
 
 /// Replies with an entry, the time since its last delivery, and the number of earlier deliveries.
-fn reply_with_history(reply: &mut Reply<'_>, entry: &StreamEntry<'_>, idle_ms: i64, deliveries: u64) {
+fn reply_with_history(reply: &mut ReplyWriter<'_>, entry: &StreamEntry<'_>, idle_ms: i64, deliveries: u64) {
     reply.array(4);
     reply_id_and_fields(reply, entry);
     reply.integer(idle_ms);

@@ -269,7 +269,7 @@ fn bitpos(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 // ---- BITFIELD --------------------------------------------------------------------------------------------
 
 #[derive(Clone, Copy)]
-enum Overflow {
+enum OverflowMode {
     Wrap,
     Saturate,
     Fail,
@@ -286,8 +286,8 @@ struct BitfieldSpec {
 
 enum BitfieldOp {
     Get,
-    Set(i64, Overflow),
-    Add(i64, Overflow),
+    Set(i64, OverflowMode),
+    Add(i64, OverflowMode),
 }
 
 impl BitfieldSpec {
@@ -328,7 +328,7 @@ impl BitfieldSpec {
 
     /// Adds `more` to `value`. If the sum does not fit into the field, the result depends on `overflow`;
     /// `None` means that the field is not changed.
-    fn fit(&self, value: i64, more: i64, overflow: Overflow) -> Option<i64> {
+    fn fit(&self, value: i64, more: i64, overflow: OverflowMode) -> Option<i64> {
         let (value, more) = match self.signed {
             true => (i128::from(value), i128::from(more)),
             // For an unsigned field, reinterpret a negative value as a `u64`.
@@ -342,16 +342,16 @@ impl BitfieldSpec {
         let distance_overflows = self.signed && self.width < 64 && max - value > i128::from(i64::MAX);
         match overflow {
             _ if (min..=max).contains(&sum) => Some(sum as i64),
-            Overflow::Wrap => Some(self.value_of(sum as u64)),
-            Overflow::Saturate => Some(if sum > max || distance_overflows { max } else { min } as i64),
-            Overflow::Fail => None,
+            OverflowMode::Wrap => Some(self.value_of(sum as u64)),
+            OverflowMode::Saturate => Some(if sum > max || distance_overflows { max } else { min } as i64),
+            OverflowMode::Fail => None,
         }
     }
 }
 
 fn parse_ops(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<(BitfieldSpec, BitfieldOp)>, ReplyError> {
     let mut ops = Vec::new();
-    let mut overflow = Overflow::Wrap;
+    let mut overflow = OverflowMode::Wrap;
     while !args.is_empty() {
         if args.left() >= 3 && args.flag("GET") {
             ops.push((BitfieldSpec::parse(cx, args)?, BitfieldOp::Get));
@@ -361,11 +361,11 @@ fn parse_ops(cx: &Cx<'_>, args: &mut Args<'_>) -> Result<Vec<(BitfieldSpec, Bitf
             ops.push((BitfieldSpec::parse(cx, args)?, BitfieldOp::Add(args.i64()?, overflow)));
         } else if args.left() >= 2 && args.flag("OVERFLOW") {
             overflow = if args.flag("WRAP") {
-                Overflow::Wrap
+                OverflowMode::Wrap
             } else if args.flag("SAT") {
-                Overflow::Saturate
+                OverflowMode::Saturate
             } else if args.flag("FAIL") {
-                Overflow::Fail
+                OverflowMode::Fail
             } else {
                 return Err(ReplyError::fixed("ERR Invalid OVERFLOW type specified"));
             };

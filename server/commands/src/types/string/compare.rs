@@ -16,20 +16,20 @@ fn digest_of(bytes: &[u8]) -> [u8; DIGEST_LEN] {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ComparisonKind {
+pub(super) enum ValueConditionKind {
     Equal,
     NotEqual,
     DigestEqual,
     DigestNotEqual,
 }
 
-impl ComparisonKind {
-    fn of(word: &[u8]) -> Option<ComparisonKind> {
-        const WORDS: [(&str, ComparisonKind); 4] = [
-            ("IFEQ", ComparisonKind::Equal),
-            ("IFNE", ComparisonKind::NotEqual),
-            ("IFDEQ", ComparisonKind::DigestEqual),
-            ("IFDNE", ComparisonKind::DigestNotEqual),
+impl ValueConditionKind {
+    fn of(word: &[u8]) -> Option<ValueConditionKind> {
+        const WORDS: [(&str, ValueConditionKind); 4] = [
+            ("IFEQ", ValueConditionKind::Equal),
+            ("IFNE", ValueConditionKind::NotEqual),
+            ("IFDEQ", ValueConditionKind::DigestEqual),
+            ("IFDNE", ValueConditionKind::DigestNotEqual),
         ];
         WORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes())).map(|(_, kind)| *kind)
     }
@@ -37,41 +37,39 @@ impl ComparisonKind {
 
 /// IFEQ, IFNE, IFDEQ or IFDNE with its argument.
 #[derive(Clone, Copy)]
-pub(super) struct Comparison<'a> {
-    kind: ComparisonKind,
+pub(super) struct ValueCondition<'a> {
+    kind: ValueConditionKind,
     operand: &'a [u8],
 }
 
-impl<'a> Comparison<'a> {
-    pub(super) fn of(word: &[u8], operand: &'a [u8]) -> Option<Comparison<'a>> {
-        ComparisonKind::of(word).map(|kind| Comparison { kind, operand })
+impl<'a> ValueCondition<'a> {
+    pub(super) fn of(word: &[u8], operand: &'a [u8]) -> Option<ValueCondition<'a>> {
+        ValueConditionKind::of(word).map(|kind| ValueCondition { kind, operand })
     }
 
     /// Whether `word` is IFEQ, IFNE, IFDEQ or IFDNE.
     pub(super) fn is_word(word: &[u8]) -> bool {
-        ComparisonKind::of(word).is_some()
+        ValueConditionKind::of(word).is_some()
     }
 
-    pub(super) fn kind(self) -> ComparisonKind {
+    pub(super) fn kind(self) -> ValueConditionKind {
         self.kind
     }
 
     /// Whether the condition is true for a missing key, which is unequal to every value and digest.
     pub(super) fn holds_without_key(self) -> bool {
-        matches!(self.kind, ComparisonKind::NotEqual | ComparisonKind::DigestNotEqual)
+        matches!(self.kind, ValueConditionKind::NotEqual | ValueConditionKind::DigestNotEqual)
     }
 
     pub(super) fn holds_for(self, value: &[u8]) -> Result<bool, ReplyError> {
         match self.kind {
-            ComparisonKind::Equal => Ok(value == self.operand),
-            ComparisonKind::NotEqual => Ok(value != self.operand),
+            ValueConditionKind::Equal => Ok(value == self.operand),
+            ValueConditionKind::NotEqual => Ok(value != self.operand),
             _ if self.operand.len() != DIGEST_LEN => {
                 Err(ReplyError::fixed("ERR must be exactly 16 hexadecimal characters"))
             }
-            kind => {
-                Ok(digest_of(value).eq_ignore_ascii_case(self.operand)
-                    == (kind == ComparisonKind::DigestEqual))
-            }
+            kind => Ok(digest_of(value).eq_ignore_ascii_case(self.operand)
+                == (kind == ValueConditionKind::DigestEqual)),
         }
     }
 }
@@ -97,7 +95,7 @@ fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let is_allowed = match args.left() {
         0 => true,
-        2 => exists_and_compares(cx, key, Comparison::of(args.bytes()?, args.bytes()?))?,
+        2 => exists_and_compares(cx, key, ValueCondition::of(args.bytes()?, args.bytes()?))?,
         _ => return Err(ReplyError::arity(cx.name())),
     };
     delete_if(cx, key, is_allowed);
@@ -109,7 +107,7 @@ fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn exists_and_compares(
     cx: &mut Cx<'_>,
     key: &[u8],
-    comparison: Option<Comparison<'_>>,
+    comparison: Option<ValueCondition<'_>>,
 ) -> Result<bool, ReplyError> {
     let Some(entry) = cx.keys.get(key) else { return Ok(false) };
     if entry.type_of() != Type::String {
@@ -122,7 +120,7 @@ fn exists_and_compares(
 
 /// Returns the key flags for a DELEX call. With a condition, the key is read as well as deleted.
 fn delex_key_flags(argv: Argv<'_>) -> KeyFlags {
-    if argv.iter().skip(2).any(Comparison::is_word) { key!(RW | DELETE) } else { key!(RM | DELETE) }
+    if argv.iter().skip(2).any(ValueCondition::is_word) { key!(RW | DELETE) } else { key!(RM | DELETE) }
 }
 
 fn delifeq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -2,7 +2,7 @@
 
 use crate::common::prelude::*;
 use keyspace::EntryMut;
-use keyspace::types::hyperloglog::{self as hll, Encoding, Registers};
+use keyspace::types::hyperloglog::{self as hll, HllEncoding, HllRegisters};
 use std::borrow::Cow;
 
 const NOT_A_HYPERLOGLOG: ReplyError =
@@ -10,7 +10,7 @@ const NOT_A_HYPERLOGLOG: ReplyError =
 const CORRUPT: ReplyError = ReplyError::of_state("INVALIDOBJ Corrupted HLL object detected");
 
 /// Returns a HyperLogLog's bytes and encoding. Fails unless the value is a string with a valid HyperLogLog header.
-fn bytes(value: ValueRef<'_>) -> Result<(Cow<'_, [u8]>, Encoding), ReplyError> {
+fn bytes(value: ValueRef<'_>) -> Result<(Cow<'_, [u8]>, HllEncoding), ReplyError> {
     let bytes = match value {
         ValueRef::String(string) => string.to_bytes(),
         ValueRef::Int(_) => return Err(NOT_A_HYPERLOGLOG),
@@ -76,7 +76,7 @@ fn insert(cx: &mut Cx<'_>, key: &[u8], hll: Vec<u8>) {
 
 fn pfcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.left() > 1 {
-        let mut registers = Registers::new();
+        let mut registers = HllRegisters::new();
         merge_all(cx, args, &mut registers)?;
         cx.reply.integer(registers.cardinality() as i64);
         return Ok(());
@@ -111,12 +111,12 @@ fn store_cardinality(cx: &mut Cx<'_>, key: &[u8], cardinality: u64) -> HandlerRe
 
 /// Merges the values of all remaining keys into `registers`. Returns whether one of them has the dense
 /// encoding.
-fn merge_all(cx: &mut Cx<'_>, args: &mut Args<'_>, registers: &mut Registers) -> Result<bool, ReplyError> {
+fn merge_all(cx: &mut Cx<'_>, args: &mut Args<'_>, registers: &mut HllRegisters) -> Result<bool, ReplyError> {
     let mut any_dense = false;
     for key in args.rest() {
         if let Some(found) = cx.keys.get(key) {
             let (hll, encoding) = bytes(found.value())?;
-            any_dense |= encoding == Encoding::Dense;
+            any_dense |= encoding == HllEncoding::Dense;
             registers.merge(&hll).map_err(|_| CORRUPT)?;
         }
     }
@@ -125,7 +125,7 @@ fn merge_all(cx: &mut Cx<'_>, args: &mut Args<'_>, registers: &mut Registers) ->
 
 fn pfmerge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sparse_max_bytes = cx.settings.limits.hll_sparse_max_bytes;
-    let mut registers = Registers::new();
+    let mut registers = HllRegisters::new();
     // Merge every key, including the destination, which is also a source.
     let any_dense = merge_all(cx, &mut args.clone(), &mut registers)?;
     let write = |hll: &mut Vec<u8>| -> HandlerResult {
@@ -165,7 +165,7 @@ fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (hll, encoding) = bytes(ValueRef::String(held[..].into()))?;
     match &word.to_ascii_lowercase()[..] {
         b"getreg" => {
-            let mut registers = Registers::new();
+            let mut registers = HllRegisters::new();
             registers.merge(&hll).map_err(|_| CORRUPT)?;
             make_dense(cx, key)?;
             cx.reply.array(registers.iter().len());
@@ -176,7 +176,7 @@ fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let words: Vec<String> = runs.map(describe).collect();
             cx.reply.text(&words.join(" "));
         }
-        b"encoding" => cx.reply.simple(if encoding == Encoding::Dense { "dense" } else { "sparse" }),
+        b"encoding" => cx.reply.simple(if encoding == HllEncoding::Dense { "dense" } else { "sparse" }),
         b"todense" => {
             let changed = make_dense(cx, key)?;
             cx.reply.integer(i64::from(changed));
@@ -188,11 +188,11 @@ fn pfdebug(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn describe(run: hll::Run) -> String {
+fn describe(run: hll::RegisterRun) -> String {
     match run {
-        hll::Run { rank: 0, len, is_long: true } => format!("Z:{len}"),
-        hll::Run { rank: 0, len, .. } => format!("z:{len}"),
-        hll::Run { rank, len, .. } => format!("v:{rank},{len}"),
+        hll::RegisterRun { rank: 0, len, is_long: true } => format!("Z:{len}"),
+        hll::RegisterRun { rank: 0, len, .. } => format!("z:{len}"),
+        hll::RegisterRun { rank, len, .. } => format!("v:{rank},{len}"),
     }
 }
 
@@ -223,7 +223,7 @@ fn pfselftest(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         if n != checkpoint {
             continue;
         }
-        if n < sparse_max_bytes as u64 / 2 && hll::encoding(&sparse) != Some(Encoding::Sparse) {
+        if n < sparse_max_bytes as u64 / 2 && hll::encoding(&sparse) != Some(HllEncoding::Sparse) {
             return Err(failed("sparse encoding not used".into()));
         }
         let counted = hll::cardinality(&dense).map_err(|_| CORRUPT)?;

@@ -2,14 +2,14 @@
 
 use super::options::{insert, log_set};
 use super::with_bytes;
-use crate::common::expiry::{Expiry, ExpiryOption, expire_now, is_past};
+use crate::common::expiry::{ExpiryOption, ExpiryUpdate, expire_now, is_past};
 use crate::common::prelude::*;
 use keyspace::types::number::LongDouble;
-use protocol::Reply;
+use protocol::ReplyWriter;
 use protocol::number::parse_i64;
 
 /// A numeric type that INCREX operates on: `i64` for BYINT, or `LongDouble` for BYFLOAT.
-trait Number: Copy {
+trait IncrexNumber: Copy {
     const ZERO: Self;
     const MIN: Self;
     const MAX: Self;
@@ -26,11 +26,11 @@ trait Number: Copy {
     /// Returns `self - old`, the increment that was actually applied.
     fn increment_from(self, old: Self) -> Result<Self, ReplyError>;
     /// Stores the number at `key`, and propagates it to the AOF and replicas as a SET.
-    fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry);
-    fn reply(self, reply: &mut Reply<'_>);
+    fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: ExpiryUpdate);
+    fn reply(self, reply: &mut ReplyWriter<'_>);
 }
 
-impl Number for i64 {
+impl IncrexNumber for i64 {
     const ZERO: i64 = 0;
     const MIN: i64 = i64::MIN;
     const MAX: i64 = i64::MAX;
@@ -61,17 +61,17 @@ impl Number for i64 {
         self.checked_sub(old).ok_or(ReplyError::of_state("ERR applied increment would overflow"))
     }
 
-    fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
+    fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: ExpiryUpdate) {
         insert(cx, key, NewValue::Int(self), expiry);
         log_set(cx, key, itoa::Buffer::new().format(self).as_bytes(), expiry);
     }
 
-    fn reply(self, reply: &mut Reply<'_>) {
+    fn reply(self, reply: &mut ReplyWriter<'_>) {
         reply.integer(self);
     }
 }
 
-impl Number for LongDouble {
+impl IncrexNumber for LongDouble {
     const ZERO: LongDouble = LongDouble::ZERO;
     const MIN: LongDouble = LongDouble::MAX.negated();
     const MAX: LongDouble = LongDouble::MAX;
@@ -100,19 +100,19 @@ impl Number for LongDouble {
         self.plus(old.negated()).ok_or(ReplyError::of_state("ERR applied increment would be Infinity"))
     }
 
-    fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
+    fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: ExpiryUpdate) {
         let text = self.text();
         insert(cx, key, NewValue::Plain(&text), expiry);
         log_set(cx, key, &text, expiry);
     }
 
-    fn reply(self, reply: &mut Reply<'_>) {
+    fn reply(self, reply: &mut ReplyWriter<'_>) {
         reply.double_text(&self.text());
     }
 }
 
 /// Parses a numeric argument. `name` identifies the argument in the error message.
-fn argument<N: Number>(text: &[u8], name: &str) -> Result<N, ReplyError> {
+fn argument<N: IncrexNumber>(text: &[u8], name: &str) -> Result<N, ReplyError> {
     N::parse(text).ok_or_else(|| ReplyError::new(format!("ERR {name} is not {}", N::EXPECTED)))
 }
 
@@ -124,7 +124,7 @@ enum Increment {
 
 /// The options of INCREX. None may be repeated.
 #[derive(Default)]
-struct Options<'a> {
+struct IncrexOptions<'a> {
     increment: Option<Increment>,
     lower_bound: Option<&'a [u8]>,
     upper_bound: Option<&'a [u8]>,
@@ -135,9 +135,9 @@ struct Options<'a> {
     keeps_expiry: bool,
 }
 
-impl<'a> Options<'a> {
-    fn parse(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<Options<'a>, ReplyError> {
-        let mut o = Options::default();
+impl<'a> IncrexOptions<'a> {
+    fn parse(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<IncrexOptions<'a>, ReplyError> {
+        let mut o = IncrexOptions::default();
         while let Some(word) = args.next_opt() {
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
             if is("BYINT") && o.increment.is_none() {
@@ -168,23 +168,23 @@ impl<'a> Options<'a> {
         Ok(o)
     }
 
-    fn bounds<N: Number>(&self) -> Result<Bounds<N>, ReplyError> {
+    fn bounds<N: IncrexNumber>(&self) -> Result<IncrexBounds<N>, ReplyError> {
         let lower = self.lower_bound.map_or(Ok(N::MIN), |text| argument(text, "LBOUND"))?;
         let upper = self.upper_bound.map_or(Ok(N::MAX), |text| argument(text, "UBOUND"))?;
         if upper.is_less(lower) {
             return Err(ReplyError::fixed("ERR LBOUND can't be greater than UBOUND"));
         }
-        Ok(Bounds { lower, upper, saturates: self.saturates })
+        Ok(IncrexBounds { lower, upper, saturates: self.saturates })
     }
 }
 
-struct Bounds<N> {
+struct IncrexBounds<N> {
     lower: N,
     upper: N,
     saturates: bool,
 }
 
-impl<N: Number> Bounds<N> {
+impl<N: IncrexNumber> IncrexBounds<N> {
     /// Returns the new value, or `None` if the sum is out of bounds and SATURATE was not given.
     fn add(&self, old: N, increment: N) -> Option<N> {
         let bound = match old.plus(increment) {
@@ -200,17 +200,22 @@ impl<N: Number> Bounds<N> {
 
 fn increx(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let options = Options::parse(cx, args)?;
+    let options = IncrexOptions::parse(cx, args)?;
     match options.increment.unwrap_or(Increment::Integer(1)) {
         Increment::Integer(increment) => add(cx, key, increment, &options),
         Increment::Float(increment) => add(cx, key, increment, &options),
     }
 }
 
-fn add<N: Number>(cx: &mut Cx<'_>, key: &[u8], increment: N, options: &Options<'_>) -> HandlerResult {
+fn add<N: IncrexNumber>(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    increment: N,
+    options: &IncrexOptions<'_>,
+) -> HandlerResult {
     let bounds = options.bounds::<N>()?;
-    let expiry = options.expiry.resolve(Expiry::Keep, cx)?;
-    if options.keeps_expiry && expiry == Expiry::Keep {
+    let expiry = options.expiry.resolve(ExpiryUpdate::Keep, cx)?;
+    if options.keeps_expiry && expiry == ExpiryUpdate::Keep {
         return Err(ReplyError::fixed("ERR ENX flag requires an expiration"));
     }
     let (old, had_expiry) = match cx.keys.find(key) {
@@ -222,22 +227,22 @@ fn add<N: Number>(cx: &mut Cx<'_>, key: &[u8], increment: N, options: &Options<'
         return Ok(());
     };
     reply_result(&mut cx.reply, new, new.increment_from(old)?);
-    let expiry = if options.keeps_expiry && had_expiry { Expiry::Keep } else { expiry };
-    if matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms)) {
+    let expiry = if options.keeps_expiry && had_expiry { ExpiryUpdate::Keep } else { expiry };
+    if matches!(expiry, ExpiryUpdate::At(at_ms) if is_past(cx, at_ms)) {
         expire_now(cx, key);
         return Ok(());
     }
     new.store(cx, key, expiry);
     cx.keys.changed(key, EventClasses::STRING, N::EVENT);
     match expiry {
-        Expiry::At(_) => cx.keys.event(EventClasses::GENERIC, "expire", key),
-        Expiry::Remove if had_expiry => cx.keys.event(EventClasses::GENERIC, "persist", key),
-        Expiry::Remove | Expiry::Keep => {}
+        ExpiryUpdate::At(_) => cx.keys.event(EventClasses::GENERIC, "expire", key),
+        ExpiryUpdate::Remove if had_expiry => cx.keys.event(EventClasses::GENERIC, "persist", key),
+        ExpiryUpdate::Remove | ExpiryUpdate::Keep => {}
     }
     Ok(())
 }
 
-fn reply_result<N: Number>(reply: &mut Reply<'_>, value: N, applied_increment: N) {
+fn reply_result<N: IncrexNumber>(reply: &mut ReplyWriter<'_>, value: N, applied_increment: N) {
     reply.array(2);
     value.reply(reply);
     applied_increment.reply(reply);

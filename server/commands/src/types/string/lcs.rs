@@ -2,19 +2,19 @@
 
 use crate::common::prelude::*;
 use keyspace::types::number::parse_i64;
-use protocol::Reply;
+use protocol::ReplyWriter;
 
 #[derive(Default)]
-struct Options {
+struct LcsOptions {
     len: bool,
     idx: bool,
     with_match_len: bool,
     min_match_len: i64,
 }
 
-impl Options {
-    fn parse(args: &mut Args<'_>) -> Result<Options, ReplyError> {
-        let mut options = Options::default();
+impl LcsOptions {
+    fn parse(args: &mut Args<'_>) -> Result<LcsOptions, ReplyError> {
+        let mut options = LcsOptions::default();
         while !args.is_empty() {
             if args.flag("IDX") {
                 options.idx = true;
@@ -110,7 +110,7 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if !all_strings {
         return Err(ReplyError::of_state("ERR The specified keys must contain string values"));
     }
-    let options = Options::parse(args)?;
+    let options = LcsOptions::parse(args)?;
     let (a, b) = (&strings[0][..], &strings[1][..]);
     if a.len().max(b.len()) >= u32::MAX as usize - 1 {
         return Err(ReplyError::fixed("ERR String too long for LCS"));
@@ -138,7 +138,7 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn reply_matches(reply: &mut Reply<'_>, runs: &[MatchRange], len: u32, options: &Options) {
+fn reply_matches(reply: &mut ReplyWriter<'_>, runs: &[MatchRange], len: u32, options: &LcsOptions) {
     let long_enough = |run: &&MatchRange| run.len as i64 >= options.min_match_len;
     reply.map(2);
     reply.text("matches");

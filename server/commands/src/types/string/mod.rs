@@ -16,13 +16,13 @@ pub(crate) mod options;
 mod range;
 mod type_commands;
 
-use crate::common::expiry::{Expiry, ExpiryOption, ExpiryUnit, expire_now, is_past};
+use crate::common::expiry::{ExpiryOption, ExpiryUnit, ExpiryUpdate, expire_now, is_past};
 use crate::common::prelude::*;
 use keyspace::entry::INLINE_MAX;
 use keyspace::types::string::PatchedString;
 use keyspace::{SharedObject, StringRef};
 use options::{log_set, set_key_flags, set_with_options};
-use protocol::Reply;
+use protocol::ReplyWriter;
 use session::{Session, SharedString};
 use std::ops::Range;
 
@@ -93,7 +93,7 @@ pub(super) fn large_part(
 /// it waits.
 pub(super) fn compressed_part(
     entry: &Entry,
-    reply: &Reply<'_>,
+    reply: &ReplyWriter<'_>,
     session: &Session,
     range: impl FnOnce(usize) -> Range<usize>,
 ) -> Option<SharedString> {
@@ -117,14 +117,14 @@ fn large_part_of(
         .then(|| SharedString { object: object.clone(), range })
 }
 
-pub(super) fn send_directly(reply: &mut Reply<'_>, session: &mut Session, string: SharedString) {
+pub(super) fn send_directly(reply: &mut ReplyWriter<'_>, session: &mut Session, string: SharedString) {
     reply.bulk_head(string.range.len());
     session.send_string(reply.out.len(), string);
     reply.raw(b"\r\n");
 }
 
 #[inline(never)]
-fn reply_copy(reply: &mut Reply<'_>, string: StringRef<'_>) {
+fn reply_copy(reply: &mut ReplyWriter<'_>, string: StringRef<'_>) {
     reply.bulk_head(string.len());
     if let Some(out) = reply.room_for(string.len()) {
         string.write_to(out);
@@ -134,7 +134,7 @@ fn reply_copy(reply: &mut Reply<'_>, string: StringRef<'_>) {
 
 #[cold]
 fn reply_in_pieces(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     session: &mut Session,
     string: &PatchedString,
     sends_directly: bool,
@@ -253,7 +253,7 @@ fn set_expiring(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> Handl
     let at_ms = unit.at_ms(text, cx)?;
     store(cx, key, value, Some(at_ms));
     cx.keys.event(EventClasses::GENERIC, "expire", key);
-    log_set(cx, key, value, Expiry::At(at_ms));
+    log_set(cx, key, value, ExpiryUpdate::At(at_ms));
     cx.reply.ok();
     Ok(())
 }
@@ -291,10 +291,10 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     while let Some(word) = args.next_opt() {
         option.read(word, args, "PERSIST", cx)?;
     }
-    let expiry = match option.resolve(Expiry::Keep, cx) {
+    let expiry = match option.resolve(ExpiryUpdate::Keep, cx) {
         Ok(expiry) => expiry,
         // Ignore an invalid time if the key is missing or has the wrong type, because Redis checks the key first.
-        Err(_) if cx.settings.identity == Identity::Redis && !is_string(cx, key) => Expiry::Keep,
+        Err(_) if cx.settings.identity == Identity::Redis && !is_string(cx, key) => ExpiryUpdate::Keep,
         Err(error) => return Err(error),
     };
     if !reply_value(cx, key)? {
@@ -302,16 +302,16 @@ fn getex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let db = cx.session.db();
     match expiry {
-        Expiry::Keep => {}
-        Expiry::Remove => {
+        ExpiryUpdate::Keep => {}
+        ExpiryUpdate::Remove => {
             if cx.keys.peek(key).and_then(Entry::expire_at_ms).is_some() {
                 cx.keys.set_expire(key, None);
                 cx.keys.effects().rewrite(db, &[b"PERSIST", key]);
                 cx.keys.changed(key, EventClasses::GENERIC, "persist");
             }
         }
-        Expiry::At(at_ms) if is_past(cx, at_ms) => expire_now(cx, key),
-        Expiry::At(at_ms) => {
+        ExpiryUpdate::At(at_ms) if is_past(cx, at_ms) => expire_now(cx, key),
+        ExpiryUpdate::At(at_ms) => {
             cx.keys.set_expire(key, Some(at_ms));
             cx.keys.effects().rewrite(db, &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
             cx.keys.changed(key, EventClasses::GENERIC, "expire");
@@ -430,14 +430,14 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns the strings stored at several keys.")
         .complexity("O(K) for K keys.")
         .syntax("key:key...")
-        .tips(&[Tip::ToShardsOfKeys]),
+        .tips(&[CommandTip::ToShardsOfKeys]),
     row::string("mset", -3, flags!(WRITE | DENYOOM), mset)
         .keys(&[KeySpec::index(1).range(-1, 2, 0).flags(key!(OW | UPDATE))])
         .since("1.0.1")
         .summary("Sets several keys to strings atomically.")
         .complexity("O(K) for K keys.")
         .syntax("data{key:key value}...")
-        .tips(&[Tip::ToShardsOfKeys, Tip::AllMustSucceed]),
+        .tips(&[CommandTip::ToShardsOfKeys, CommandTip::AllMustSucceed]),
     row::string("msetnx", -3, flags!(WRITE | DENYOOM), msetnx)
         .keys(&[KeySpec::index(1).range(-1, 2, 0).flags(key!(OW | INSERT))])
         .since("1.0.1")

@@ -1,8 +1,8 @@
 //! SET with options, and the MSETEX command, which shares most of those options.
 
-use super::compare::Comparison;
+use super::compare::ValueCondition;
 use super::{reply_value, with_bytes};
-use crate::common::expiry::{Expiry, ExpiryOption, ExpiryUnit, expire_now, is_past};
+use crate::common::expiry::{ExpiryOption, ExpiryUnit, ExpiryUpdate, expire_now, is_past};
 use crate::common::prelude::*;
 use command_table::KeyFlags;
 use protocol::Argv;
@@ -11,7 +11,7 @@ use protocol::Argv;
 struct SetOptions<'a> {
     /// True for XX, false for NX.
     must_exist: Option<bool>,
-    comparison: Option<Comparison<'a>>,
+    comparison: Option<ValueCondition<'a>>,
     get: bool,
     expiry: ExpiryOption<'a>,
 }
@@ -28,7 +28,8 @@ impl<'a> SetOptions<'a> {
                 o.must_exist = Some(must_exist);
             } else if word.eq_ignore_ascii_case(b"GET") {
                 o.get = true;
-            } else if let Some(comparison) = args.peek().and_then(|operand| Comparison::of(word, operand)) {
+            } else if let Some(comparison) = args.peek().and_then(|operand| ValueCondition::of(word, operand))
+            {
                 let is_other = o.comparison.is_some_and(|earlier| earlier.kind() != comparison.kind());
                 if refuses_conditions || is_other || o.must_exist.is_some() {
                     return Err(ReplyError::SYNTAX);
@@ -79,7 +80,7 @@ pub(super) fn set_with_options(
     value: &[u8],
 ) -> HandlerResult {
     let o = SetOptions::parse(cx, args)?;
-    let expiry = o.expiry.resolve(Expiry::Remove, cx)?;
+    let expiry = o.expiry.resolve(ExpiryUpdate::Remove, cx)?;
     if o.get {
         reply_value(cx, key)?;
     }
@@ -90,13 +91,13 @@ pub(super) fn set_with_options(
     if !is_allowed {
         return Ok(());
     }
-    if matches!(expiry, Expiry::At(at_ms) if is_past(cx, at_ms)) {
+    if matches!(expiry, ExpiryUpdate::At(at_ms) if is_past(cx, at_ms)) {
         expire_now(cx, key);
         return Ok(());
     }
     insert(cx, key, NewValue::Str(value), expiry);
     cx.keys.changed(key, EventClasses::STRING, "set");
-    if let Expiry::At(_) = expiry {
+    if let ExpiryUpdate::At(_) = expiry {
         cx.keys.event(EventClasses::GENERIC, "expire", key);
     }
     let is_logged_as_sent = match o.expiry {
@@ -110,23 +111,23 @@ pub(super) fn set_with_options(
 }
 
 /// Stores a string without publishing a keyspace event.
-pub(super) fn insert(cx: &mut Cx<'_>, key: &[u8], value: NewValue<'_>, expiry: Expiry) {
+pub(super) fn insert(cx: &mut Cx<'_>, key: &[u8], value: NewValue<'_>, expiry: ExpiryUpdate) {
     let at_ms = match expiry {
-        Expiry::Remove => None,
-        Expiry::Keep => cx.keys.peek(key).and_then(Entry::expire_at_ms),
-        Expiry::At(at_ms) => Some(at_ms),
+        ExpiryUpdate::Remove => None,
+        ExpiryUpdate::Keep => cx.keys.peek(key).and_then(Entry::expire_at_ms),
+        ExpiryUpdate::At(at_ms) => Some(at_ms),
     };
     cx.keys.insert(key, value, at_ms);
 }
 
 /// Propagates an unconditional SET in place of the running command. The expiry is written as an absolute time, so that
 /// it does not depend on when the command is replayed.
-pub(super) fn log_set(cx: &mut Cx<'_>, key: &[u8], value: &[u8], expiry: Expiry) {
+pub(super) fn log_set(cx: &mut Cx<'_>, key: &[u8], value: &[u8], expiry: ExpiryUpdate) {
     match expiry {
         _ if !cx.keys.is_logged() => {}
-        Expiry::Remove => cx.keys.rewrite(&[b"SET", key, value]),
-        Expiry::Keep => cx.keys.rewrite(&[b"SET", key, value, b"KEEPTTL"]),
-        Expiry::At(at_ms) => {
+        ExpiryUpdate::Remove => cx.keys.rewrite(&[b"SET", key, value]),
+        ExpiryUpdate::Keep => cx.keys.rewrite(&[b"SET", key, value, b"KEEPTTL"]),
+        ExpiryUpdate::At(at_ms) => {
             cx.keys.rewrite(&[b"SET", key, value, b"PXAT", itoa::Buffer::new().format(at_ms).as_bytes()]);
         }
     }
@@ -138,7 +139,7 @@ pub(super) fn set_key_flags(argv: Argv<'_>) -> KeyFlags {
     let mut options = argv.iter().skip(3);
     if options.clone().any(|word| word.eq_ignore_ascii_case(b"GET")) {
         key!(RW | ACCESS | UPDATE)
-    } else if options.any(Comparison::is_word) {
+    } else if options.any(ValueCondition::is_word) {
         key!(RW | UPDATE)
     } else {
         key!(OW | UPDATE)
@@ -165,7 +166,7 @@ fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             condition => must_exist = condition,
         }
     }
-    let expiry = option.resolve(Expiry::Remove, cx)?;
+    let expiry = option.resolve(ExpiryUpdate::Remove, cx)?;
     if must_exist
         .is_some_and(|must_exist| words.pairs().any(|(key, _)| cx.keys.find(key).is_some() != must_exist))
     {
@@ -177,12 +178,12 @@ fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.focus_on(key);
         insert(cx, key, NewValue::Str(value), expiry);
         publish_set(cx, key, expiry);
-        if expiry != Expiry::Remove {
+        if expiry != ExpiryUpdate::Remove {
             log_set(cx, key, value, expiry);
         }
     }
     cx.keys.focus(None);
-    if expiry == Expiry::Remove {
+    if expiry == ExpiryUpdate::Remove {
         cx.keys.rewrite_with(&[b"MSET"], words);
     }
     cx.reply.integer(1);
@@ -190,8 +191,8 @@ fn msetex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Records that MSETEX has set a key. Redis and Valkey publish the `set` and `expire` events in opposite orders.
-fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: Expiry) {
-    let expires = matches!(expiry, Expiry::At(_));
+fn publish_set(cx: &mut Cx<'_>, key: &[u8], expiry: ExpiryUpdate) {
+    let expires = matches!(expiry, ExpiryUpdate::At(_));
     let identity = cx.settings.identity;
     if expires && identity == Identity::Redis {
         cx.keys.event(EventClasses::GENERIC, "expire", key);
@@ -212,4 +213,4 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[row::string("msetex", -4, flags!(W
          [expiration(EX=seconds:integer|PX=milliseconds:integer|EXAT=unix-time-seconds:unix-time|\
          PXAT=unix-time-milliseconds:unix-time|KEEPTTL)]",
     )
-    .tips(&[Tip::ToShardsOfKeys, Tip::AllMustSucceed])];
+    .tips(&[CommandTip::ToShardsOfKeys, CommandTip::AllMustSucceed])];

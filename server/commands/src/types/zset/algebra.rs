@@ -8,20 +8,20 @@ use foldhash::{HashMap, HashMapExt};
 use keyspace::listpack::Element;
 use keyspace::types::number::parse_double;
 use keyspace::types::zset::ZSetValue;
-use protocol::Resp;
+use protocol::RespVersion;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
-use store::Keys;
+use store::KeyspaceAccess;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Operation {
+enum SetOperation {
     Unite,
     Intersect,
     Subtract,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Aggregate {
+enum ScoreAggregation {
     Sum,
     Min,
     Max,
@@ -29,18 +29,18 @@ enum Aggregate {
     Count,
 }
 
-impl Aggregate {
+impl ScoreAggregation {
     /// Returns one input's contribution to a member's score.
     fn weigh(self, score: f64, weight: f64) -> f64 {
-        if self == Aggregate::Count { weight } else { weight * score }
+        if self == ScoreAggregation::Count { weight } else { weight * score }
     }
 
     fn of(self, sum: f64, value: f64) -> f64 {
         match self {
-            Aggregate::Sum | Aggregate::Count => nan_to_zero(sum + value),
-            Aggregate::Min if value < sum => value,
-            Aggregate::Max if value > sum => value,
-            Aggregate::Min | Aggregate::Max => sum,
+            ScoreAggregation::Sum | ScoreAggregation::Count => nan_to_zero(sum + value),
+            ScoreAggregation::Min if value < sum => value,
+            ScoreAggregation::Max if value > sum => value,
+            ScoreAggregation::Min | ScoreAggregation::Max => sum,
         }
     }
 }
@@ -52,10 +52,10 @@ fn nan_to_zero(value: f64) -> f64 {
 
 /// The parsed arguments of ZUNION, ZINTER, ZDIFF or one of their variants.
 struct CombineArgs<'a> {
-    operation: Operation,
+    operation: SetOperation,
     names: Vec<&'a [u8]>,
     weights: Vec<f64>,
-    aggregate: Aggregate,
+    aggregate: ScoreAggregation,
     /// True if the arguments include AGGREGATE COUNT, even if a later AGGREGATE overrides it. Replicas older than Redis
     /// 8.8 cannot parse that option, so the result is propagated instead of the command.
     names_count: bool,
@@ -78,7 +78,7 @@ impl<'a> CombineArgs<'a> {
     fn parse(
         cx: &mut Cx<'_>,
         args: &mut Args<'a>,
-        operation: Operation,
+        operation: SetOperation,
         purpose: ResultMode,
     ) -> Result<CombineArgs<'a>, ReplyError> {
         let numkeys = args.i64()?;
@@ -96,7 +96,7 @@ impl<'a> CombineArgs<'a> {
             operation,
             names,
             weights,
-            aggregate: Aggregate::Sum,
+            aggregate: ScoreAggregation::Sum,
             names_count: false,
             with_scores: false,
             limit: 0,
@@ -108,7 +108,7 @@ impl<'a> CombineArgs<'a> {
     }
 
     fn option(&mut self, args: &mut Args<'_>, purpose: ResultMode) -> HandlerResult {
-        let combines = self.operation != Operation::Subtract && purpose != ResultMode::Count;
+        let combines = self.operation != SetOperation::Subtract && purpose != ResultMode::Count;
         if combines && args.left() > self.names.len() && args.flag("WEIGHTS") {
             for weight in &mut self.weights {
                 *weight = parse_double(args.bytes()?)
@@ -116,14 +116,14 @@ impl<'a> CombineArgs<'a> {
             }
         } else if combines && args.left() >= 2 && args.flag("AGGREGATE") {
             self.aggregate = if args.flag("SUM") {
-                Aggregate::Sum
+                ScoreAggregation::Sum
             } else if args.flag("MIN") {
-                Aggregate::Min
+                ScoreAggregation::Min
             } else if args.flag("MAX") {
-                Aggregate::Max
+                ScoreAggregation::Max
             } else if args.flag("COUNT") {
                 self.names_count = true;
-                Aggregate::Count
+                ScoreAggregation::Count
             } else {
                 return Err(ReplyError::SYNTAX);
             };
@@ -140,11 +140,11 @@ impl<'a> CombineArgs<'a> {
     /// Returns the result, ordered by score and member.
     fn run<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
         let mut result = match self.operation {
-            Operation::Unite => self.unite(sources),
-            Operation::Subtract => {
+            SetOperation::Unite => self.unite(sources),
+            SetOperation::Subtract => {
                 subtract(sources).into_iter().map(|(member, score)| (score, member.to_text())).collect()
             }
-            Operation::Intersect => {
+            SetOperation::Intersect => {
                 let mut result = Vec::new();
                 self.intersect(sources, |member, score| {
                     result.push((score, member.to_text()));
@@ -212,7 +212,7 @@ impl<'a> CombineArgs<'a> {
 }
 
 /// Looks up the keys, and checks that each one holds either a sorted set or a plain set without member TTLs.
-fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
+fn look_up(keys: &mut KeyspaceAccess<'_>, names: &[&[u8]]) -> HandlerResult {
     for name in names {
         let Some(entry) = keys.get(name) else { continue };
         if SetOperand::of(&entry.value()).is_none() {
@@ -228,7 +228,7 @@ fn look_up(keys: &mut Keys<'_>, names: &[&[u8]]) -> HandlerResult {
 }
 
 /// Returns the values of keys that were looked up before; `None` for those that do not exist.
-fn values<'k>(keys: &'k Keys<'_>, names: &[&[u8]]) -> Vec<Option<ValueRef<'k>>> {
+fn values<'k>(keys: &'k KeyspaceAccess<'_>, names: &[&[u8]]) -> Vec<Option<ValueRef<'k>>> {
     // `look_up` rejects a set with member TTLs, unless all its members have expired, in which case the key appears to
     // be missing. Such a set may still be stored, so treat it as missing here too.
     let is_gone = |entry: &Entry| entry.is_expired(keys.rules().now_ms) || entry.timed_fields().is_some();
@@ -240,13 +240,13 @@ fn sources<'k>(values: &'k [Option<ValueRef<'_>>]) -> Vec<Option<SetOperand<'k>>
     values.iter().map(|value| value.as_ref().and_then(SetOperand::of)).collect()
 }
 
-fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> HandlerResult {
+fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation) -> HandlerResult {
     let query = CombineArgs::parse(cx, args, operation, ResultMode::Reply)?;
     let keys = &cx.keys;
     let reply = &mut cx.reply;
     let values = values(keys, &query.names);
     let result = query.run(&sources(&values));
-    let nested = query.with_scores && reply.resp == Resp::V3;
+    let nested = query.with_scores && reply.resp == RespVersion::V3;
     reply.array(if query.with_scores && !nested { 2 * result.len() } else { result.len() });
     for (value, member) in result {
         if nested {
@@ -261,18 +261,18 @@ fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation) -> H
 }
 
 fn zunion(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_result(cx, args, Operation::Unite)
+    reply_result(cx, args, SetOperation::Unite)
 }
 
 fn zinter(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_result(cx, args, Operation::Intersect)
+    reply_result(cx, args, SetOperation::Intersect)
 }
 
 fn zdiff(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    reply_result(cx, args, Operation::Subtract)
+    reply_result(cx, args, SetOperation::Subtract)
 }
 
-fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str) -> HandlerResult {
+fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation, event: &str) -> HandlerResult {
     let to = args.key()?;
     let query = CombineArgs::parse(cx, args, operation, ResultMode::Store)?;
     let limits = &cx.settings.limits;
@@ -291,19 +291,19 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: Operation, event: &str
 }
 
 fn zunionstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    store(cx, args, Operation::Unite, "zunionstore")
+    store(cx, args, SetOperation::Unite, "zunionstore")
 }
 
 fn zinterstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    store(cx, args, Operation::Intersect, "zinterstore")
+    store(cx, args, SetOperation::Intersect, "zinterstore")
 }
 
 fn zdiffstore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    store(cx, args, Operation::Subtract, "zdiffstore")
+    store(cx, args, SetOperation::Subtract, "zdiffstore")
 }
 
 fn zintercard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let query = CombineArgs::parse(cx, args, Operation::Intersect, ResultMode::Count)?;
+    let query = CombineArgs::parse(cx, args, SetOperation::Intersect, ResultMode::Count)?;
     let mut count = 0;
     let values = values(&cx.keys, &query.names);
     query.intersect(&sources(&values), |_, _| {

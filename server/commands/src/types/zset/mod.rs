@@ -153,7 +153,7 @@ fn zrem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn score_or_null(reply: &mut protocol::Reply<'_>, score: Option<f64>) {
+fn score_or_null(reply: &mut protocol::ReplyWriter<'_>, score: Option<f64>) {
     match score {
         Some(score) => reply_score(reply, score),
         None => reply.null(),

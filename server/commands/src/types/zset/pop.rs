@@ -3,13 +3,13 @@
 
 use crate::common::prelude::*;
 use crate::common::{
-    RandomOptions, ScanOptions, ScanTarget, count_to_pop, deadline_ms, element, keys_to_pop, positive,
-    random_rounds, reply_empty_scan, reply_scan, scan_cursor, score,
+    RandomMemberOptions, ScanElementKind, ScanOptions, count_to_pop, deadline_ms, element, keys_to_pop,
+    positive, random_rounds, reply_empty_scan, reply_scan, scan_cursor, score,
 };
 use keyspace::listpack::Element;
 use keyspace::types::number::general_text;
 use keyspace::types::zset::{StoredScore, ZSetValue};
-use protocol::{Reply, Resp};
+use protocol::{ReplyWriter, RespVersion};
 use session::BlockedOn;
 
 /// The end of a sorted set from which members are popped.
@@ -37,7 +37,7 @@ impl PopEnd {
 /// written the array header. If `nested` is set, each member-score pair is wrapped in its own array.
 ///
 /// Requires: the sorted set has at least `count` members.
-fn pop_many(zset: &mut ZSetValue, end: PopEnd, count: usize, nested: bool, reply: &mut Reply<'_>) {
+fn pop_many(zset: &mut ZSetValue, end: PopEnd, count: usize, nested: bool, reply: &mut ReplyWriter<'_>) {
     let len = zset.len();
     let mut show = |(member, value)| {
         if nested {
@@ -65,7 +65,7 @@ fn pop(cx: &mut Cx<'_>, args: &mut Args<'_>, end: PopEnd) -> HandlerResult {
     }
     let count = if args.is_empty() { None } else { Some(positive(args)?) };
     // As in Redis, the reply has nested arrays only in RESP3, and only if the client has sent a count.
-    let nested = count.is_some() && cx.reply.resp == Resp::V3;
+    let nested = count.is_some() && cx.reply.resp == RespVersion::V3;
     let Some(mut zset) = cx.keys.typed_mut::<ZSetValue>(key)?.filter(|_| count != Some(0)) else {
         cx.keys.unchanged();
         cx.reply.array(0);
@@ -192,7 +192,7 @@ fn bzmpop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let draw = RandomOptions::parse(args, "WITHSCORES")?;
+    let draw = RandomMemberOptions::parse(args, "WITHSCORES")?;
     let mut rng = cx.keys.rng().fork();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
@@ -208,7 +208,7 @@ fn zrandmember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         draw.head(reply, 0);
         return Ok(());
     };
-    let show = |reply: &mut Reply<'_>, (member, value)| {
+    let show = |reply: &mut ReplyWriter<'_>, (member, value)| {
         draw.pair(reply);
         element(reply, member);
         if draw.pairs {
@@ -238,7 +238,7 @@ fn zscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         reply_empty_scan(reply);
         return Ok(());
     };
-    let options = ScanOptions::parse(args, ScanTarget::Scored, cx.settings.identity)?;
+    let options = ScanOptions::parse(args, ScanElementKind::Scored, cx.settings.identity)?;
     reply_scan(reply, &options, cursor, |cursor, found| {
         zset.scan(cursor, options.count, |member, score| {
             if !found.offer(member) {
@@ -279,14 +279,14 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .summary("Returns random members of a sorted set.")
         .complexity("O(M log N) to pick M of N members by rank.")
         .syntax("key:key [options{count:integer [WITHSCORES]}]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::sorted_set("zscan", -3, flags!(READONLY), zscan)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.8.0")
         .summary("Iterates over the members and scores of a sorted set.")
         .complexity("O(COUNT) per call. A small collection is returned in one call.")
         .syntax("key:key cursor:integer [MATCH=pattern:pattern] [COUNT=count:integer] [NOSCORES]")
-        .tips(&[Tip::NondeterministicOutput]),
+        .tips(&[CommandTip::NondeterministicOutput]),
     row::sorted_set("bzpopmin", -3, flags!(WRITE | FAST | BLOCKING), bzpopmin)
         .keys(&[KeySpec::index(1).range(-2, 1, 0).flags(key!(RW | ACCESS | DELETE))])
         .since("5.0.0")

@@ -6,7 +6,7 @@ use crate::common::{element, score, store_result};
 use keyspace::types::list::index_range;
 use keyspace::types::zset::{LexRange, ScoreRange, ZSetValue};
 use protocol::number::parse_i64;
-use protocol::{Reply, Resp};
+use protocol::{ReplyWriter, RespVersion};
 use std::ops::Range;
 
 pub(super) const NOT_SCORES: ReplyError = ReplyError::fixed("ERR min or max is not a float");
@@ -20,34 +20,34 @@ enum RangeKind {
 }
 
 #[derive(Clone, Copy)]
-enum Bounds<'a> {
+enum ZrangeBounds<'a> {
     Rank(i64, i64),
     Score(ScoreRange),
     Lex(LexRange<'a>),
 }
 
-impl<'a> Bounds<'a> {
-    fn parse(by: RangeKind, min: &'a [u8], max: &'a [u8]) -> Result<Bounds<'a>, ReplyError> {
+impl<'a> ZrangeBounds<'a> {
+    fn parse(by: RangeKind, min: &'a [u8], max: &'a [u8]) -> Result<ZrangeBounds<'a>, ReplyError> {
         let rank = |text| parse_i64(text).ok_or(ReplyError::NOT_INTEGER);
         Ok(match by {
-            RangeKind::Rank => Bounds::Rank(rank(min)?, rank(max)?),
-            RangeKind::Score => Bounds::Score(ScoreRange::parse(min, max).ok_or(NOT_SCORES)?),
-            RangeKind::Lex => Bounds::Lex(LexRange::parse(min, max).ok_or(NOT_MEMBERS)?),
+            RangeKind::Rank => ZrangeBounds::Rank(rank(min)?, rank(max)?),
+            RangeKind::Score => ZrangeBounds::Score(ScoreRange::parse(min, max).ok_or(NOT_SCORES)?),
+            RangeKind::Lex => ZrangeBounds::Lex(LexRange::parse(min, max).ok_or(NOT_MEMBERS)?),
         })
     }
 
     /// Returns the ranks between the bounds, counted from the lowest score.
     fn ranks(&self, zset: &ZSetValue, reverse: bool) -> Range<usize> {
         match self {
-            Bounds::Rank(start, stop) => {
+            ZrangeBounds::Rank(start, stop) => {
                 let ranks = index_range(*start, *stop, zset.len());
                 if reverse && !ranks.is_empty() {
                     return zset.len() - ranks.end..zset.len() - ranks.start;
                 }
                 ranks
             }
-            Bounds::Score(range) => zset.ranks_by_score(range),
-            Bounds::Lex(range) => zset.ranks_by_lex(range),
+            ZrangeBounds::Score(range) => zset.ranks_by_score(range),
+            ZrangeBounds::Lex(range) => zset.ranks_by_lex(range),
         }
     }
 
@@ -55,7 +55,7 @@ impl<'a> Bounds<'a> {
     /// assuming that the members are in lexicographic order, which is only guaranteed if all scores are equal. With
     /// mixed scores, it can include members outside the bounds.
     fn trim(&self, zset: &ZSetValue, ranks: Range<usize>, reverse: bool) -> Range<usize> {
-        let Bounds::Lex(range) = self else { return ranks };
+        let ZrangeBounds::Lex(range) = self else { return ranks };
         let score_at = |rank| zset.by_rank(rank).map(|(_, score)| score);
         if ranks.is_empty() || score_at(0) == score_at(zset.len() - 1) {
             return ranks;
@@ -69,8 +69,8 @@ impl<'a> Bounds<'a> {
 }
 
 /// The arguments of ZRANGE and similar commands.
-struct Query<'a> {
-    bounds: Bounds<'a>,
+struct ZrangeArgs<'a> {
+    bounds: ZrangeBounds<'a>,
     reverse: bool,
     with_scores: bool,
     /// XX: the reply is null if the key does not exist.
@@ -80,14 +80,14 @@ struct Query<'a> {
     limit: i64,
 }
 
-impl<'a> Query<'a> {
+impl<'a> ZrangeArgs<'a> {
     /// Parses `min max [options]`. If `by` or `reverse` is `None`, it is taken from the options (BYSCORE, BYLEX, REV).
     fn parse(
         args: &mut Args<'a>,
         mut by: Option<RangeKind>,
         mut reverse: Option<bool>,
         stores: bool,
-    ) -> Result<Query<'a>, ReplyError> {
+    ) -> Result<ZrangeArgs<'a>, ReplyError> {
         let (mut min, mut max) = (args.bytes()?, args.bytes()?);
         let mut with_scores = false;
         let mut must_exist = false;
@@ -125,12 +125,19 @@ impl<'a> Query<'a> {
         if reverse && by != RangeKind::Rank {
             std::mem::swap(&mut min, &mut max);
         }
-        Ok(Query { bounds: Bounds::parse(by, min, max)?, reverse, with_scores, must_exist, offset, limit })
+        Ok(ZrangeArgs {
+            bounds: ZrangeBounds::parse(by, min, max)?,
+            reverse,
+            with_scores,
+            must_exist,
+            offset,
+            limit,
+        })
     }
 
     fn ranks(&self, zset: &ZSetValue) -> Range<usize> {
         let ranks = self.bounds.ranks(zset, self.reverse);
-        if matches!(self.bounds, Bounds::Rank(..)) {
+        if matches!(self.bounds, ZrangeBounds::Rank(..)) {
             return ranks;
         }
         let offset = usize::try_from(self.offset).unwrap_or(usize::MAX).min(ranks.len());
@@ -139,9 +146,9 @@ impl<'a> Query<'a> {
         self.bounds.trim(zset, start..start + limit, self.reverse)
     }
 
-    fn reply(&self, reply: &mut Reply<'_>, zset: &ZSetValue) {
+    fn reply(&self, reply: &mut ReplyWriter<'_>, zset: &ZSetValue) {
         let ranks = self.ranks(zset);
-        let nested = self.with_scores && reply.resp == Resp::V3;
+        let nested = self.with_scores && reply.resp == RespVersion::V3;
         reply.array(if self.with_scores && !nested { 2 * ranks.len() } else { ranks.len() });
         let mut show = |(member, value)| {
             if nested {
@@ -167,7 +174,7 @@ fn reply_range(
     reverse: Option<bool>,
 ) -> HandlerResult {
     let key = args.key()?;
-    let query = Query::parse(args, by, reverse, false)?;
+    let query = ZrangeArgs::parse(args, by, reverse, false)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     match keys.typed::<ZSetValue>(key)? {
         Some(zset) => query.reply(reply, &zset),
@@ -203,20 +210,20 @@ fn zrevrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (to, from) = (args.key()?, args.key()?);
-    let query = Query::parse(args, None, None, true)?;
+    let query = ZrangeArgs::parse(args, None, None, true)?;
     let limits = &cx.settings.limits;
     let mut result = ZSetValue::new();
     if let Some(zset) = cx.keys.typed::<ZSetValue>(from)? {
         let ranks = query.ranks(&zset);
         // The size hint affects the result's encoding. To match Redis, pass a hint only for a range by rank.
-        let hint = if matches!(query.bounds, Bounds::Rank(..)) { ranks.len() } else { 0 };
+        let hint = if matches!(query.bounds, ZrangeBounds::Rank(..)) { ranks.len() } else { 0 };
         result = ZSetValue::with_hints(hint, 0, limits);
         for (member, value) in zset.range(ranks) {
             result.push(member.text(&mut itoa::Buffer::new()), value, limits);
         }
     }
     store_result(cx, to, result, "zrangestore");
-    if matches!(query.bounds, Bounds::Score(_)) && args.argv().tail(3).iter().any(is_unusual_number) {
+    if matches!(query.bounds, ZrangeBounds::Score(_)) && args.argv().tail(3).iter().any(is_unusual_number) {
         log_contents(cx, to);
     }
     Ok(())
@@ -224,7 +231,7 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn count(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind) -> HandlerResult {
     let key = args.key()?;
-    let bounds = Bounds::parse(by, args.bytes()?, args.bytes()?)?;
+    let bounds = ZrangeBounds::parse(by, args.bytes()?, args.bytes()?)?;
     let count = cx.keys.typed::<ZSetValue>(key)?.map_or(0, |zset| bounds.ranks(&zset, false).len());
     cx.reply.integer(count as i64);
     Ok(())
@@ -240,7 +247,7 @@ fn zlexcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind, event: &str) -> HandlerResult {
     let key = args.key()?;
-    let bounds = Bounds::parse(by, args.bytes()?, args.bytes()?)?;
+    let bounds = ZrangeBounds::parse(by, args.bytes()?, args.bytes()?)?;
     let removed = match cx.keys.typed_mut::<ZSetValue>(key)? {
         Some(mut zset) => {
             let ranks = bounds.trim(&zset, bounds.ranks(&zset, false), false);

@@ -1,11 +1,11 @@
 //! `cjson.decode`.
 
-use super::Settings;
+use super::CjsonSettings;
 use crate::extensions::{DEPTH_MAX, list_for};
 use crate::meter::{BYTES_PER_STEP, CHUNK_LEN};
 use crate::{Error, Lua, MeteredVec, Result, Str, Value, number};
 
-pub(super) fn decode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
+pub(super) fn decode(lua: &mut Lua, settings: &CjsonSettings) -> Result<usize> {
     if lua.arg_count() != 1 {
         return Err(lua.arg_error(1, "expected 1 argument"));
     }
@@ -61,7 +61,7 @@ impl Token {
 
 struct Decoder<'a> {
     lua: &'a mut Lua,
-    settings: &'a Settings,
+    settings: &'a CjsonSettings,
     text: &'a [u8],
     at: usize,
     /// The byte offset of the last token read.

@@ -1,11 +1,11 @@
 //! `cjson.encode`.
 
-use super::{NonFinitePolicy, Settings};
+use super::{CjsonSettings, NonFinitePolicy};
 use crate::extensions::{DEPTH_MAX, IntegerKeySummary};
 use crate::meter::CHUNK_LEN;
 use crate::{Error, Lua, MeteredVec, Result, Str, Table, Value, ValueView, number};
 
-pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
+pub(super) fn encode(lua: &mut Lua, settings: &CjsonSettings) -> Result<usize> {
     if lua.arg_count() != 1 {
         return Err(lua.arg_error(1, "expected 1 argument"));
     }
@@ -19,7 +19,7 @@ pub(super) fn encode(lua: &mut Lua, settings: &Settings) -> Result<usize> {
 
 struct Encoder<'a> {
     lua: &'a mut Lua,
-    settings: &'a Settings,
+    settings: &'a CjsonSettings,
     out: MeteredVec,
 }
 

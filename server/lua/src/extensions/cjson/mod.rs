@@ -19,7 +19,7 @@ enum NonFinitePolicy {
 
 /// The settings of one `cjson` table.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Settings {
+pub struct CjsonSettings {
     sparse_convert: Cell<bool>,
     sparse_ratio: Cell<i32>,
     sparse_safe: Cell<i32>,
@@ -31,9 +31,9 @@ pub struct Settings {
     decode_invalid: Cell<bool>,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
-        Settings {
+impl Default for CjsonSettings {
+    fn default() -> CjsonSettings {
+        CjsonSettings {
             sparse_convert: Cell::new(false),
             sparse_ratio: Cell::new(2),
             sparse_safe: Cell::new(10),
@@ -47,9 +47,9 @@ impl Default for Settings {
     }
 }
 
-impl Settings {
+impl CjsonSettings {
     /// Copies all settings from `other`.
-    pub fn assign(&self, other: &Settings) {
+    pub fn assign(&self, other: &CjsonSettings) {
         self.sparse_convert.set(other.sparse_convert.get());
         self.sparse_ratio.set(other.sparse_ratio.get());
         self.sparse_safe.set(other.sparse_safe.get());
@@ -62,9 +62,9 @@ impl Settings {
     }
 }
 
-type Method = fn(&mut Lua, &Settings) -> Result<usize>;
+type CjsonFn = fn(&mut Lua, &CjsonSettings) -> Result<usize>;
 
-const METHODS: &[(&str, Method)] = &[
+const METHODS: &[(&str, CjsonFn)] = &[
     ("encode", encode::encode),
     ("decode", decode::decode),
     ("encode_sparse_array", encode_sparse_array),
@@ -77,7 +77,7 @@ const METHODS: &[(&str, Method)] = &[
     ("new", |lua, _| library(lua, &Rc::default()).and_then(|library| lua.return_value(library))),
 ];
 
-pub(super) fn library(lua: &mut Lua, settings: &Rc<Settings>) -> Result<Table> {
+pub(super) fn library(lua: &mut Lua, settings: &Rc<CjsonSettings>) -> Result<Table> {
     let library = lua.table(0, 0)?;
     for &(name, method) in METHODS {
         let settings = settings.clone();
@@ -137,7 +137,7 @@ fn only_switch(lua: &mut Lua, setting: &Cell<bool>) -> Result<usize> {
     lua.return_value(is_on)
 }
 
-fn encode_sparse_array(lua: &mut Lua, settings: &Settings) -> Result<usize> {
+fn encode_sparse_array(lua: &mut Lua, settings: &CjsonSettings) -> Result<usize> {
     check_at_most(lua, 3)?;
     let converts = set_choice(lua, &settings.sparse_convert, SWITCH)?;
     let ratio = set_integer(lua, 2, &settings.sparse_ratio, 0..=i32::MAX)?;
@@ -148,7 +148,7 @@ fn encode_sparse_array(lua: &mut Lua, settings: &Settings) -> Result<usize> {
     Ok(3)
 }
 
-fn encode_invalid_numbers(lua: &mut Lua, settings: &Settings) -> Result<usize> {
+fn encode_invalid_numbers(lua: &mut Lua, settings: &CjsonSettings) -> Result<usize> {
     use NonFinitePolicy::{Null, Refused, Written};
     check_at_most(lua, 1)?;
     match set_choice(lua, &settings.encode_invalid, &[("off", Refused), ("on", Written), ("null", Null)])? {

@@ -1,6 +1,6 @@
 //! `balas check-aof` and `redis-check-aof`.
 
-use super::headroom::Headroom;
+use super::headroom::MemoryHeadroom;
 use super::{CheckFailure, EXIT_FAILURE, EXIT_OK, load_data, prepare, view_of_aof};
 use crate::process::cli::{self, CliAction};
 use crate::process::config_file::ConfigPurpose;
@@ -49,7 +49,7 @@ fn fails_everywhere(failure: &CheckFailure) -> bool {
     }
 }
 
-fn give_up(shortage: Headroom) -> ! {
+fn give_up(shortage: MemoryHeadroom) -> ! {
     say!("[move] Balas: unknown: the load was stopped because {shortage}.");
     std::process::exit(EXIT_OK)
 }

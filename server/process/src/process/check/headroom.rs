@@ -17,17 +17,17 @@ const RESERVE_BYTES_MAX: u64 = 4 << 30;
 
 /// The memory still available under one limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Headroom {
+pub(super) struct MemoryHeadroom {
     owner: &'static str,
     free_bytes: u64,
     reserve_bytes: u64,
 }
 
-impl Headroom {
+impl MemoryHeadroom {
     /// Returns the headroom under a limit that is shared with other processes.
-    fn shared(owner: &'static str, limit_bytes: u64, free_bytes: u64) -> Headroom {
+    fn shared(owner: &'static str, limit_bytes: u64, free_bytes: u64) -> MemoryHeadroom {
         let reserve_bytes = (limit_bytes / 100 * RESERVE_PERCENT).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX);
-        Headroom { owner, free_bytes, reserve_bytes }
+        MemoryHeadroom { owner, free_bytes, reserve_bytes }
     }
 
     /// Whether free memory could soon fall below the reserve, for example if the running server forks.
@@ -40,7 +40,7 @@ impl Headroom {
     }
 }
 
-impl fmt::Display for Headroom {
+impl fmt::Display for MemoryHeadroom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} has less than {} of free memory", self.owner, super::mebibytes(self.reserve_bytes))
     }
@@ -48,17 +48,17 @@ impl fmt::Display for Headroom {
 
 /// Returns the headroom under each limit. Swap does not count as free memory, because using it would page out the
 /// running server's data.
-fn headrooms() -> impl Iterator<Item = Headroom> {
+fn headrooms() -> impl Iterator<Item = MemoryHeadroom> {
     let machine = MEMORY_INFO
         .bytes("MemAvailable:")
-        .map(|free_bytes| Headroom::shared("the machine", system_memory_bytes(), free_bytes));
+        .map(|free_bytes| MemoryHeadroom::shared("the machine", system_memory_bytes(), free_bytes));
     let of_group = |CgroupUsage { limit_bytes, occupied_bytes }| {
-        Headroom::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
+        MemoryHeadroom::shared("the container", limit_bytes, limit_bytes.saturating_sub(occupied_bytes))
     };
     let of_ulimit = |(resource, label)| {
         let (limit_bytes, _) = getrlimit(resource).ok().filter(|&(soft, _)| soft != RLIM_INFINITY)?;
         let free_bytes = limit_bytes.saturating_sub(OWN_STATUS.bytes(label)?);
-        Some(Headroom {
+        Some(MemoryHeadroom {
             owner: "the process, under its ulimit,",
             free_bytes,
             reserve_bytes: 2 * RESERVE_BYTES_MIN,
@@ -89,7 +89,7 @@ impl MemoryWatchdog {
     /// has allocated a significant amount. Also makes this process the OOM killer's first choice.
     pub(super) fn start(
         economize: impl Fn() + Send + 'static,
-        give_up: fn(Headroom) -> !,
+        give_up: fn(MemoryHeadroom) -> !,
     ) -> io::Result<MemoryWatchdog> {
         /// The check may always allocate this much, so that small datasets can be checked even when memory is nearly
         /// exhausted.
@@ -99,7 +99,7 @@ impl MemoryWatchdog {
         let (running, ended) = channel();
         let before_bytes = os::memory::used_bytes();
         let look = move || {
-            for room in headrooms().filter(Headroom::is_scarce) {
+            for room in headrooms().filter(MemoryHeadroom::is_scarce) {
                 economize();
                 if room.is_short() && os::memory::used_bytes() > before_bytes + NOTICEABLE_BYTES {
                     give_up(room);
@@ -122,8 +122,9 @@ mod tests {
 
     #[test]
     fn a_tenth_stays_free_within_bounds() {
-        let is_short =
-            |limit_mb: u64, free_mb: u64| Headroom::shared("", limit_mb << 20, free_mb << 20).is_short();
+        let is_short = |limit_mb: u64, free_mb: u64| {
+            MemoryHeadroom::shared("", limit_mb << 20, free_mb << 20).is_short()
+        };
         assert!(is_short(100, 31) && !is_short(100, 32));
         assert!(is_short(10_000, 999) && !is_short(10_000, 1000));
         assert!(is_short(1 << 20, 4095) && !is_short(1 << 20, 4096));

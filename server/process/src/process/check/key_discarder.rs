@@ -6,8 +6,8 @@
 use command_table::table;
 use keyspace::hash::hash;
 use os::memory;
-use persistence::aof::{AofNames, AofReader, Record, plan};
-use persistence::rdb::{Event, LoadedEntry, ReadOptions, Reader, has_magic};
+use persistence::aof::{AofFileNames, AofReader, AofRecord, plan};
+use persistence::rdb::{LoadedEntry, RdbReadEvent, ReadOptions, Reader, has_magic};
 use persistence::storage::{OverlayStorage, Storage};
 use protocol::ArgVec;
 use std::collections::HashSet;
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 pub(super) struct KeyDiscarder {
     /// The AOF, if the server has one.
-    aof: Option<(OverlayStorage, AofNames)>,
+    aof: Option<(OverlayStorage, AofFileNames)>,
     options: ReadOptions,
     is_on: AtomicBool,
     /// Whether a key has been kept since discarding began. At least one must be, because the loader treats an empty
@@ -30,7 +30,7 @@ pub(super) struct KeyDiscarder {
 }
 
 impl KeyDiscarder {
-    pub(super) fn new(aof: Option<(OverlayStorage, AofNames)>, options: ReadOptions) -> KeyDiscarder {
+    pub(super) fn new(aof: Option<(OverlayStorage, AofFileNames)>, options: ReadOptions) -> KeyDiscarder {
         let (is_on, has_kept_one, named, freed_keys, freed_bytes) = Default::default();
         KeyDiscarder { aof, options, is_on, has_kept_one, named, freed_keys, freed_bytes }
     }
@@ -70,7 +70,7 @@ impl KeyDiscarder {
             let Some(commands) = self.commands_of(view, &names.path(&file.name)) else { continue };
             let mut reader = AofReader::new(commands, 0);
             while let Ok(Some(record)) = reader.next() {
-                let Record::Command(command) = record else { continue };
+                let AofRecord::Command(command) = record else { continue };
                 let words: ArgVec = command.iter().collect();
                 let argv = words.as_argv();
                 let command = table().resolve(argv).or_else(|| table().find_logged(argv));
@@ -91,7 +91,7 @@ impl KeyDiscarder {
             return Some(file);
         }
         let mut reader = Reader::new(file, self.options);
-        while !matches!(reader.next().ok()?, Event::Eof { .. }) {}
+        while !matches!(reader.next().ok()?, RdbReadEvent::Eof { .. }) {}
         let (buffered, rest) = reader.into_parts();
         Some(Box::new(io::Cursor::new(buffered).chain(rest)))
     }

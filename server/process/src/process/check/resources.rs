@@ -3,7 +3,7 @@
 
 use crate::process::{failed, group_named};
 use config::{Settings, path_of};
-use os::{Listeners, check_writable};
+use os::{ClientListeners, check_writable};
 use persistence::aof::plan;
 use persistence::storage::{DiskStorage, OverlayStorage, parent_dir};
 use std::io;
@@ -16,7 +16,7 @@ pub(super) fn check(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
     let mut ports = vec![(settings.port, "tcp"), (settings.tls.port, "tls"), (settings.http_port, "http")];
     ports.extend(settings.cluster_enabled.then(|| (cluster::bus_port(settings), "cluster")));
     ports.retain(|&(port, _)| port != 0);
-    Listeners::check(settings, &ports)?;
+    ClientListeners::check(settings, &ports)?;
     if !settings.unixsocket.is_empty() && !settings.unixsocketgroup.is_empty() {
         let group = &settings.unixsocketgroup;
         group_named(group).map_err(failed(&format!("chown error for group '{group}'")))?;

@@ -106,7 +106,7 @@ fn sentinel_conf_gives_the_same_state_when_it_is_read_again() {
             change(&mut bench, &mut rng);
             let conf = bench.machine.conf();
             file = conf.rewrite(&file);
-            assert_eq!(Conf::parse(&file, |_| true), Ok(conf), "seed {seed}:\n{file}");
+            assert_eq!(SentinelConf::parse(&file, |_| true), Ok(conf), "seed {seed}:\n{file}");
         }
     }
 }

@@ -36,7 +36,7 @@ impl Bench {
         self.dead.insert(MASTER.to_owned());
         let links = self.links.iter().filter(|(_, address)| address.host == MASTER);
         for link in links.map(|(link, _)| *link).collect::<Vec<LinkId>>() {
-            self.call(|machine, cx| machine.step(cx, Event::LinkDown { link, end }));
+            self.call(|machine, cx| machine.step(cx, SentinelInput::LinkDown { link, end }));
         }
     }
 
@@ -80,9 +80,9 @@ fn a_voter_does_not_confirm_the_master_while_a_replica_may_be_the_new_one() {
             false => _ = bench.infos.insert(NEW_REPLICA.to_owned(), "role:master\n".to_owned()),
         }
         bench.pass(5000);
-        assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Wait));
+        assert_eq!(bench.verdicts.last(), Some(&AssignedRole::Wait));
         bench.pass(2000);
-        assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
+        assert_eq!(bench.verdicts.last(), Some(&AssignedRole::Master));
     }
 }
 
@@ -206,17 +206,17 @@ fn a_failover_is_repeated_as_soon_as_there_is_a_suitable_replica_only_if_the_mas
 #[test]
 fn a_sentinel_that_has_voted_does_not_confirm_the_master() {
     let mut bench = Bench::with_balas_master("early_failover=1");
-    assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
+    assert_eq!(bench.verdicts.last(), Some(&AssignedRole::Master));
     bench.call(|machine, cx| machine.is_master_down_by_addr(cx, &address(MASTER), 1, Some("aaaa")));
     bench.verdicts.clear();
     bench.pass(super::super::fast_failover::VOTE_BINDS_MS - 100);
     assert!(
-        !bench.verdicts.is_empty() && !bench.verdicts.contains(&RoleVerdict::Master),
+        !bench.verdicts.is_empty() && !bench.verdicts.contains(&AssignedRole::Master),
         "{:?}",
         bench.verdicts
     );
     bench.pass(200);
-    assert_eq!(bench.verdicts.last(), Some(&RoleVerdict::Master));
+    assert_eq!(bench.verdicts.last(), Some(&AssignedRole::Master));
 }
 
 #[test]

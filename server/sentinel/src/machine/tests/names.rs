@@ -11,7 +11,7 @@ fn with_names() -> Bench {
 
 fn resolve(bench: &mut Bench, name: &str, ip: &str) {
     bench.hosts.resolved(name, vec![ip.parse().expect("an IP address")]);
-    bench.call(|machine, cx| machine.step(cx, Event::NameResolved));
+    bench.call(|machine, cx| machine.step(cx, SentinelInput::NameResolved));
 }
 
 #[test]

@@ -2,20 +2,20 @@
 
 use super::baseline::{TIMEOUT_MS, with_short_timeout};
 use super::ready;
-use super::status::{self, State, running};
+use super::status::{self, ProcessState, running};
 use super::test_clients::{CONNECTION_NAME, wait_until_idle};
 use crate::cluster::temporary::TempDeployment;
-use client::{Address, Client, Info};
-use common::approval::Approval;
+use client::{Address, Client, InfoReply};
+use common::approval::PlanApproval;
 use common::parallel::in_parallel;
 use local::conf::MASTER_NAME;
-use local::dir::{NodeDir, Role};
-use local::options::Topology;
+use local::dir::{LocalNodeRole, NodeDir};
+use local::options::TopologyKind;
 use local::process;
 use nix::sys::signal::Signal;
-use operations::cluster::Cluster;
+use operations::cluster::ConnectedCluster;
 use operations::job::{self, SlotAssignment};
-use operations::keys::KeyOptions;
+use operations::keys::KeyMigrationOptions;
 use operations::slot_mover::SlotMover;
 use operations::{handover, replicas, steady};
 use std::slice;
@@ -34,14 +34,14 @@ pub(super) fn pause(node: &NodeDir, deployment: &TempDeployment<'_>) -> Result<(
     let_replicas_catch_up(node, deployment);
     process::signal(node, Signal::SIGSTOP)?;
     wait_for("the node to pause", steady::TIMEOUT_MS, deployment.interrupt, || {
-        Ok((State::of(node) != State::Running).then_some(()))
+        Ok((ProcessState::of(node) != ProcessState::Running).then_some(()))
     })
 }
 
 /// Waits for a node's running replicas to catch up, so that a test does not randomly lose its last write.
 fn let_replicas_catch_up(node: &NodeDir, deployment: &TempDeployment<'_>) {
     let auth = with_short_timeout(&deployment.local.auth);
-    if State::of(node) == State::Running
+    if ProcessState::of(node) == ProcessState::Running
         && let Ok(mut master) = Client::open(&node.address(), &auth)
         && let Ok(info) = master.info()
     {
@@ -62,7 +62,7 @@ pub(super) fn resume(node: &NodeDir, deployment: &TempDeployment<'_>) -> Result<
 
 /// Restarts a node with its existing files. A running node is shut down cleanly first, and a paused node is killed.
 pub(super) fn restart(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Result<(), Error> {
-    if State::of(node) == State::Running {
+    if ProcessState::of(node) == ProcessState::Running {
         process::stop_all(slice::from_ref(node), deployment.interrupt)?;
     }
     deployment.local.kill(|other| other.port == node.port);
@@ -73,8 +73,8 @@ pub(super) fn restart(node: &NodeDir, deployment: &mut TempDeployment<'_>) -> Re
 /// Waits for the test's pending commands, runs FLUSHALL on all masters, and waits for the replicas to catch up.
 pub(super) fn flush(deployment: &TempDeployment<'_>) -> Result<(), Error> {
     let local = &deployment.local;
-    let mut servers = local.dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
-    if let Some(node) = servers.find(|node| State::of(node) != State::Running) {
+    let mut servers = local.dir.nodes.iter().filter(|node| node.role != LocalNodeRole::Sentinel);
+    if let Some(node) = servers.find(|node| ProcessState::of(node) != ProcessState::Running) {
         let reason = "is not running, so it would keep its keys. Restart or resume it, or use a full reset";
         return Err(Error::refused(&node.address(), reason));
     }
@@ -107,13 +107,13 @@ fn wait_ready_if_complete(deployment: &TempDeployment<'_>) -> Result<(), Error> 
 /// master to replace or the replica to promote.
 pub(super) fn failover(port: Option<u16>, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let promoted = match (deployment.shape, port) {
-        (Topology::Cluster, Some(port)) => promote(port, deployment),
-        (Topology::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
-        (Topology::SentinelGroup, None) => order_failover(deployment),
-        (Topology::SentinelGroup, Some(_)) => {
+        (TopologyKind::Cluster, Some(port)) => promote(port, deployment),
+        (TopologyKind::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
+        (TopologyKind::SentinelGroup, None) => order_failover(deployment),
+        (TopologyKind::SentinelGroup, Some(_)) => {
             Err(Error::Usage("omit the port: the Sentinels choose the replica".into()))
         }
-        (Topology::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
+        (TopologyKind::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
     }?;
     ready::wait(deployment, None).map(|()| promoted)
 }
@@ -131,8 +131,9 @@ fn promote(port: u16, deployment: &TempDeployment<'_>) -> Result<u16, Error> {
 
 fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
     let local = &deployment.local;
-    let (sentinels, servers): (Vec<_>, Vec<_>) = running(local).partition(|node| node.role == Role::Sentinel);
-    if servers.len() < 2 || 2 * sentinels.len() <= local.dir.with_role(Role::Sentinel).count() {
+    let (sentinels, servers): (Vec<_>, Vec<_>) =
+        running(local).partition(|node| node.role == LocalNodeRole::Sentinel);
+    if servers.len() < 2 || 2 * sentinels.len() <= local.dir.with_role(LocalNodeRole::Sentinel).count() {
         return Err(Error::Usage(
             "a failover requires a running replica and a majority of the Sentinels".into(),
         ));
@@ -149,7 +150,7 @@ fn order_failover(deployment: &TempDeployment<'_>) -> Result<u16, Error> {
 /// progress, and returns an error. The caller must retry, because a Sentinel rejects the request until it has polled a
 /// new replica, and may also lose the leader election.
 fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
-    let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
+    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
     let port = address_of(&entry).port;
     if port != old {
         return Ok(port);
@@ -184,8 +185,8 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
         ready::wait(deployment, None)?;
     }
     let mut mover = SlotMover {
-        approval: &Approval::without_losses(),
-        options: KeyOptions::default(),
+        approval: &PlanApproval::without_losses(),
+        options: KeyMigrationOptions::default(),
         interrupt: deployment.interrupt,
         observer: &mut |_| (),
     };
@@ -193,21 +194,21 @@ pub(super) fn move_slot(slot: u16, port: Option<u16>, deployment: &TempDeploymen
     ready::wait(deployment, None).map(|()| port)
 }
 
-fn ready_cluster(deployment: &TempDeployment<'_>) -> Result<Cluster, Error> {
-    if deployment.shape != Topology::Cluster {
+fn ready_cluster(deployment: &TempDeployment<'_>) -> Result<ConnectedCluster, Error> {
+    if deployment.shape != TopologyKind::Cluster {
         return Err(Error::Usage("only a cluster has slots".into()));
     }
     ready::wait(deployment, None)?;
     let mut cluster = ready::cluster(&deployment.local)?;
     cluster.is_disposable = true;
-    if deployment.local.dir.nodes.iter().any(|node| State::of(node) == State::Paused) {
+    if deployment.local.dir.nodes.iter().any(|node| ProcessState::of(node) == ProcessState::Paused) {
         // Use a short timeout: every refresh of the topology contacts the paused node, which never replies.
         cluster.auth = with_short_timeout(&cluster.auth);
     }
     Ok(cluster)
 }
 
-fn member_at(cluster: &Cluster, port: u16) -> Result<usize, Error> {
+fn member_at(cluster: &ConnectedCluster, port: u16) -> Result<usize, Error> {
     let member = cluster.members.iter().position(|member| member.node.address.port == port);
     member.ok_or_else(|| Error::refused(&Address::local(port), "is not a running node in this cluster"))
 }

@@ -5,18 +5,18 @@
 //! that is not listed as harmless. With this allowlist, commands added in the future cannot leak state into the next
 //! test.
 
-use super::status::State;
+use super::status::ProcessState;
 use super::test_clients::{CONNECTION_NAME, wait_until_idle};
-use client::{Auth, Client, ClientError, Info, Value};
+use client::{Client, ClientError, ConnectConfig, InfoReply, Value};
 use common::parallel::in_parallel;
-use local::dir::{NodeDir, Role};
+use local::dir::{LocalNodeRole, NodeDir};
 use local::process;
 use local::up::LocalDeployment;
 use operations::cluster::view_of;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use survey::clock::wait_for;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// A node that does not reply within this time is assumed to be blocked by the test, with a script or CLIENT PAUSE.
 pub(super) const TIMEOUT_MS: u64 = 2000;
@@ -53,12 +53,12 @@ const CLEAR: [&str; 7] = [
 /// statistics, and we can no longer tell which commands the test ran.
 const MARK: &str = "cmdstat_module|help";
 
-pub(super) struct Baseline(Vec<NodeBaseline>);
+pub(super) struct DeploymentBaseline(Vec<NodeBaseline>);
 
 /// A connection to a node, and the node's initial state.
 struct NodeBaseline {
     node: NodeDir,
-    auth: Auth,
+    auth: ConnectConfig,
     client: Client,
     first_fingerprint: String,
     /// The master's port, if this node is a replica.
@@ -68,16 +68,16 @@ struct NodeBaseline {
 }
 
 /// Returns `auth` with a timeout of [`TIMEOUT_MS`].
-pub(super) fn with_short_timeout(auth: &Auth) -> Auth {
+pub(super) fn with_short_timeout(auth: &ConnectConfig) -> ConnectConfig {
     let mut auth = auth.clone();
     auth.socket.timeouts.io = Some(Duration::from_millis(TIMEOUT_MS));
     auth
 }
 
-impl Baseline {
-    pub(super) fn take(local: &LocalDeployment<'_>) -> Result<Baseline, Error> {
+impl DeploymentBaseline {
+    pub(super) fn take(local: &LocalDeployment<'_>) -> Result<DeploymentBaseline, Error> {
         let auth = with_short_timeout(&local.auth);
-        in_parallel(&local.dir.nodes, |node| NodeBaseline::open(node, &auth)).map(Baseline)
+        in_parallel(&local.dir.nodes, |node| NodeBaseline::open(node, &auth)).map(DeploymentBaseline)
     }
 
     /// Empties all nodes. Fails if that is not enough to restore their initial state.
@@ -88,9 +88,9 @@ impl Baseline {
             Ok((u64::from(link.node.port), link.flush()?))
         })?;
         let offsets = BTreeMap::from_iter(offsets);
-        in_parallel(self.0.iter_mut().filter(|link| link.node.role != Role::Sentinel), |link| {
+        in_parallel(self.0.iter_mut().filter(|link| link.node.role != LocalNodeRole::Sentinel), |link| {
             if let Some(&offset) = link.master.and_then(|master| offsets.get(&master)) {
-                wait_for("the replica to be empty", TIMEOUT_MS, &Interrupt::default(), || {
+                wait_for("the replica to be empty", TIMEOUT_MS, &InterruptCounter::default(), || {
                     Ok((link.info("replication")?.replica_offset() >= offset).then_some(()))
                 })?;
             }
@@ -104,7 +104,7 @@ impl Baseline {
 }
 
 impl NodeBaseline {
-    fn open(node: &NodeDir, auth: &Auth) -> Result<NodeBaseline, Error> {
+    fn open(node: &NodeDir, auth: &ConnectConfig) -> Result<NodeBaseline, Error> {
         let (node, client) = (node.clone(), Client::open(&node.address(), auth)?);
         let mut link = NodeBaseline {
             node,
@@ -116,7 +116,7 @@ impl NodeBaseline {
         };
         link.run(&[&format!("CLIENT SETNAME {CONNECTION_NAME}")])?;
         link.first_fingerprint = link.fingerprint()?;
-        if link.node.role != Role::Sentinel {
+        if link.node.role != LocalNodeRole::Sentinel {
             link.master = link.info("replication")?.number("master_port");
             let admin = link.run(&["COMMAND LIST FILTERBY ACLCAT admin"])?;
             link.lasting = admin
@@ -127,7 +127,7 @@ impl NodeBaseline {
                 .collect();
             link.run(&CLEAR)?;
         }
-        if link.node.role == Role::ClusterNode {
+        if link.node.role == LocalNodeRole::ClusterNode {
             link.lasting.extend(LASTING_IN_CLUSTER.map(String::from));
         }
         Ok(link)
@@ -145,8 +145,8 @@ impl NodeBaseline {
         }
     }
 
-    fn info(&mut self, section: &str) -> Result<Info, Error> {
-        Ok(Info::parse(&self.client.request(&["INFO", section])?.text()))
+    fn info(&mut self, section: &str) -> Result<InfoReply, Error> {
+        Ok(InfoReply::parse(&self.client.request(&["INFO", section])?.text()))
     }
 
     /// Returns a summary of the state that can change without a command, for example through a failover or an edit to
@@ -154,7 +154,7 @@ impl NodeBaseline {
     /// reveal a change.
     fn fingerprint(&mut self) -> Result<String, Error> {
         let conf = process::read_from(&self.node.conf_path(), 0);
-        if self.node.role == Role::Sentinel {
+        if self.node.role == LocalNodeRole::Sentinel {
             let replies = [self.run(&["ACL LIST"])?, self.run(&["ACL LOG"])?, self.run(&["SENTINEL DEBUG"])?];
             let info = self.info("sentinel")?;
             let fields =
@@ -164,7 +164,7 @@ impl NodeBaseline {
         let info = self.info("replication")?;
         let mut text =
             ["master_port", "master_link_status", "connected_slaves"].map(|name| info.text(name)).join(" ");
-        if self.node.role == Role::ClusterNode {
+        if self.node.role == LocalNodeRole::ClusterNode {
             let mut view = view_of(&mut self.client)?;
             view.nodes.retain(|node| !node.is_suspected());
             text += &view.signature();
@@ -175,7 +175,7 @@ impl NodeBaseline {
 
     fn require_unchanged(&mut self) -> Result<(), Error> {
         let mut is_changed = self.fingerprint()? != self.first_fingerprint;
-        if self.node.role != Role::Sentinel {
+        if self.node.role != LocalNodeRole::Sentinel {
             let calls = self.info("commandstats")?;
             is_changed |= calls.text(MARK).is_empty()
                 || calls.prefixed("cmdstat_").any(|(name, _)| self.lasting.contains(name));
@@ -187,7 +187,7 @@ impl NodeBaseline {
     /// command after a disconnect. Then closes the connections that are still blocked, subscribed, monitoring or in a
     /// transaction.
     fn release_clients(&mut self) -> Result<(), Error> {
-        if State::of(&self.node) != State::Running {
+        if ProcessState::of(&self.node) != ProcessState::Running {
             return Err(Error::refused(&self.node.address(), "is not running"));
         }
         // CLIENT LIST omits connections that have not been accepted yet. They are accepted in order, so once a new
@@ -209,12 +209,12 @@ impl NodeBaseline {
     /// Deletes a master's keys and functions, and returns the resulting replication offset. Returns `None` for other
     /// nodes.
     fn flush(&mut self) -> Result<Option<u64>, Error> {
-        if self.node.role == Role::Sentinel || self.master.is_some() {
+        if self.node.role == LocalNodeRole::Sentinel || self.master.is_some() {
             return Ok(None);
         }
         // Flush the functions first: if save points are configured, FLUSHALL writes an RDB file, which must not contain
         // them.
         let info = self.run(&["FUNCTION FLUSH SYNC", "FLUSHALL SYNC", "INFO replication"])?;
-        Ok(Info::parse(&info.text()).offset())
+        Ok(InfoReply::parse(&info.text()).offset())
     }
 }

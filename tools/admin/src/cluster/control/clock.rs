@@ -4,9 +4,9 @@
 //! involved, so passwords, ACLs and CLIENT PAUSE do not interfere, and a stopped or paused node picks up the offset
 //! when it runs again. Sentinels hold no data, so they stay on real time.
 
-use super::status::{State, running};
+use super::status::{ProcessState, running};
 use config::test_clock::{ClockShiftReport, ClockShiftRequest, OFFSET_MAX_MS};
-use local::dir::{NodeDir, Role};
+use local::dir::{LocalNodeRole, NodeDir};
 use local::process;
 use local::up::LocalDeployment;
 use nix::sys::signal::Signal;
@@ -17,12 +17,12 @@ use survey::clock::{unix_ms, wait_for};
 
 /// The test clock, stored as the last request sent to the servers.
 #[derive(Default)]
-pub(super) struct Clock(ClockShiftRequest);
+pub(super) struct TestClock(ClockShiftRequest);
 
 /// The reports of the running servers, by port.
 type ClockReportsByPort = BTreeMap<u16, ClockShiftReport>;
 
-impl Clock {
+impl TestClock {
     /// Advances the clock by `ms`, and waits until the running servers have removed all expired keys.
     pub(super) fn advance(&mut self, ms: f64, local: &LocalDeployment<'_>) -> Result<(), Error> {
         if ms < 0.0 {
@@ -108,7 +108,7 @@ impl Clock {
                     reports.insert(node.port, report);
                     return Ok(Some(()));
                 }
-                Ok((State::of(node) != State::Running).then_some(()))
+                Ok((ProcessState::of(node) != ProcessState::Running).then_some(()))
             })?;
         }
         Ok(reports)
@@ -125,7 +125,7 @@ fn require_test_clocks(local: &LocalDeployment<'_>) -> Result<(), Error> {
 }
 
 fn servers<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeDir> {
-    local.dir.nodes.iter().filter(|node| node.role != Role::Sentinel)
+    local.dir.nodes.iter().filter(|node| node.role != LocalNodeRole::Sentinel)
 }
 
 /// Returns the ports of the servers that may still have expired keys.

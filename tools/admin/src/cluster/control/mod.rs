@@ -10,10 +10,10 @@ mod test_clients;
 
 use super::temporary::TempDeployment;
 use crate::args::control::ControlArgs;
-use baseline::Baseline;
-use clock::Clock;
+use baseline::DeploymentBaseline;
+use clock::TestClock;
 use common::print_line;
-use local::dir::{NodeDir, Role};
+use local::dir::{LocalNodeRole, NodeDir};
 use local::options::StartCommand;
 use local::template::DeploymentTemplate;
 use local::{conf, process};
@@ -27,7 +27,7 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use survey::clock::POLL_MS;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 const POLL: Duration = Duration::from_millis(POLL_MS);
 
@@ -78,12 +78,12 @@ impl SlotOrKey {
     }
 }
 
-pub(super) fn run(args: &ControlArgs, interrupt: &Interrupt) -> Result<(), Error> {
+pub(super) fn run(args: &ControlArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     end_with_parent();
     let mut options = args.nodes.options(StartCommand::Control);
-    let initial = InitialState { data: std::mem::take(&mut options.data), time_ms: args.start_time_ms };
+    let initial = InitialTestState { data: std::mem::take(&mut options.data), time_ms: args.start_time_ms };
     let blueprint = DeploymentTemplate::new(&options)?;
-    let mut session = Session::start(&blueprint, initial, interrupt)?;
+    let mut session = ControlSession::start(&blueprint, initial, interrupt)?;
     print_line!("{}", json!({ "result": session.description() }));
     let (sender, lines) = mpsc::sync_channel(0);
     std::thread::spawn(move || {
@@ -114,40 +114,40 @@ fn end_with_parent() {
 
 /// The data and clock time that each test starts with. The clock is set before the data is loaded, because the keys may
 /// already have expired in real time.
-struct InitialState {
+struct InitialTestState {
     data: Vec<PathBuf>,
     time_ms: Option<i64>,
 }
 
-struct Session<'a> {
-    initial: InitialState,
+struct ControlSession<'a> {
+    initial: InitialTestState,
     deployment: TempDeployment<'a>,
     /// The recorded initial state of the nodes. `None` if the configuration forbids a command needed to record it, in
     /// which case every full reset replaces the nodes.
-    baseline: Option<Baseline>,
+    baseline: Option<DeploymentBaseline>,
     /// Whether a node has been paused since the last reset. If so, the next reset replaces the nodes: they may still
     /// match the baseline even though the pause is about to trigger a failover.
     has_paused: bool,
     /// The size of each node's log at the last reset.
     log_starts: Vec<u64>,
-    clock: Clock,
+    clock: TestClock,
 }
 
-impl<'a> Session<'a> {
+impl<'a> ControlSession<'a> {
     fn start(
         blueprint: &'a DeploymentTemplate<'a>,
-        initial: InitialState,
-        interrupt: &'a Interrupt,
+        initial: InitialTestState,
+        interrupt: &'a InterruptCounter,
     ) -> Result<Self, Error> {
         let deployment = TempDeployment::start(blueprint, interrupt)?;
         let log_starts = vec![0; deployment.local.dir.nodes.len()];
-        let mut session = Session {
+        let mut session = ControlSession {
             initial,
             deployment,
             baseline: None,
             has_paused: false,
             log_starts,
-            clock: Clock::default(),
+            clock: TestClock::default(),
         };
         session.initialize()?;
         Ok(session)
@@ -163,7 +163,7 @@ impl<'a> Session<'a> {
 
     fn take_baseline(&mut self) -> Result<(), Error> {
         ready::wait(&self.deployment, None)?;
-        self.baseline = Baseline::take(&self.deployment.local).ok();
+        self.baseline = DeploymentBaseline::take(&self.deployment.local).ok();
         Ok(())
     }
 
@@ -181,8 +181,8 @@ impl<'a> Session<'a> {
         let dir = &self.deployment.local.dir;
         let describe =
             |node: &NodeDir| json!({ "host": node.address().host, "port": node.port, "url": dir.url(node) });
-        let servers = dir.nodes.iter().filter(|node| node.role != Role::Sentinel);
-        let sentinels: Vec<Value> = dir.with_role(Role::Sentinel).map(describe).collect();
+        let servers = dir.nodes.iter().filter(|node| node.role != LocalNodeRole::Sentinel);
+        let sentinels: Vec<Value> = dir.with_role(LocalNodeRole::Sentinel).map(describe).collect();
         let ca_file = dir.nodes[0].files_for_clients().into_iter().find(|(option, _)| *option == "cacert");
         json!({
             "nodes": servers.map(describe).collect::<Vec<_>>(),
@@ -203,7 +203,7 @@ impl<'a> Session<'a> {
         Ok(match request {
             Request::Roles => json!(status::roles(&deployment.local)?),
             Request::Entry => status::entry(&deployment.local).into(),
-            Request::Process { port } => json!(status::Process::of(&self.node(port)?)),
+            Request::Process { port } => json!(status::ProcessStatus::of(&self.node(port)?)),
             Request::MasterOf { slot } => status::master_of(&deployment.local, slot.number()?)?.into(),
             Request::Kill { port } => actions::kill(&self.node(port)?, &mut self.deployment)?.into(),
             Request::Pause { port } => actions::pause(&self.node(port)?, deployment)?.into(),
@@ -242,7 +242,7 @@ impl<'a> Session<'a> {
         self.baseline = None;
         self.has_paused = false;
         self.log_starts.fill(0);
-        self.clock = Clock::default();
+        self.clock = TestClock::default();
         self.deployment.renew()?;
         self.initialize()
     }

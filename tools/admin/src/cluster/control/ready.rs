@@ -3,12 +3,12 @@
 
 use super::status::running;
 use crate::cluster::temporary::TempDeployment;
-use client::{Address, Client, Info};
+use client::{Address, Client, InfoReply};
 use local::conf::MASTER_NAME;
-use local::dir::Role;
-use local::options::Topology;
+use local::dir::LocalNodeRole;
+use local::options::TopologyKind;
 use local::up::LocalDeployment;
-use operations::cluster::{Cluster, Member};
+use operations::cluster::{ConnectedCluster, ConnectedNode};
 use operations::{handover, steady};
 use survey::Error;
 use survey::clock::{POLL_MS, wait_until_solved};
@@ -18,18 +18,18 @@ pub(super) fn wait(deployment: &TempDeployment<'_>, timeout_ms: Option<u64>) -> 
     let timeout_ms = timeout_ms.unwrap_or(steady::TIMEOUT_MS);
     wait_until_solved("the nodes to be ready", timeout_ms, POLL_MS, deployment.interrupt, || {
         let checked = match deployment.shape {
-            Topology::Cluster => check_cluster(&deployment.local),
-            Topology::Server => check_server(&deployment.local),
-            Topology::SentinelGroup => check_group(&deployment.local),
+            TopologyKind::Cluster => check_cluster(&deployment.local),
+            TopologyKind::Server => check_server(&deployment.local),
+            TopologyKind::SentinelGroup => check_group(&deployment.local),
         };
         checked.map_err(|error| error.to_string())
     })
 }
 
 /// Connects to the running nodes of a cluster.
-pub(super) fn cluster(local: &LocalDeployment<'_>) -> Result<Cluster, Error> {
-    let members = running(local).map(|node| Member::connect(&node.address(), &local.auth));
-    Ok(Cluster::from_members(members.collect::<Result<_, _>>()?, &local.auth))
+pub(super) fn cluster(local: &LocalDeployment<'_>) -> Result<ConnectedCluster, Error> {
+    let members = running(local).map(|node| ConnectedNode::connect(&node.address(), &local.auth));
+    Ok(ConnectedCluster::from_members(members.collect::<Result<_, _>>()?, &local.auth))
 }
 
 fn check_cluster(local: &LocalDeployment<'_>) -> Result<(), Error> {
@@ -57,7 +57,7 @@ fn check_group(local: &LocalDeployment<'_>) -> Result<(), Error> {
     let addresses: Vec<Address> = running(local).map(|node| node.address()).collect();
     for node in running(local).filter(|node| node.port != master.port) {
         let mut client = Client::open(&node.address(), &local.auth)?;
-        if node.role == Role::Sentinel {
+        if node.role == LocalNodeRole::Sentinel {
             check_sentinel(&mut client, &master, &addresses)?;
             continue;
         }
@@ -70,7 +70,7 @@ fn check_group(local: &LocalDeployment<'_>) -> Result<(), Error> {
 }
 
 fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) -> Result<(), Error> {
-    let entry = Info::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
+    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
     if address_of(&entry) != *master || entry.text("flags") != "master" {
         let reason = format!("reports {} with the flags {}", address_of(&entry), entry.text("flags"));
         return Err(Error::not_ready(sentinel.address(), reason));
@@ -78,7 +78,7 @@ fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) 
     for list in ["REPLICAS", "SENTINELS"] {
         let entries = sentinel.request(&["SENTINEL", list, MASTER_NAME])?;
         let mut down =
-            entries.items().iter().map(Info::from_pairs).filter(is_down).map(|entry| address_of(&entry));
+            entries.items().iter().map(InfoReply::from_pairs).filter(is_down).map(|entry| address_of(&entry));
         if let Some(address) = down.find(|address| running.contains(address)) {
             return Err(Error::not_ready(sentinel.address(), format!("cannot reach {address}")));
         }

@@ -4,46 +4,46 @@
 use super::baseline::with_short_timeout;
 use client::Client;
 use client::topology::SlotRange;
-use local::dir::{NodeDir, Role};
+use local::dir::{LocalNodeRole, NodeDir};
 use local::process;
 use local::up::LocalDeployment;
 use nix::unistd::Pid;
-use operations::cluster::Member;
+use operations::cluster::ConnectedNode;
 use serde::Serialize;
 use survey::Error;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum State {
+pub(super) enum ProcessState {
     Running,
     Paused,
     Stopped,
 }
 
-impl State {
-    pub(super) fn of(node: &NodeDir) -> State {
+impl ProcessState {
+    pub(super) fn of(node: &NodeDir) -> ProcessState {
         match process::pid_of(node) {
-            Some(pid) if process::is_paused(pid) => State::Paused,
-            Some(_) => State::Running,
-            None => State::Stopped,
+            Some(pid) if process::is_paused(pid) => ProcessState::Paused,
+            Some(_) => ProcessState::Running,
+            None => ProcessState::Stopped,
         }
     }
 }
 
 #[derive(Serialize)]
-pub(super) struct Process {
-    state: State,
+pub(super) struct ProcessStatus {
+    state: ProcessState,
     pid: Option<i32>,
 }
 
-impl Process {
-    pub(super) fn of(node: &NodeDir) -> Process {
-        Process { state: State::of(node), pid: process::pid_of(node).map(Pid::as_raw) }
+impl ProcessStatus {
+    pub(super) fn of(node: &NodeDir) -> ProcessStatus {
+        ProcessStatus { state: ProcessState::of(node), pid: process::pid_of(node).map(Pid::as_raw) }
     }
 }
 
 #[derive(Serialize)]
-pub(super) struct Server {
+pub(super) struct ServerRoleStatus {
     pub port: u16,
     /// The master's port, if this server is a replica.
     pub master: Option<u64>,
@@ -52,23 +52,27 @@ pub(super) struct Server {
 }
 
 pub(super) fn running<'a>(local: &'a LocalDeployment<'_>) -> impl Iterator<Item = &'a NodeDir> {
-    local.dir.nodes.iter().filter(|node| State::of(node) == State::Running)
+    local.dir.nodes.iter().filter(|node| ProcessState::of(node) == ProcessState::Running)
 }
 
 /// Asks the running servers for their roles.
-pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<Server>, Error> {
+pub(super) fn roles(local: &LocalDeployment<'_>) -> Result<Vec<ServerRoleStatus>, Error> {
     let ask = |node: &NodeDir| {
         let mut client = Client::open(&node.address(), &local.auth)?;
         let master = client.info()?.number("master_port");
-        let slots = if node.role == Role::ClusterNode { Some(Member::of(client)?.node.slots) } else { None };
-        Ok(Server { port: node.port, master, slots })
+        let slots = if node.role == LocalNodeRole::ClusterNode {
+            Some(ConnectedNode::of(client)?.node.slots)
+        } else {
+            None
+        };
+        Ok(ServerRoleStatus { port: node.port, master, slots })
     };
-    running(local).filter(|node| node.role != Role::Sentinel).map(ask).collect()
+    running(local).filter(|node| node.role != LocalNodeRole::Sentinel).map(ask).collect()
 }
 
 /// Returns the port that a new client should connect to. Prefers the first running master, then any running server.
 pub(super) fn entry(local: &LocalDeployment<'_>) -> u16 {
-    let servers: Vec<_> = running(local).filter(|node| node.role != Role::Sentinel).collect();
+    let servers: Vec<_> = running(local).filter(|node| node.role != LocalNodeRole::Sentinel).collect();
     let auth = with_short_timeout(&local.auth);
     let is_master = |node: &NodeDir| {
         Client::open(&node.address(), &auth)

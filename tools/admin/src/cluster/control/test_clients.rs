@@ -1,10 +1,10 @@
 //! Waits for a test's in-flight commands to finish, so that none of them runs after a reset.
 
 use super::baseline::TIMEOUT_MS;
-use client::{Client, Info, attribute};
+use client::{Client, InfoReply, attribute};
 use std::collections::BTreeMap;
 use survey::clock::wait_for;
-use survey::{Error, Interrupt};
+use survey::{Error, InterruptCounter};
 
 /// The client name that distinguishes this process's connections from the test's connections.
 pub(super) const CONNECTION_NAME: &str = "balas-control";
@@ -35,7 +35,7 @@ impl TestClient {
 ///
 /// Requires: the connection is named [`CONNECTION_NAME`].
 pub(super) fn wait_until_idle(node: &mut Client) -> Result<Vec<String>, Error> {
-    let clients = wait_for("the test's last commands", TIMEOUT_MS, &Interrupt::default(), || {
+    let clients = wait_for("the test's last commands", TIMEOUT_MS, &InterruptCounter::default(), || {
         let before = test_calls(node)?;
         let clients = test_clients(node)?;
         let after = test_calls(node)?;
@@ -47,7 +47,7 @@ pub(super) fn wait_until_idle(node: &mut Client) -> Result<Vec<String>, Error> {
 
 /// Returns the command statistics, excluding the commands that this process uses to inspect the node.
 fn test_calls(node: &mut Client) -> Result<BTreeMap<String, String>, Error> {
-    let calls = Info::parse(&node.request(&["INFO", "commandstats"])?.text());
+    let calls = InfoReply::parse(&node.request(&["INFO", "commandstats"])?.text());
     let others = calls.prefixed("cmdstat_").filter(|(name, _)| !["info", "client|list"].contains(name));
     Ok(others.map(|(name, counts)| (name.to_owned(), counts.to_owned())).collect())
 }

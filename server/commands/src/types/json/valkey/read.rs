@@ -4,12 +4,16 @@ use super::super::{ROOT, budget, get as in_redis, inspect, values};
 use super::{NO_KEY, SYNTAX, WRONG_TYPE, error, finish, integer};
 use crate::common::prelude::*;
 use json::valkey::{Error, LimitMode, Path};
-use json::{Array, Budget, Format, Number, SelectedValues, Value, View};
+use json::{ArrayRef, EvaluationBudget, JsonValueView, Number, PrintOptions, SelectedValues, Value};
 use keyspace::types::json::JsonValue;
-use protocol::Reply;
+use protocol::ReplyWriter;
 
 /// Returns all matches, or only the first for a legacy path (one that does not start with `$`).
-fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<SelectedValues<'a>, Error> {
+fn selection<'a>(
+    root: &'a Value,
+    path: &Path,
+    budget: &mut EvaluationBudget,
+) -> Result<SelectedValues<'a>, Error> {
     let matches = path.select(root, budget)?;
     Ok(match matches.first() {
         Some(&first) if path.is_legacy() => SelectedValues::One(first),
@@ -19,7 +23,7 @@ fn selection<'a>(root: &'a Value, path: &Path, budget: &mut Budget) -> Result<Se
 
 pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let mut format = Format::default();
+    let mut format = PrintOptions::default();
     let mut texts = Vec::new();
     while !args.is_empty() {
         if args.flag("INDENT") {
@@ -28,7 +32,7 @@ pub(crate) fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             format.newline = args.next_opt().ok_or(SYNTAX)?;
         } else if args.flag("SPACE") {
             format.space = args.next_opt().ok_or(SYNTAX)?;
-        } else if args.left() > 1 && cx.reply.resp == protocol::Resp::V3 && args.flag("FORMAT") {
+        } else if args.left() > 1 && cx.reply.resp == protocol::RespVersion::V3 && args.flag("FORMAT") {
             return in_redis::get(cx, &mut Args::new(args.argv(), 1));
         } else if !args.flag("NOESCAPE") {
             texts.push(args.bytes()?);
@@ -68,7 +72,7 @@ pub(crate) fn mget(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let document = cx.keys.typed::<JsonValue>(key).map_err(|_| WRONG_TYPE)?;
         let root = document.as_deref().map(JsonValue::root);
         match root.map(|root| selection(root, &path, budget.with(key, root))) {
-            Some(Ok(selection)) => values::text(&mut cx.reply, &selection, &Format::default()),
+            Some(Ok(selection)) => values::text(&mut cx.reply, &selection, &PrintOptions::default()),
             None | Some(Err(Error::InvalidPath | Error::NoPath)) => cx.reply.null(),
             Some(Err(failure)) => return Err(error(failure)),
         }
@@ -82,7 +86,7 @@ fn with_matches(
     cx: &mut Cx<'_>,
     (key, path): (&[u8], &[u8]),
     is_lenient: bool,
-    write_reply: impl FnOnce(&mut Reply<'_>, Vec<View<'_>>, bool) -> Result<(), Error>,
+    write_reply: impl FnOnce(&mut ReplyWriter<'_>, Vec<JsonValueView<'_>>, bool) -> Result<(), Error>,
 ) -> HandlerResult {
     let path = Path::parse(path);
     let mut budget = budget::of(cx);
@@ -105,7 +109,7 @@ fn key_and_path<'a>(args: &mut Args<'a>) -> Result<(&'a [u8], &'a [u8]), ReplyEr
 /// Replies with a number for each match, or only the first number for a legacy path. `all` yields `None` for a match of
 /// the wrong type.
 fn numbers(
-    reply: &mut Reply<'_>,
+    reply: &mut ReplyWriter<'_>,
     all: impl ExactSizeIterator<Item = Option<i64>>,
     is_legacy: bool,
     other_type: Error,
@@ -126,7 +130,7 @@ fn lengths(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     other_type: Error,
-    length: fn(View<'_>) -> Option<usize>,
+    length: fn(JsonValueView<'_>) -> Option<usize>,
 ) -> HandlerResult {
     with_matches(cx, key_and_path(args)?, false, |reply, matches, is_legacy| {
         numbers(reply, matches.into_iter().map(|value| Some(length(value)? as i64)), is_legacy, other_type)
@@ -134,12 +138,9 @@ fn lengths(
 }
 
 pub(crate) fn strlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    lengths(
-        cx,
-        args,
-        Error::NotString,
-        |value| if let View::String(text) = value { Some(text.len()) } else { None },
-    )
+    lengths(cx, args, Error::NotString, |value| {
+        if let JsonValueView::String(text) = value { Some(text.len()) } else { None }
+    })
 }
 
 pub(crate) fn arrlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -153,7 +154,7 @@ pub(crate) fn objlen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// JSON.OBJKEYS. For a legacy path, replies with the keys of the first non-empty object.
 pub(crate) fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     with_matches(cx, key_and_path(args)?, true, |reply, matches, is_legacy| {
-        let mut objects: Vec<_> = matches.into_iter().map(View::as_object).collect();
+        let mut objects: Vec<_> = matches.into_iter().map(JsonValueView::as_object).collect();
         if is_legacy {
             let first = objects.into_iter().flatten().min_by_key(|object| object.is_empty());
             objects = vec![Some(first.ok_or(Error::NotObject)?)];
@@ -161,8 +162,8 @@ pub(crate) fn objkeys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             reply.array(objects.len());
         }
         for object in objects {
-            reply.array(object.map_or(0, json::Object::len));
-            object.into_iter().flat_map(json::Object::iter).for_each(|(name, _)| reply.bulk(name));
+            reply.array(object.map_or(0, json::ObjectRef::len));
+            object.into_iter().flat_map(json::ObjectRef::iter).for_each(|(name, _)| reply.bulk(name));
         }
         Ok(())
     })
@@ -173,7 +174,7 @@ fn each(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
     is_lenient: bool,
-    write_reply: fn(&mut Reply<'_>, View<'_>),
+    write_reply: fn(&mut ReplyWriter<'_>, JsonValueView<'_>),
 ) -> HandlerResult {
     with_matches(cx, key_and_path(args)?, is_lenient, |reply, mut matches, is_legacy| {
         if is_legacy {
@@ -188,7 +189,7 @@ fn each(
 
 pub(crate) fn type_of(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     each(cx, args, true, |reply, value| {
-        reply.simple(if let View::Number(Number::UInt(_)) = value {
+        reply.simple(if let JsonValueView::Number(Number::UInt(_)) = value {
             "number"
         } else {
             inspect::type_name(value)
@@ -202,18 +203,18 @@ pub(crate) fn resp(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 /// Writes a value in the format of Valkey's JSON.RESP. Unlike in Redis, an object member is an array of its name and
 /// value, and a double is a string.
-fn bracketed(reply: &mut Reply<'_>, value: View<'_>) {
+fn bracketed(reply: &mut ReplyWriter<'_>, value: JsonValueView<'_>) {
     match value {
         _ if reply.overflow.is_some() => {}
-        View::Number(Number::Float(_) | Number::UInt(_)) => {
-            values::text(reply, &SelectedValues::One(value), &Format::default());
+        JsonValueView::Number(Number::Float(_) | Number::UInt(_)) => {
+            values::text(reply, &SelectedValues::One(value), &PrintOptions::default());
         }
-        View::Array(array) => {
+        JsonValueView::Array(array) => {
             reply.array(1 + array.len());
             reply.simple("[");
             array.iter().for_each(|element| bracketed(reply, element));
         }
-        View::Object(object) => {
+        JsonValueView::Object(object) => {
             reply.array(1 + object.len());
             reply.simple("{");
             for (name, value) in object.iter() {
@@ -245,7 +246,7 @@ pub(crate) fn arrindex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Returns the first index of `wanted` in `start..end`, or -1. An `end` of 0 or -1 means the end of the array.
-fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
+fn position(array: ArrayRef<'_>, wanted: JsonValueView<'_>, start: i64, end: i64) -> i64 {
     let start = start.max(0);
     let end = if matches!(end, -1 | 0) { array.len() as i64 } else { end.max(0) };
     let found = array.range(start as usize..end as usize).position(|element| is_equal(element, wanted));
@@ -253,14 +254,16 @@ fn position(array: Array<'_>, wanted: View<'_>, start: i64, end: i64) -> i64 {
 }
 
 /// Compares two values for JSON.ARRINDEX. Unlike in Redis, 2 equals 2.0.
-fn is_equal(left: View<'_>, right: View<'_>) -> bool {
+fn is_equal(left: JsonValueView<'_>, right: JsonValueView<'_>) -> bool {
     match (left, right) {
-        (View::Number(left), View::Number(right)) => left.compare(right).is_some_and(|order| order.is_eq()),
-        (View::Array(left), View::Array(right)) => {
+        (JsonValueView::Number(left), JsonValueView::Number(right)) => {
+            left.compare(right).is_some_and(|order| order.is_eq())
+        }
+        (JsonValueView::Array(left), JsonValueView::Array(right)) => {
             left.len() == right.len()
                 && left.iter().zip(right.iter()).all(|(left, right)| is_equal(left, right))
         }
-        (View::Object(left), View::Object(right)) => {
+        (JsonValueView::Object(left), JsonValueView::Object(right)) => {
             left.len() == right.len()
                 && left
                     .iter()

@@ -3,8 +3,8 @@
 use super::super::ROOT;
 use super::{SYNTAX, arity, error, finish, integer};
 use crate::common::prelude::*;
-use json::valkey::{Error, Operation, WriteCommand};
-use json::{Number, SetMode, Value, View};
+use json::valkey::{Error, WriteCommand, WriteOperation};
+use json::{JsonValueView, Number, SetMode, Value};
 
 pub(crate) enum WriteRequest<'a> {
     One((&'a [u8], WriteCommand<'a>)),
@@ -29,7 +29,7 @@ pub(crate) type ParseFn = for<'a> fn(&mut Args<'a>) -> ParseResult<'a>;
 /// Parses the key and the optional path, then calls `operation` to parse the remaining arguments.
 fn one<'a>(
     args: &mut Args<'a>,
-    operation: impl FnOnce(&mut Args<'a>) -> Result<Operation<'a>, ReplyError>,
+    operation: impl FnOnce(&mut Args<'a>) -> Result<WriteOperation<'a>, ReplyError>,
 ) -> ParseResult<'a> {
     let key = args.key()?;
     let path = args.next_opt().unwrap_or(ROOT);
@@ -39,7 +39,7 @@ fn one<'a>(
 
 fn number(args: &mut Args<'_>) -> Result<Number, ReplyError> {
     match Value::parse(args.bytes()?).as_ref().map(Value::view) {
-        Ok(View::Number(number)) => Ok(number),
+        Ok(JsonValueView::Number(number)) => Ok(number),
         _ => Err(error(Error::OperandNotNumber)),
     }
 }
@@ -62,7 +62,7 @@ pub(crate) fn set<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
             1 => return Err(SYNTAX),
             _ => SetMode::Always,
         };
-        Ok(Operation::Set(text, mode))
+        Ok(WriteOperation::Set(text, mode))
     })
 }
 
@@ -75,37 +75,37 @@ pub(crate) fn mset<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
         let key = args.key()?;
         let path = args.bytes()?;
         let text = args.bytes()?;
-        writes.push((key, WriteCommand { path, operation: Operation::Set(text, SetMode::Always) }));
+        writes.push((key, WriteCommand { path, operation: WriteOperation::Set(text, SetMode::Always) }));
     }
     Ok(Some(WriteRequest::Several(writes)))
 }
 
 pub(crate) fn del<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |_| Ok(Operation::Delete))
+    one(args, |_| Ok(WriteOperation::Delete))
 }
 
 pub(crate) fn clear<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |_| Ok(Operation::Clear))
+    one(args, |_| Ok(WriteOperation::Clear))
 }
 
 pub(crate) fn toggle<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |_| Ok(Operation::Toggle))
+    one(args, |_| Ok(WriteOperation::Toggle))
 }
 
 pub(crate) fn numincrby<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |args| number(args).map(Operation::Add))
+    one(args, |args| number(args).map(WriteOperation::Add))
 }
 
 pub(crate) fn nummultby<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |args| number(args).map(Operation::Multiply))
+    one(args, |args| number(args).map(WriteOperation::Multiply))
 }
 
 pub(crate) fn strappend<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if args.left() > 2 {
-        return one(args, |args| args.bytes().map(Operation::AppendText));
+        return one(args, |args| args.bytes().map(WriteOperation::AppendText));
     }
     let key = args.key()?;
-    let operation = Operation::AppendText(args.bytes()?);
+    let operation = WriteOperation::AppendText(args.bytes()?);
     Ok(Some(WriteRequest::One((key, WriteCommand { path: ROOT, operation }))))
 }
 
@@ -113,20 +113,20 @@ pub(crate) fn arrappend<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if args.left() < 3 {
         return Err(arity(args));
     }
-    one(args, |args| Ok(Operation::Insert(None, args.rest().collect())))
+    one(args, |args| Ok(WriteOperation::Insert(None, args.rest().collect())))
 }
 
 pub(crate) fn arrinsert<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |args| Ok(Operation::Insert(Some(integer(args.bytes()?)?), args.rest().collect())))
+    one(args, |args| Ok(WriteOperation::Insert(Some(integer(args.bytes()?)?), args.rest().collect())))
 }
 
 pub(crate) fn arrpop<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
     if args.left() > 2 && args.argv().get(2).eq_ignore_ascii_case(b"FORMAT") {
         return Ok(None);
     }
-    one(args, |args| args.next_opt().map_or(Ok(-1), integer).map(Operation::Pop))
+    one(args, |args| args.next_opt().map_or(Ok(-1), integer).map(WriteOperation::Pop))
 }
 
 pub(crate) fn arrtrim<'a>(args: &mut Args<'a>) -> ParseResult<'a> {
-    one(args, |args| Ok(Operation::Trim(integer(args.bytes()?)?, integer(args.bytes()?)?)))
+    one(args, |args| Ok(WriteOperation::Trim(integer(args.bytes()?)?, integer(args.bytes()?)?)))
 }

@@ -11,13 +11,14 @@ use crate::common::memory_check::MemoryCheck;
 use crate::common::prelude::*;
 use foldhash::HashMap;
 use json::valkey::{
-    Edits, Error, LimitMode, Operation, Path, RedisCompatibility, ReplicatedCommand, WriteCommand, WritePlan,
+    EditList, Error, LimitMode, Path, RedisCompatibility, ReplicatedCommand, WriteCommand, WriteOperation,
+    WritePlan,
 };
-use json::{Budget, Format, MAX_DEPTH, SelectedValues, SetMode, Value, View};
+use json::{EvaluationBudget, JsonValueView, MAX_DEPTH, PrintOptions, SelectedValues, SetMode, Value};
 use keyspace::types::json::JsonValue;
 use keyspace::types::number::general_text;
 use protocol::json_rules::{JsonSemantics, SemanticsMark};
-use protocol::{Argv, Reply};
+use protocol::{Argv, ReplyWriter};
 use store::lazyfree;
 
 const NOT_AT_ROOT: ReplyError = ReplyError::of_state("SYNTAXERR A new Valkey key's path must be root");
@@ -69,21 +70,21 @@ fn plan(
     write: &WriteCommand<'_>,
     root: Option<&Value>,
     limits: LimitMode,
-    budget: &mut Budget,
+    budget: &mut EvaluationBudget,
 ) -> Result<KeyChange, PlanFailure> {
     match (&write.operation, root, Path::is_root(write.path)) {
-        (Operation::Set(_, SetMode::IfPresent), None, true)
-        | (Operation::Set(_, SetMode::IfMissing), Some(_), true)
-        | (Operation::Delete, None, _) => Ok(KeyChange::Nothing),
-        (Operation::Set(text, _), _, true) => {
+        (WriteOperation::Set(_, SetMode::IfPresent), None, true)
+        | (WriteOperation::Set(_, SetMode::IfMissing), Some(_), true)
+        | (WriteOperation::Delete, None, _) => Ok(KeyChange::Nothing),
+        (WriteOperation::Set(text, _), _, true) => {
             limits.parse(text, 0).map(KeyChange::Replace).map_err(PlanFailure::WritePlan)
         }
-        (Operation::Delete, _, true) => Ok(KeyChange::Delete),
-        (Operation::Set(..), None, _) => Err(PlanFailure::Key(NOT_AT_ROOT)),
+        (WriteOperation::Delete, _, true) => Ok(KeyChange::Delete),
+        (WriteOperation::Set(..), None, _) => Err(PlanFailure::Key(NOT_AT_ROOT)),
         (_, None, _) => Err(PlanFailure::Key(NO_KEY)),
         (operation, Some(root), _) => match write.plan(root, limits, budget) {
             Ok(plan) if plan.is_prevented => Ok(KeyChange::Nothing),
-            Err(Error::InvalidPath) if matches!(operation, Operation::Delete) => Ok(KeyChange::Nothing),
+            Err(Error::InvalidPath) if matches!(operation, WriteOperation::Delete) => Ok(KeyChange::Nothing),
             planned => planned.map(KeyChange::Within).map_err(PlanFailure::WritePlan),
         },
     }
@@ -121,7 +122,7 @@ fn agreement<'k>(cx: &Cx<'_>, request: &WriteRequest<'k>, changes: &[KeyChange])
             (KeyChange::Within(plan), Some(document), _) => {
                 write.agreement(plan, document.root(), budget.with(key, document.root()))
             }
-            (KeyChange::Replace(new), _, Operation::Set(text, _)) => {
+            (KeyChange::Replace(new), _, WriteOperation::Set(text, _)) => {
                 let has_expiry = cx.keys.held(key).and_then(Entry::expire_at_ms).is_some();
                 let is_accepted = !text.contains(&0) && new.view().depth() <= MAX_DEPTH;
                 if is_accepted && !has_expiry { RedisCompatibility::Full } else { RedisCompatibility::None }
@@ -189,25 +190,25 @@ pub(crate) fn write(
 }
 
 /// How to propagate a write that has been applied.
-enum AppliedWrite {
+enum WritePropagation {
     Effects(Vec<ReplicatedCommand>),
     /// The whole document must be propagated.
     Document,
 }
 
-impl AppliedWrite {
-    fn and(self, next: AppliedWrite) -> AppliedWrite {
+impl WritePropagation {
+    fn and(self, next: WritePropagation) -> WritePropagation {
         match (self, next) {
-            (AppliedWrite::Effects(mut all), AppliedWrite::Effects(more)) => {
+            (WritePropagation::Effects(mut all), WritePropagation::Effects(more)) => {
                 all.extend(more);
-                AppliedWrite::Effects(all)
+                WritePropagation::Effects(all)
             }
-            _ => AppliedWrite::Document,
+            _ => WritePropagation::Document,
         }
     }
 
     fn log(&self, cx: &mut Cx<'_>, key: &[u8]) {
-        let AppliedWrite::Effects(effects) = self else {
+        let WritePropagation::Effects(effects) = self else {
             return rules::log_document(cx, JsonSemantics::Valkey, key);
         };
         for ReplicatedCommand { name, arguments } in effects {
@@ -220,20 +221,20 @@ impl AppliedWrite {
 }
 
 fn apply(
-    edits: Edits,
+    edits: EditList,
     root: &mut Value,
-    (room, budget): (MemoryCheck<'_>, &mut Budget),
+    (room, budget): (MemoryCheck<'_>, &mut EvaluationBudget),
     logs_effects: bool,
-) -> Result<AppliedWrite, ReplyError> {
+) -> Result<WritePropagation, ReplyError> {
     let (added_bytes, freed_bytes) = edits.further_bytes(root);
     let copies = budget::pay_for_copies(budget, room, added_bytes, freed_bytes)?;
     if logs_effects {
         return Ok(edits
             .apply_for_effects(root, copies)
-            .map_or(AppliedWrite::Document, AppliedWrite::Effects));
+            .map_or(WritePropagation::Document, WritePropagation::Effects));
     }
     edits.apply(root, copies);
-    Ok(AppliedWrite::Document)
+    Ok(WritePropagation::Document)
 }
 
 /// Stores a document, and removes the key's TTL if `loses_expiry` is set. Returns whether a TTL was removed.
@@ -252,13 +253,13 @@ fn store(cx: &mut Cx<'_>, key: &[u8], new: Value, loses_expiry: bool) -> Result<
 
 fn write_one(
     cx: &mut Cx<'_>,
-    (key, operation): (&[u8], &Operation<'_>),
+    (key, operation): (&[u8], &WriteOperation<'_>),
     change: KeyChange,
-    budget: &mut Budget,
+    budget: &mut EvaluationBudget,
     logs_effects: bool,
 ) -> HandlerResult {
     let mut has_lost_expiry = false;
-    let is_delete = matches!(operation, Operation::Delete);
+    let is_delete = matches!(operation, WriteOperation::Delete);
     let done = match change {
         KeyChange::Nothing if is_delete => {
             cx.reply.integer(0);
@@ -271,14 +272,14 @@ fn write_one(
         KeyChange::Replace(new) => {
             has_lost_expiry = store(cx, key, new, true)?;
             cx.reply.ok();
-            Some(AppliedWrite::Document)
+            Some(WritePropagation::Document)
         }
         KeyChange::Delete => {
             if let Some(entry) = cx.keys.remove(key) {
                 lazyfree::drop_entry(entry);
             }
             cx.reply.integer(1);
-            Some(AppliedWrite::Document)
+            Some(WritePropagation::Document)
         }
         KeyChange::Within(mut plan) => {
             let edits = std::mem::take(&mut plan.edits);
@@ -310,7 +311,7 @@ struct DraftDocument<'k> {
     is_replaced: bool,
     /// The number of writes that have changed this document.
     writes: usize,
-    done: AppliedWrite,
+    done: WritePropagation,
 }
 
 /// Runs JSON.MSET. Each write sees the earlier ones, and is skipped if its path has become invalid. The writes are
@@ -319,7 +320,7 @@ fn write_several(
     cx: &mut Cx<'_>,
     writes: &[(&[u8], WriteCommand<'_>)],
     changes: Vec<KeyChange>,
-    budget: &mut Budget,
+    budget: &mut EvaluationBudget,
     logs_effects: bool,
 ) -> HandlerResult {
     let mut drafts = Vec::new();
@@ -332,7 +333,7 @@ fn write_several(
                 root,
                 is_replaced: false,
                 writes: 0,
-                done: AppliedWrite::Effects(Vec::new()),
+                done: WritePropagation::Effects(Vec::new()),
             });
             drafts.len() - 1
         });
@@ -348,14 +349,14 @@ fn write_several(
             KeyChange::Replace(new) => {
                 draft.root = new;
                 draft.is_replaced = true;
-                AppliedWrite::Document
+                WritePropagation::Document
             }
             KeyChange::Within(plan) if !plan.edits.is_empty() => {
                 apply(plan.edits, &mut draft.root, (MemoryCheck::of(cx), budget), logs_effects)?
             }
             _ => continue,
         };
-        draft.done = std::mem::replace(&mut draft.done, AppliedWrite::Document).and(done);
+        draft.done = std::mem::replace(&mut draft.done, WritePropagation::Document).and(done);
         draft.writes += 1;
     }
     for DraftDocument { key, root, is_replaced, writes, done } in
@@ -376,33 +377,33 @@ fn write_several(
 
 /// Writes the reply. A legacy path gets a single result: that of the last match for number and string operations, and
 /// that of the first match for all other operations.
-fn reply(reply: &mut Reply<'_>, operation: &Operation<'_>, plan: &WritePlan) {
+fn reply(reply: &mut ReplyWriter<'_>, operation: &WriteOperation<'_>, plan: &WritePlan) {
     let number = |result: &Option<Value>| {
         result
             .as_ref()
             .and_then(Value::as_f64)
             .map_or_else(|| "null".to_owned(), |number| general_text(number, 17))
     };
-    let one = |reply: &mut Reply<'_>, result: Option<&Value>| match result.map(Value::view) {
+    let one = |reply: &mut ReplyWriter<'_>, result: Option<&Value>| match result.map(Value::view) {
         None => reply.null(),
-        Some(element) if matches!(operation, Operation::Pop(_)) => {
-            values::text(reply, &SelectedValues::One(element), &Format::default());
+        Some(element) if matches!(operation, WriteOperation::Pop(_)) => {
+            values::text(reply, &SelectedValues::One(element), &PrintOptions::default());
         }
-        Some(View::Bool(new)) if plan.is_legacy => reply.bulk(if new { b"true" } else { b"false" }),
-        Some(View::Bool(new)) => reply.integer(new.into()),
+        Some(JsonValueView::Bool(new)) if plan.is_legacy => reply.bulk(if new { b"true" } else { b"false" }),
+        Some(JsonValueView::Bool(new)) => reply.integer(new.into()),
         Some(length) => reply.integer(length.as_f64().unwrap_or_default() as i64),
     };
     let mut found = plan.results.iter().filter(|result| result.is_some());
     match operation {
-        Operation::Set(..) => reply.ok(),
-        Operation::Delete | Operation::Clear => reply.integer(plan.count as i64),
-        Operation::Add(_) | Operation::Multiply(_) if plan.is_legacy => {
+        WriteOperation::Set(..) => reply.ok(),
+        WriteOperation::Delete | WriteOperation::Clear => reply.integer(plan.count as i64),
+        WriteOperation::Add(_) | WriteOperation::Multiply(_) if plan.is_legacy => {
             reply.bulk(number(found.next_back().unwrap_or(&None)).as_bytes());
         }
-        Operation::Add(_) | Operation::Multiply(_) => {
+        WriteOperation::Add(_) | WriteOperation::Multiply(_) => {
             reply.bulk(format!("[{}]", Vec::from_iter(plan.results.iter().map(number)).join(",")).as_bytes());
         }
-        Operation::AppendText(_) if plan.is_legacy => one(reply, found.flatten().next_back()),
+        WriteOperation::AppendText(_) if plan.is_legacy => one(reply, found.flatten().next_back()),
         _ if plan.is_legacy => one(reply, found.flatten().next()),
         _ => {
             reply.array(plan.results.len());

@@ -9,7 +9,7 @@ use crate::types::zset::{self, ZaddOptions};
 use keyspace::types::geo::Point;
 use keyspace::types::number::{LongDouble, parse_double};
 use keyspace::types::zset::ZSetValue;
-use protocol::Reply;
+use protocol::ReplyWriter;
 
 /// Reads a longitude and a latitude.
 fn point(args: &mut Args<'_>) -> Result<Point, ReplyError> {
@@ -36,7 +36,7 @@ fn unit_meters(args: &mut Args<'_>) -> Result<f64, ReplyError> {
 }
 
 /// Replies with a distance, rounded to four decimals.
-fn reply_distance(reply: &mut Reply<'_>, distance: f64) {
+fn reply_distance(reply: &mut ReplyWriter<'_>, distance: f64) {
     let scaled = (distance * 10_000.0).round_ties_even();
     let scaled = if scaled.abs() < i64::MAX as f64 { scaled as i64 } else { i64::MIN };
     let sign = if scaled < 0 { "-" } else { "" };
@@ -47,7 +47,7 @@ fn reply_distance(reply: &mut Reply<'_>, distance: f64) {
     reply.text(&parts.concat());
 }
 
-fn reply_point(reply: &mut Reply<'_>, point: Point) {
+fn reply_point(reply: &mut ReplyWriter<'_>, point: Point) {
     reply.array(2);
     for degrees in [point.longitude, point.latitude] {
         reply.double_text(&LongDouble::from_f64(degrees).text());
@@ -105,7 +105,7 @@ fn geodist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn reply_each(
     cx: &mut Cx<'_>,
     args: &mut Args<'_>,
-    mut show: impl FnMut(&mut Reply<'_>, Option<Point>),
+    mut show: impl FnMut(&mut ReplyWriter<'_>, Option<Point>),
 ) -> HandlerResult {
     let key = args.key()?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);

@@ -7,10 +7,10 @@ use crate::common::prelude::*;
 use crate::common::{element, store_result};
 use command_table::KeyFlags;
 use keyspace::listpack::Element;
-use keyspace::types::geo::{Area, Point, Polygon, Shape};
+use keyspace::types::geo::{Point, Polygon, SearchArea, SearchShape};
 use keyspace::types::number::parse_double;
 use keyspace::types::zset::ZSetValue;
-use protocol::{Argv, Reply};
+use protocol::{Argv, ReplyWriter};
 
 /// The argument syntax of a search command.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,23 +22,23 @@ enum CommandSyntax {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
+enum DistanceOrder {
     Nearest,
     Farthest,
 }
 
 /// The arguments of a search.
 #[derive(Default)]
-struct Query {
+struct GeoSearchArgs {
     /// The center of the search area. `None` if the center is given as a member and the key does not exist.
     center: Option<Point>,
     from_member: bool,
     from_location: bool,
-    shape: Option<Shape>,
+    shape: Option<SearchShape>,
     with_coord: bool,
     with_dist: bool,
     with_hash: bool,
-    order: Option<Order>,
+    order: Option<DistanceOrder>,
     count: Option<usize>,
     any: bool,
     /// The position of the destination key among the arguments.
@@ -52,20 +52,20 @@ fn length(args: &mut Args<'_>, name: &str) -> Result<f64, ReplyError> {
     length.ok_or_else(|| ReplyError::new(format!("ERR need numeric {name}")))
 }
 
-fn circle(args: &mut Args<'_>) -> Result<Shape, ReplyError> {
+fn circle(args: &mut Args<'_>) -> Result<SearchShape, ReplyError> {
     let radius = length(args, "radius")?;
     if radius < 0.0 {
         return Err(ReplyError::fixed("ERR radius cannot be negative"));
     }
-    Ok(Shape::Circle { radius, unit_meters: unit_meters(args)? })
+    Ok(SearchShape::Circle { radius, unit_meters: unit_meters(args)? })
 }
 
-fn rectangle(args: &mut Args<'_>) -> Result<Shape, ReplyError> {
+fn rectangle(args: &mut Args<'_>) -> Result<SearchShape, ReplyError> {
     let (width, height) = (length(args, "width")?, length(args, "height")?);
     if width < 0.0 || height < 0.0 {
         return Err(ReplyError::fixed("ERR height or width cannot be negative"));
     }
-    Ok(Shape::Rectangle { width, height, unit_meters: unit_meters(args)? })
+    Ok(SearchShape::Rectangle { width, height, unit_meters: unit_meters(args)? })
 }
 
 fn polygon(args: &mut Args<'_>) -> Result<Polygon, ReplyError> {
@@ -98,14 +98,14 @@ impl ParseContext<'_> {
     }
 }
 
-impl Query {
+impl GeoSearchArgs {
     /// Parses the arguments after the keys.
     fn parse(
         args: &mut Args<'_>,
         form: CommandSyntax,
         context: ParseContext<'_>,
-    ) -> Result<Query, ReplyError> {
-        let mut query = Query::default();
+    ) -> Result<GeoSearchArgs, ReplyError> {
+        let mut query = GeoSearchArgs::default();
         if let CommandSyntax::Radius { by_member, .. } = form {
             query.parse_circle(args, by_member, context)?;
         }
@@ -152,9 +152,9 @@ impl Query {
         } else if args.flag("ANY") {
             self.any = true;
         } else if args.flag("ASC") {
-            self.order = Some(Order::Nearest);
+            self.order = Some(DistanceOrder::Nearest);
         } else if args.flag("DESC") {
-            self.order = Some(Order::Farthest);
+            self.order = Some(DistanceOrder::Farthest);
         } else if left > 1 && args.flag("COUNT") {
             let count = args.i64()?;
             if count <= 0 {
@@ -181,14 +181,14 @@ impl Query {
 
     /// Parses a GEOSEARCH option that sets the center or the shape. BYPOLYGON sets both.
     fn parse_area(&mut self, args: &mut Args<'_>, context: ParseContext<'_>) -> HandlerResult {
-        let is_circle = matches!(self.shape, Some(Shape::Circle { .. }));
-        let is_rectangle = matches!(self.shape, Some(Shape::Rectangle { .. }));
+        let is_circle = matches!(self.shape, Some(SearchShape::Circle { .. }));
+        let is_rectangle = matches!(self.shape, Some(SearchShape::Rectangle { .. }));
         let left = args.left();
         let is_polygon = self.is_polygon();
         let may_be_polygon = !(is_circle || is_rectangle || self.from_member || self.from_location);
         if left > 2 && may_be_polygon && args.flag("BYPOLYGON") {
             let polygon = polygon(args)?;
-            (self.center, self.shape) = (Some(polygon.center()), Some(Shape::Polygon(polygon)));
+            (self.center, self.shape) = (Some(polygon.center()), Some(SearchShape::Polygon(polygon)));
         } else if is_polygon {
             return Err(ReplyError::SYNTAX);
         } else if left > 1 && !self.from_location && args.flag("FROMMEMBER") {
@@ -208,7 +208,7 @@ impl Query {
     }
 
     fn is_polygon(&self) -> bool {
-        matches!(self.shape, Some(Shape::Polygon(_)))
+        matches!(self.shape, Some(SearchShape::Polygon(_)))
     }
 
     fn check(&self, form: CommandSyntax, name: &[u8], identity: Identity) -> HandlerResult {
@@ -243,19 +243,19 @@ struct GeoMatch<'z> {
     member: Element<'z>,
 }
 
-impl Query {
+impl GeoSearchArgs {
     fn wants_distances(&self) -> bool {
         self.with_dist || self.store_dist || self.order().is_some()
     }
 
-    fn order(&self) -> Option<Order> {
+    fn order(&self) -> Option<DistanceOrder> {
         // COUNT selects the nearest members, unless ANY is given.
-        self.order.or_else(|| (self.count.is_some() && !self.any).then_some(Order::Nearest))
+        self.order.or_else(|| (self.count.is_some() && !self.any).then_some(DistanceOrder::Nearest))
     }
 
     fn run<'z>(&self, zset: &'z ZSetValue) -> Vec<GeoMatch<'z>> {
         let (Some(center), Some(shape)) = (self.center, &self.shape) else { return Vec::new() };
-        let mut found = self.members_in(zset, &Area::new(center, shape));
+        let mut found = self.members_in(zset, &SearchArea::new(center, shape));
         let count = self.count.unwrap_or(usize::MAX).min(found.len());
         if let Some(order) = self.order() {
             sort(&mut found, order, count);
@@ -266,7 +266,7 @@ impl Query {
 
     /// Returns the members in the area. Scans the geohash cells that cover the area one by one, so the result is
     /// ordered by geohash only within each cell.
-    fn members_in<'z>(&self, zset: &'z ZSetValue, area: &Area<'_>) -> Vec<GeoMatch<'z>> {
+    fn members_in<'z>(&self, zset: &'z ZSetValue, area: &SearchArea<'_>) -> Vec<GeoMatch<'z>> {
         let enough = if self.any { self.count.unwrap_or(usize::MAX) } else { usize::MAX };
         let wanted = self.wants_distances();
         let mut found = Vec::new();
@@ -283,7 +283,7 @@ impl Query {
         found
     }
 
-    fn reply(&self, reply: &mut Reply<'_>, found: &[GeoMatch<'_>]) {
+    fn reply(&self, reply: &mut ReplyWriter<'_>, found: &[GeoMatch<'_>]) {
         let details = [self.with_dist, self.with_hash, self.with_coord];
         let details = details.into_iter().filter(|with| *with).count();
         reply.array(found.len());
@@ -307,9 +307,9 @@ impl Query {
 
 /// Partially sorts `found` by distance, so that it starts with the `count` nearest or farthest members in order. The
 /// sort is stable if `count` covers the whole slice.
-fn sort(found: &mut [GeoMatch<'_>], order: Order, count: usize) {
+fn sort(found: &mut [GeoMatch<'_>], order: DistanceOrder, count: usize) {
     let compare = |a: &GeoMatch<'_>, b: &GeoMatch<'_>| {
-        let (low, high) = if order == Order::Nearest { (a, b) } else { (b, a) };
+        let (low, high) = if order == DistanceOrder::Nearest { (a, b) } else { (b, a) };
         low.distance.total_cmp(&high.distance)
     };
     if count < found.len() {
@@ -326,7 +326,7 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: CommandSyntax) -> HandlerR
     let limits = &cx.settings.limits;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     let zset = keys.typed::<ZSetValue>(key)?;
-    let query = Query::parse(args, form, ParseContext { zset: zset.as_deref(), identity })?;
+    let query = GeoSearchArgs::parse(args, form, ParseContext { zset: zset.as_deref(), identity })?;
     let found = zset.as_ref().map_or(Vec::new(), |zset| query.run(zset));
     let Some(target) = target.or(query.store.map(|at| args.argv().get(at))) else {
         query.reply(reply, &found);
