@@ -119,8 +119,7 @@ fn a_record_that_shrinks_takes_no_more_memory_than_after_loading() {
     let server = Server::start(Kind::Balas, DEBUG);
     let client = &mut server.client();
     let extra = "x".repeat(800);
-    let mut histories =
-        vec![format!("HSET k a {extra}{extra}{extra}; HSET k a 1; HEXPIRE k 9999 FIELDS 1 a")];
+    let mut histories = Vec::new();
     for len in [300, 870, 1100] {
         let kept = "y".repeat(len);
         histories.extend([
@@ -138,4 +137,17 @@ fn a_record_that_shrinks_takes_no_more_memory_than_after_loading() {
         client.ok(&["DEBUG", "RELOAD"]);
         assert_eq!(client.call_line("MEMORY USAGE k"), written, "history {index}");
     }
+}
+
+#[test]
+fn a_first_field_ttl_compacts_a_table_that_has_shrunk() {
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    client.call_line(&format!("HSET k a {} a 1", "x".repeat(3000)));
+    client.call_line("HEXPIRE k 9999 FIELDS 1 a");
+    // The next write moves it into its entry.
+    client.call_line("HSET k b 1");
+    let written = client.call_line("MEMORY USAGE k").as_i64().expect("a size");
+    assert!(written < 64, "{written} bytes");
+    assert_eq!(client.ask(&["OBJECT", "ENCODING", "k"]), "hashtable");
 }
