@@ -79,7 +79,7 @@ pub(crate) enum MigrationError {
     Other(String),
 }
 
-/// A single migration, updated by its own thread. Other crates can only read or [cancel](crate::Migrations::cancel) it.
+/// A single migration, updated by its own thread. Other crates can only read or [cancel](crate::MigrationService::cancel) it.
 pub struct MigrationJob {
     pub(crate) name: MigrationId,
     pub(crate) operation: MigrationDirection,

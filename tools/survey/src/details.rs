@@ -14,7 +14,7 @@ pub struct DetailSelection {
     pub slow_log: bool,
     pub hot_slots: bool,
     pub hot_keys: bool,
-    /// Collect details only from the node with this [`id`](super::Node::id).
+    /// Collect details only from the node with this [`id`](super::NodeOverview::id).
     pub node: Option<String>,
 }
 
