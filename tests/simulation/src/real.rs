@@ -2,7 +2,7 @@
 #![allow(unsafe_code)]
 
 use libc::{c_char, c_int, c_long, c_void};
-use nix::sched::{CloneFlags, CpuSet, sched_setaffinity, unshare};
+use nix::sched::{CloneFlags, CpuSet, sched_getaffinity, sched_setaffinity, unshare};
 use nix::unistd::Pid;
 use std::ffi::CString;
 use std::path::Path;
@@ -126,9 +126,13 @@ pub(crate) fn fork() -> std::io::Result<Option<i32>> {
     }
 }
 
-/// Keeps this process on one processor. Its threads take turns, and this makes a turn begin sooner.
-pub(crate) fn stay_on_processor(number: usize) {
+/// Pins this process to one of the permitted processors, chosen by `job`. Thread switches become faster, and
+/// `io-threads auto` sees one core on every machine, so that a seed always gives the same run.
+pub(crate) fn stay_on_processor(job: usize) {
+    let own = Pid::from_raw(0);
+    let permitted = sched_getaffinity(own).expect("the permitted processors");
+    let processors = Vec::from_iter((0..CpuSet::count()).filter(|&cpu| permitted.is_set(cpu) == Ok(true)));
     let mut set = CpuSet::new();
-    // A failure costs only speed.
-    let _ = set.set(number).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
+    set.set(processors[job % processors.len()]).expect("a valid processor");
+    sched_setaffinity(own, &set).expect("a permitted processor");
 }
