@@ -19,7 +19,7 @@ export interface Options {
   /** The path of a backup, or of RDB files. They are loaded at the start and by each reset. */
   data?: string | string[];
   /** The servers' time at startup and after each full reset, as for `new Date()`. The default is real time. */
-  startTime?: Date | number | string;
+  startTime?: Date | number | string | null;
 }
 
 export interface ClusterOptions extends Options {

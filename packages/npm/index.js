@@ -25,7 +25,7 @@ async function start({ settings = {}, password, data = [], sentinelPort, startTi
     [given].flat().map((value) => `--set=${name}=${typeof value === "boolean" ? (value ? "yes" : "no") : value}`),
   );
   args.push(...[data].flat().map((path) => `--data=${path}`));
-  if (startTime !== undefined) args.push(`--start-time=${new Date(startTime).getTime() / 1000}`);
+  if (startTime !== undefined && startTime !== null) args.push(`--start-time=${new Date(startTime).getTime() / 1000}`);
   const flags = { pass: password || false, "sentinel-port": sentinelPort, ...options };
   for (const [name, value = false] of Object.entries(flags)) {
     if (value !== false) args.push(value === true ? `--${name}` : `--${name}=${value}`);

@@ -82,6 +82,14 @@ test("a start time", async (t) => {
   assert.match(new Date(seconds * 1000).toISOString(), /^2024-03-01T00/);
 });
 
+test("a start time of null means real time", async (t) => {
+  const server = await Server.start({ startTime: null });
+  const client = new Redis(server.url);
+  t.after(() => client.disconnect());
+  t.after(() => server.stop());
+  assert.match(await client.info("server"), /test_clock_offset_ms:0\r/);
+});
+
 test("shared BullMQ clients survive data-only resets", async (t) => {
   const server = await Server.start();
   const options = { connection: { host: server.host, port: server.port } };
