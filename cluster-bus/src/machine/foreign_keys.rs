@@ -4,7 +4,8 @@
 //! own the slot, or have missed the start of an import.
 //!
 //! **Invariant:** a slot is marked as [lost](super::lost_slots), which schedules its keys for deletion, only after the
-//! owner sends a reply that claims the slot and reports no migration to this shard.
+//! owner sends a reply that claims the slot and reports no migration to this shard. Redis and Valkey never report one,
+//! so their replies are not enough for a promoted replica, which may not know its former master's imports.
 
 use super::node::NodeIdx;
 use super::{BusStateMachine, Cx, notice};
@@ -25,6 +26,7 @@ impl BusStateMachine {
                 self.todo.save_and_sync();
             }
         }
+        self.lost.are_inherited = false;
         let foreign = self.ask_owners(cx, slots_with_keys);
         self.finish_call(cx, start);
         foreign
@@ -34,12 +36,11 @@ impl BusStateMachine {
     /// deleted once other masters confirm that they own them. Unlike [`BusStateMachine::account_for_keys`], does not claim
     /// unowned slots.
     pub fn account_for_inherited_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
-        // Redis does not tell its replicas which slots it imports, so these keys may be the only copy. Marking their
-        // slots as importing keeps them through restarts and failovers, until `cluster fix` moves them.
-        if self
-            .shard_peers()
-            .any(|node| node.seen_alive && !node.abilities.is_balas && !node.abilities.is_valkey)
-        {
+        self.lost.are_inherited = true;
+        // Redis does not tell its replicas which slots it imports, and the imports that Valkey began before a full sync
+        // are unknown too. These keys may therefore be the only copy. Marking their slots as importing keeps them
+        // through restarts and failovers, until `cluster fix` moves them.
+        if self.shard_peers().any(|node| node.seen_alive && !node.abilities.is_balas) {
             let start = cx.out.len();
             for &slot in slots_with_keys {
                 if let Some(owner) = self.slots.owner(slot).filter(|_| self.expects_no_keys(slot)) {
@@ -85,8 +86,8 @@ impl BusStateMachine {
         foreign
     }
 
-    /// Resolves the unconfirmed slots that `sender` owns: marks each as importing if `sender` is migrating it, and as
-    /// lost otherwise. Requires: the slot claims in the sender's reply have been processed.
+    /// Resolves the unconfirmed slots that `sender` owns: marks each as importing if `sender` may be migrating it, and
+    /// as lost otherwise. Requires: the slot claims in the sender's reply have been processed.
     pub(super) fn confirm_foreign_slots(&mut self, sender: NodeIdx, extensions: &[PingExtension<'_>]) {
         if self.lost.unconfirmed.is_empty() {
             return;
@@ -99,13 +100,14 @@ impl BusStateMachine {
                 migrating.extend(slots.iter().copied());
             }
         }
+        let may_miss_imports = self.lost.are_inherited && !self.nodes[sender].abilities.is_balas;
         for slot in std::mem::take(&mut self.lost.unconfirmed).iter() {
             if !self.expects_no_keys(slot) {
                 continue;
             }
             if self.slots.owner(slot) != Some(sender) || self.slots.is_unclaimed(slot) {
                 self.lost.unconfirmed.insert(slot);
-            } else if migrating.contains(slot) {
+            } else if migrating.contains(slot) || may_miss_imports {
                 self.resume_import(slot, sender);
             } else {
                 self.lost.slots.insert(slot);

@@ -109,6 +109,34 @@ fn the_successor_of_a_redis_target_keeps_the_migrated_keys_through_a_restart() {
 }
 
 #[test]
+fn a_replica_keeps_the_keys_that_its_stock_master_imported_before_the_sync() {
+    for (kind, restarts) in [(Kind::Stock, true), (Kind::Valkey9, false)] {
+        let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
+        let mut cluster = Cluster::start(&[kind, kind, Kind::Balas], &[&timeout, SAVES]);
+        cluster.form(2);
+        let [target, source, replica] = &mut cluster.nodes[..] else { unreachable!() };
+        replica.ok(&["CLUSTER", "REPLICATE", &source.id()]);
+        replica.wait_until_in_sync(source);
+        wait_until("the target knows that it has no replica", SOON, || {
+            target.ask_line("CLUSTER NODES").contains(&format!("slave {}", source.id()))
+        });
+        source.ok(&["SET", "a", "1"]);
+        start_migration(15495, source, target);
+        source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), "a", "0", "30000"]);
+        replica.ok(&["CLUSTER", "REPLICATE", &target.id()]);
+        replica.wait_until_in_sync(target);
+        target.kill();
+        if restarts {
+            replica.terminate();
+            replica.restart();
+        }
+        replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        wait_until("the import continues", SOON, || replica.ask_line("CLUSTER NODES").contains("[15495-<-"));
+        assert_eq!(replica.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
+    }
+}
+
+#[test]
 fn a_shard_keeps_its_keys_if_a_refused_restore_is_followed_by_an_automatic_restart() {
     for (keys, directive) in [(&["a"][..], "appendonly yes"), (&["a"], SAVES), (&[], "appendonly yes")] {
         let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, directive);
