@@ -365,6 +365,26 @@ fn a_service_without_a_role_is_a_master() {
 }
 
 #[test]
+fn field_ttls_are_saved_whatever_version_the_source_reports() {
+    for (kind, directives) in [(Kind::Balas, &["rdb-dialect valkey-9"][..]), (Kind::Valkey9, &[])] {
+        if !kind.is_installed() {
+            continue;
+        }
+        let server = Server::start(kind, directives);
+        eval(&server, "for n = 1, 400 do redis.call('HSET', 'large', n, ('x'):rep(300)) end");
+        run(
+            &server,
+            &["HSET small 7 x", "HPEXPIREAT small FAR FIELDS 1 7", "HPEXPIREAT large FAR FIELDS 1 7"],
+        );
+        let file = save(&server);
+        run(&server, &["CONFIG SET maxmemory 1"]);
+        let service =
+            Service::start(&server, |words, server| without_fields(&["valkey_version"], words, server));
+        assert_scan_equals(&service.address, &file);
+    }
+}
+
+#[test]
 fn a_slow_dump_does_not_shorten_relative_ttls() {
     let delays_dump: Answer = |words, server| {
         if words[0] == "DUMP" {

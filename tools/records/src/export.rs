@@ -105,6 +105,9 @@ impl<'e> RdbExporter<'e> {
             let payload =
                 DumpPayload::parse(payload).and_then(|payload| payload.check_length().map(|()| payload));
             let payload = payload.map_err(|error| unsaved(&node, key, error))?;
+            let converted = self.convert(&payload);
+            let payload = converted.as_deref().map_or(Ok(payload), DumpPayload::parse);
+            let payload = payload.map_err(|error| unsaved(&node, key, error))?;
             self.require(payload.form.oldest_dialect()).map_err(|reason| unsaved(&node, key, reason))?;
             head.clear();
             payload.append_key(&mut head, key, expire_at_ms);
@@ -113,6 +116,17 @@ impl<'e> RdbExporter<'e> {
             let written = self.writer.entries(&head).and_then(|()| self.writer.entries(payload.value));
             written.map_err(|error| self.unwritable(error))
         })
+    }
+
+    /// Re-encodes a value with expiring fields if earlier keys have tied the file to the other fork's format. A value
+    /// that was read in pieces need not have the format that the node's DUMP uses.
+    fn convert(&self, payload: &DumpPayload<'_>) -> Option<Vec<u8>> {
+        let DumpPayload { form, value, supplement } = *payload;
+        let dialect = form.oldest_dialect();
+        if !form.has_expiring_fields() || self.dialect.reads(dialect) || dialect.reads(self.needed) {
+            return None;
+        }
+        form.converted_payload(value, supplement, self.dialect).ok()
     }
 
     fn require(&mut self, dialect: Dialect) -> Result<(), String> {

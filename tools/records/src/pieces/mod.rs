@@ -297,7 +297,9 @@ impl PieceReader<'_> {
         insert: impl Fn(&mut T, &[Value; N], &EncodingLimits) -> Result<bool>,
     ) -> Result<T> {
         let info = &self.monitor.info;
-        let has_expiry = info.is_balas() || commands.expiry_feature.fits(dialect_of(info));
+        // Ask for expiration times even if the version does not promise them, because a proxy may report an older one.
+        let requires_expiry = info.is_balas() || commands.expiry_feature.fits(dialect_of(info));
+        let mut has_expiry = true;
         let mut collection = T::new();
         let mut sizer = self.sizer(commands.length, TABLE_ENTRY_BYTES)?;
         let mut cursor = b"0".to_vec();
@@ -311,7 +313,10 @@ impl PieceReader<'_> {
                 names.push(bytes(&element[0])?);
             }
             if has_expiry && !names.is_empty() {
-                self.add_expiry_times(commands, &names, &mut collection)?;
+                match self.add_expiry_times(commands, &names, &mut collection) {
+                    Err(PieceError::Rejected(_)) if !requires_expiry => has_expiry = false,
+                    outcome => outcome?,
+                }
             }
             sizer.record(names.len(), items);
             cursor = bytes(next)?.to_vec();
