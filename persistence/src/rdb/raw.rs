@@ -5,7 +5,8 @@
 use std::io::{self, Read, Write};
 
 use keyspace::types::EncodingLimits;
-use keyspace::{Entry, Type};
+use keyspace::types::content::ContentItem;
+use keyspace::{Entry, Object, Type};
 
 use super::backlens::backlens_in;
 use super::decode::{DecodedValue, Decoder, RdbType};
@@ -51,6 +52,24 @@ pub struct MemoryFootprint {
     pub unpacked_elements: u64,
     /// The number of small hashes and sets that Balas stores without a hash table, but other servers with one.
     pub omitted_tables: u64,
+    /// The additional memory that these hashes and sets need in Balas 0.4.0.
+    pub old_table_bytes: u64,
+}
+
+/// Returns the additional memory that a flat hash or set with a long value needs in Balas 0.4.0.
+fn old_table_bytes(object: &Object) -> u64 {
+    let mut expiring_fields = 0;
+    object.visit_content(|item| {
+        if let ContentItem::Field(field) = item {
+            expiring_fields += u64::from(field.expires_at_ms.is_some());
+        }
+    });
+    match expiring_fields {
+        0 => 160,
+        // Balas 0.4.0 also keeps tiny hashes flat if they have field TTLs.
+        _ if object.len() <= 8 && object.memory_bytes() <= 1024 => 0,
+        _ => 384 + 16 * expiring_fields,
+    }
 }
 
 impl MemoryFootprint {
@@ -60,7 +79,10 @@ impl MemoryFootprint {
             && matches!(object.encoding_name(), "hashtable" | "skiplist")
         {
             footprint.unpacked_elements = object.len() as u64;
-            footprint.omitted_tables = object.is_flat_hashtable().into();
+            if object.is_flat_hashtable() {
+                footprint.omitted_tables = 1;
+                footprint.old_table_bytes = old_table_bytes(object);
+            }
         }
         MemoryFootprint { bytes: value.into_entry(key, None).memory_bytes() as u64, ..footprint }
     }
@@ -69,6 +91,7 @@ impl MemoryFootprint {
         self.bytes = self.bytes.saturating_add(other.bytes);
         self.unpacked_elements += other.unpacked_elements;
         self.omitted_tables += other.omitted_tables;
+        self.old_table_bytes += other.old_table_bytes;
     }
 }
 

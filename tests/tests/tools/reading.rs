@@ -156,13 +156,13 @@ fn a_user_who_may_only_dump_reads_one_key_at_a_time() {
 type Answer = fn(&[String], &mut Client) -> Value;
 
 /// A proxy that imitates a managed service.
-struct Service {
-    address: String,
+pub(super) struct Service {
+    pub address: String,
     is_stopped: Arc<AtomicBool>,
 }
 
 impl Service {
-    fn start(server: &Server, answer: Answer) -> Service {
+    pub(super) fn start(server: &Server, answer: Answer) -> Service {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let service =
             Service { address: listener.local_addr().unwrap().to_string(), is_stopped: Arc::default() };

@@ -264,10 +264,15 @@ fn overheads(master: &TargetMaster) -> (u64, u64, u64) {
     }
 }
 
-/// Returns the fixed cost of a small hash or set with a long value. Only Balas 0.5 and later need no table for it.
-fn small_table_bytes(info: &InfoReply) -> u64 {
-    let version = info.text("balas_version").split('.').map_while(|number| number.parse::<u64>().ok());
-    if version.ge([0, 5]) { 0 } else { 160 }
+/// Returns the cost of the tables for small hashes and sets with a long value. Only Balas 0.5 and later need none.
+fn small_table_bytes(slot: &SlotUsage, master: &TargetMaster) -> u64 {
+    let version = master.info.text("balas_version").split('.').map_while(|number| number.parse::<u64>().ok());
+    let is_before_0_5 = version.lt([0, 5]);
+    match master.recipient {
+        TargetServer::Stock(_) => slot.memory.omitted_tables * 160,
+        TargetServer::Balas if is_before_0_5 => slot.memory.old_table_bytes,
+        TargetServer::Balas => 0,
+    }
 }
 
 fn needed_bytes(slot: &SlotUsage, master: &TargetMaster, is_rounded: bool) -> u64 {
@@ -275,7 +280,7 @@ fn needed_bytes(slot: &SlotUsage, master: &TargetMaster, is_rounded: bool) -> u6
     let overhead = slot.keys * per_key
         + slot.expiring_keys * per_expiry
         + slot.memory.unpacked_elements * per_element
-        + slot.memory.omitted_tables * small_table_bytes(&master.info);
+        + small_table_bytes(slot, master);
     slot.memory.bytes.saturating_add(overhead + if is_rounded { slot.rounding_bytes } else { 0 })
 }
 
