@@ -97,7 +97,7 @@ fn compare(
                 runs[index].push(alone(server, options, seed, run)?);
             }
         }
-        let group = format!("Latency at {percent} % load, µs: {name}");
+        let group = format!("Latency at {percent}% load, µs: {name}");
         for percentile in PERCENTILES {
             for (server, runs) in servers.iter().zip(&runs) {
                 let values =
