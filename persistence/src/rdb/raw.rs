@@ -4,9 +4,9 @@
 
 use std::io::{self, Read, Write};
 
-use keyspace::types::EncodingLimits;
-use keyspace::types::content::ContentItem;
-use keyspace::{Entry, Object, Type};
+use keyspace::types::hash::HashValue;
+use keyspace::types::{EncodingLimits, ExpiringFields};
+use keyspace::{Entry, Object, Type, ValueType};
 
 use super::backlens::backlens_in;
 use super::decode::{DecodedValue, Decoder, RdbType};
@@ -56,20 +56,24 @@ pub struct MemoryFootprint {
     pub old_table_bytes: u64,
 }
 
-/// Returns the additional memory that a flat hash or set with a long value needs in Balas 0.4.0.
-fn old_table_bytes(object: &Object) -> u64 {
-    let mut expiring_fields = 0;
-    object.visit_content(|item| {
-        if let ContentItem::Field(field) = item {
-            expiring_fields += u64::from(field.expires_at_ms.is_some());
-        }
-    });
-    match expiring_fields {
-        0 => 160,
-        // Balas 0.4.0 also keeps tiny hashes flat if they have field TTLs.
-        _ if object.len() <= 8 && object.memory_bytes() <= 1024 => 0,
-        _ => 384 + 16 * expiring_fields,
+/// Returns the additional memory that `object` needs in Balas 0.4.0, or `None` unless it is a flat hash or set with a
+/// long value.
+fn old_table_bytes(object: &Object) -> Option<u64> {
+    let timed = match object {
+        Object::Hash(hash) => hash.timed_fields(),
+        Object::Set(set) => set.timed_fields(),
+        _ => None,
+    };
+    let Some(timed) = timed else { return object.is_flat_hashtable().then_some(160) };
+    timed.is_flat_hashtable().then(|| old_timed_table_bytes(timed))
+}
+
+fn old_timed_table_bytes(timed: &HashValue) -> u64 {
+    // Balas 0.4.0 also keeps tiny hashes flat if they have field TTLs.
+    if timed.len() <= 8 && timed.memory_bytes() <= 1024 {
+        return 0;
     }
+    384 + 16 * timed.fields().filter(|field| field.expires_at_ms.is_some()).count() as u64
 }
 
 impl MemoryFootprint {
@@ -79,9 +83,9 @@ impl MemoryFootprint {
             && matches!(object.encoding_name(), "hashtable" | "skiplist")
         {
             footprint.unpacked_elements = object.len() as u64;
-            if object.is_flat_hashtable() {
+            if let Some(bytes) = old_table_bytes(object) {
                 footprint.omitted_tables = 1;
-                footprint.old_table_bytes = old_table_bytes(object);
+                footprint.old_table_bytes = bytes;
             }
         }
         MemoryFootprint { bytes: value.into_entry(key, None).memory_bytes() as u64, ..footprint }

@@ -50,7 +50,7 @@ fn a_large_document_counts_with_its_memory() {
 }
 
 #[test]
-fn the_memory_check_counts_hashes_with_field_ttls_as_balas_0_4_0_stores_them() {
+fn the_memory_check_counts_expiring_elements_as_balas_0_4_0_stores_them() {
     let [source, target] = [(); 2].map(|()| Server::start(Kind::Balas, &[]));
     let old_target = super::reading::Service::start(&target, |words, server| {
         let reply = server.call(words);
@@ -60,14 +60,26 @@ fn the_memory_check_counts_hashes_with_field_ttls_as_balas_0_4_0_stores_them() {
         let version = concat!("balas_version:", env!("CARGO_PKG_VERSION"));
         Value::Blob(b'$', reply.to_string().replace(version, "balas_version:0.4.0").into_bytes())
     });
-    let script = "for n = 1, 10000 do
+    let hashes = "for n = 1, 10000 do
         redis.call('HSET', n, 1, ('x'):rep(120))
         for field = 2, ARGV[1] do redis.call('HSET', n, field, field) end
         redis.call('HPEXPIREAT', n, '4000000000000', 'FIELDS', 1, 1)
     end";
-    // In 0.4.0, 10,000 such hashes take 2.3 MB with 5 fields each, and 6.4 MB with 9 fields each.
-    for (fields, free_bytes, code, text) in [("5", 4_000_000, 0, ""), ("9", 6_000_000, 1, "needs about")] {
-        assert!(!source.call(&["EVAL", script, "0", fields]).is_error());
+    let sets = "for n = 1, 10000 do
+        for i = 1, ARGV[1] do
+            local member = i == 1 and ('x'):rep(120) or i
+            redis.call('SADD', n, member)
+            redis.call('SEXPIRE', n, 9999, 'MEMBERS', 1, member)
+        end
+    end";
+    // In 0.4.0, 10,000 such hashes take 2.3 MB with 5 fields each, and 6.4 MB with 9 fields each. The sets take more.
+    for (script, elements, free_bytes, code, text) in [
+        (hashes, "5", 4_000_000, 0, ""),
+        (hashes, "9", 6_000_000, 1, "needs about"),
+        (sets, "9", 6_000_000, 1, "needs about"),
+    ] {
+        source.ok(&["FLUSHALL"]);
+        assert!(!source.call(&["EVAL", script, "0", elements]).is_error());
         source.ok(&["SAVE"]);
         let limit = target.info_number("used_memory") + free_bytes;
         target.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
