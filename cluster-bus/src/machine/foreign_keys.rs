@@ -4,8 +4,9 @@
 //! own the slot, or have missed the start of an import.
 //!
 //! **Invariant:** a slot is marked as [lost](super::lost_slots), which schedules its keys for deletion, only after the
-//! owner sends a reply that claims the slot and reports no migration to this shard. Redis and Valkey never report one,
-//! so their replies are not enough for a promoted replica, which may not know its former master's imports.
+//! owner sends a reply that claims the slot and proves that it is not migrating to this shard. It is marked as importing
+//! only if the reply says that it is. Without either, the keys stay and the slot stays closed, as in Redis 7.2 after a
+//! promotion: the keys may be the only copy, or stale ones that a repair tool would take for an import.
 
 use super::node::NodeIdx;
 use super::{BusStateMachine, Cx, notice};
@@ -26,7 +27,6 @@ impl BusStateMachine {
                 self.todo.save_and_sync();
             }
         }
-        self.lost.are_inherited = false;
         let foreign = self.ask_owners(cx, slots_with_keys);
         self.finish_call(cx, start);
         foreign
@@ -36,20 +36,6 @@ impl BusStateMachine {
     /// deleted once other masters confirm that they own them. Unlike [`BusStateMachine::account_for_keys`], does not claim
     /// unowned slots.
     pub fn account_for_inherited_keys(&mut self, cx: &mut Cx<'_>, slots_with_keys: &[Slot]) -> Vec<Slot> {
-        self.lost.are_inherited = true;
-        // Redis does not tell its replicas which slots it imports, and the imports that Valkey began before a full sync
-        // are unknown too. These keys may therefore be the only copy. Marking their slots as importing keeps them
-        // through restarts and failovers, until `cluster fix` moves them.
-        if self.shard_peers().any(|node| node.seen_alive && !node.abilities.is_balas) {
-            let start = cx.out.len();
-            for &slot in slots_with_keys {
-                if let Some(owner) = self.slots.owner(slot).filter(|_| self.expects_no_keys(slot)) {
-                    self.resume_import(slot, owner);
-                }
-            }
-            self.finish_call(cx, start);
-            return Vec::new();
-        }
         self.ask_owners(cx, slots_with_keys)
     }
 
@@ -86,9 +72,14 @@ impl BusStateMachine {
         foreign
     }
 
-    /// Resolves the unconfirmed slots that `sender` owns: marks each as importing if `sender` may be migrating it, and
-    /// as lost otherwise. Requires: the slot claims in the sender's reply have been processed.
-    pub(super) fn confirm_foreign_slots(&mut self, sender: NodeIdx, extensions: &[PingExtension<'_>]) {
+    /// Resolves the unconfirmed slots that `sender` owns: marks each as importing if `sender` is migrating it, and as
+    /// lost if the reply proves that it is not. Requires: the slot claims in the sender's reply have been processed.
+    pub(super) fn confirm_foreign_slots(
+        &mut self,
+        cx: &mut Cx<'_>,
+        sender: NodeIdx,
+        extensions: &[PingExtension<'_>],
+    ) {
         if self.lost.unconfirmed.is_empty() {
             return;
         }
@@ -100,18 +91,28 @@ impl BusStateMachine {
                 migrating.extend(slots.iter().copied());
             }
         }
-        let may_miss_imports = self.lost.are_inherited && !self.nodes[sender].abilities.is_balas;
+        // If stock nodes began a migration and both were replaced, neither successor knows about it.
+        let proves_staleness = self.nodes[sender].abilities.reports_migrations
+            && self.shard_peers().all(|node| node.abilities.is_balas || !node.seen_alive);
+        let mut kept_slots = 0;
         for slot in std::mem::take(&mut self.lost.unconfirmed).iter() {
             if !self.expects_no_keys(slot) {
                 continue;
             }
             if self.slots.owner(slot) != Some(sender) || self.slots.is_unclaimed(slot) {
                 self.lost.unconfirmed.insert(slot);
-            } else if migrating.contains(slot) || may_miss_imports {
+            } else if migrating.contains(slot) {
                 self.resume_import(slot, sender);
-            } else {
+            } else if proves_staleness {
                 self.lost.slots.insert(slot);
+            } else {
+                kept_slots += 1;
             }
+        }
+        if kept_slots > 0 {
+            let owner = self.label(sender);
+            let reason = "Redis, Valkey and Balas 0.4.0 do not report unfinished migrations";
+            notice(cx, format!("Keeping the keys in {kept_slots} slots of node {owner}, because {reason}."));
         }
     }
 }

@@ -55,7 +55,7 @@ impl BusStateMachine {
             self.process_role(cx, sender, header);
             self.process_shard(sender, extensions);
             self.process_slots(cx, sender, header);
-            self.process_open_slots(link, sender, extensions);
+            self.process_open_slots(cx, link, sender, extensions);
             self.process_transfers(cx, link, sender, header, extensions);
             self.resolve_epoch_collision(cx, sender, header);
             self.follow_grandmaster(cx);

@@ -23,8 +23,6 @@ pub(super) struct LostSlots {
     pub slots: SlotSet,
     /// Slots that [unexpectedly contain keys](super::foreign_keys), and whose owners have not yet confirmed ownership.
     pub unconfirmed: SlotSet,
-    /// The `unconfirmed` slots were found at a promotion, not at startup.
-    pub are_inherited: bool,
     /// When a slot was most recently lost, in monotonic time.
     since_ms: i64,
     /// When, after that loss, a quorum began recognizing this node as a master.

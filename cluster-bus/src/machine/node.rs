@@ -44,6 +44,7 @@ pub(crate) struct NodeCapabilities {
     pub knows_reelection: bool,
     /// The node supports the Balas protocol for atomic slot migration.
     pub knows_transfers: bool,
+    pub reports_migrations: bool,
 }
 
 impl NodeCapabilities {
@@ -56,6 +57,7 @@ impl NodeCapabilities {
             knows_sets: Some(header.balas.is_some_and(|fields| fields.knows_sets)),
             knows_reelection: header.balas.is_some_and(|fields| fields.knows_reelection),
             knows_transfers: header.balas.is_some_and(|fields| fields.knows_transfers),
+            reports_migrations: header.balas.is_some_and(|fields| fields.reports_migrations),
         }
     }
 }

@@ -135,12 +135,13 @@ impl BusStateMachine {
     /// Handles the open slots in a heartbeat. A replica stores its master's open slots.
     pub(super) fn process_open_slots(
         &mut self,
+        cx: &mut Cx<'_>,
         link: LinkId,
         sender: NodeIdx,
         extensions: &[PingExtension<'_>],
     ) {
         if !link.is_incoming() {
-            return self.confirm_foreign_slots(sender, extensions);
+            return self.confirm_foreign_slots(cx, sender, extensions);
         }
         if self.me().master != Some(sender) || !self.nodes[sender].abilities.is_balas {
             return;

@@ -51,6 +51,7 @@ impl BusStateMachine {
                 knows_sets: true,
                 knows_reelection: true,
                 knows_transfers: true,
+                reports_migrations: true,
                 is_starting: self.replication.is_starting,
                 is_rescuer: self.replication.master_lost_data
                     && self.replication.provenance != DatasetOrigin::Restored,

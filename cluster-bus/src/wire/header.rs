@@ -35,7 +35,7 @@ const RUN_ID: usize = 2232;
 // Offset 2240 must stay 0: older Balas releases treat a link as direct (not proxied) if they find its source port
 // there.
 const ELECTION: usize = 2242;
-const STARTING: usize = 2243;
+const STATUS: usize = 2243;
 const LEASES: usize = 2244;
 const SECOND_PORT: usize = 2246;
 const BUS_PORT: usize = 2248;
@@ -104,6 +104,8 @@ pub struct BalasHeaderFields {
     pub is_rescuer: bool,
     /// The sender is loading its files at startup.
     pub is_starting: bool,
+    /// The sender's replies list the slots that it is migrating key by key to the receiver's shard.
+    pub reports_migrations: bool,
 }
 
 impl BalasHeaderFields {
@@ -116,8 +118,12 @@ impl BalasHeaderFields {
     const KNOWS_IDLE_LINKS: u8 = 64;
     const ON_IDLE_LINK: u8 = 128;
 
+    const STARTING: u8 = 1;
+    const REPORTS_MIGRATIONS: u8 = 2;
+
     fn decode(frame: &[u8]) -> Result<Option<BalasHeaderFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
+        let status = field::<1>(frame, STATUS)?[0];
         let fields = BalasHeaderFields {
             run_id: u64_at(frame, RUN_ID)?,
             priority: u32_at(frame, PRIORITY)?,
@@ -130,7 +136,8 @@ impl BalasHeaderFields {
             knows_reelection: election & Self::KNOWS_REELECTION != 0,
             knows_transfers: election & Self::KNOWS_TRANSFERS != 0,
             is_rescuer: election & Self::RESCUER != 0,
-            is_starting: field::<1>(frame, STARTING)?[0] & 1 != 0,
+            is_starting: status & Self::STARTING != 0,
+            reports_migrations: status & Self::REPORTS_MIGRATIONS != 0,
         };
         Ok((u16_at(frame, BALAS)? == HAS_BALAS_FIELDS).then_some(fields))
     }
@@ -144,6 +151,11 @@ impl BalasHeaderFields {
             + u8::from(self.knows_reelection) * Self::KNOWS_REELECTION
             + u8::from(self.knows_transfers) * Self::KNOWS_TRANSFERS
             + u8::from(self.is_rescuer) * Self::RESCUER
+    }
+
+    fn status_byte(self) -> u8 {
+        u8::from(self.is_starting) * Self::STARTING
+            + u8::from(self.reports_migrations) * Self::REPORTS_MIGRATIONS
     }
 }
 
@@ -283,7 +295,7 @@ impl<'a> MessageHeader<'a> {
             put(RUN_ID, &fields.run_id.to_be_bytes());
             put(ENDPOINTS, &fields.endpoints.map_or(0, EndpointsDigest::bits).to_be_bytes());
             put(ELECTION, &[fields.election_byte()]);
-            put(STARTING, &[u8::from(fields.is_starting)]);
+            put(STATUS, &[fields.status_byte()]);
         }
         put(SECOND_PORT, &self.second_port.to_be_bytes());
         put(BUS_PORT, &self.bus_port.to_be_bytes());

@@ -51,8 +51,8 @@ impl Cluster {
         if !foreign.is_empty() {
             let keys: usize = foreign.iter().map(|&slot| self.data.keys_in_slot(slot)).sum();
             log::warning(&format!(
-                "WARNING: {keys} of the {origin} keys are in {} slots that other masters own. Once those masters confirm \
-                 this, the node preserves its data files and deletes these keys.",
+                "WARNING: {keys} of the {origin} keys are in {} slots that other masters own. If those masters confirm \
+                 that the keys are stale, the node preserves its data files and deletes these keys.",
                 foreign.len()
             ));
         }

@@ -17,6 +17,15 @@ fn insert_dump(node: &Server, keys: &[&str]) {
     fs::rename(source.dir.join("dump.rdb"), node.dir.join("dump.rdb")).unwrap();
 }
 
+/// Waits until the node has decided `times` times to keep foreign keys, and checks the slot of the key `a`.
+fn assert_keeps_key_in_closed_slot(node: &Server, times: usize) {
+    wait_until("the owner has replied", SOON, || {
+        node.log().matches("Keeping the keys in 1 slots").count() == times
+    });
+    assert!(!node.ask_line("CLUSTER NODES").contains("-<-"));
+    assert_eq!(node.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
+}
+
 #[test]
 fn a_master_preserves_its_files_once_and_deletes_the_keys_of_other_masters() {
     let mut cluster = Cluster::start(&[Kind::Balas; 3], &[]);
@@ -100,12 +109,21 @@ fn the_successor_of_a_redis_target_keeps_the_migrated_keys_through_a_restart() {
     start_migration(15495, source, target);
     source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), "a", "0", "30000"]);
     replica.wait_until_in_sync(target);
+    let target_id = target.id();
     target.kill();
     replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_keeps_key_in_closed_slot(replica, 1);
     replica.terminate();
     replica.restart();
-    assert!(replica.ask_line("CLUSTER NODES").contains("[15495-<-"));
-    assert_eq!(replica.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
+    assert_keeps_key_in_closed_slot(replica, 2);
+    for node in [&*source, replica] {
+        node.ok(&["CLUSTER", "FORGET", &target_id]);
+    }
+    let fix =
+        Command::new(Kind::Balas.program()).args(["cluster", "fix", &source.address(), "--yes"]).output();
+    let (code, output) = text(fix.unwrap());
+    assert_eq!(code, Some(0), "{output}");
+    assert!([&*source, replica].iter().any(|node| node.ask_line("GET a") == "1"), "{output}");
 }
 
 #[test]
@@ -131,9 +149,38 @@ fn a_replica_keeps_the_keys_that_its_stock_master_imported_before_the_sync() {
             replica.restart();
         }
         replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
-        wait_until("the import continues", SOON, || replica.ask_line("CLUSTER NODES").contains("[15495-<-"));
-        assert_eq!(replica.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
+        assert_keeps_key_in_closed_slot(replica, 1);
     }
+}
+
+#[test]
+fn the_successor_of_a_redis_target_keeps_the_keys_of_a_migration_that_the_source_has_forgotten() {
+    let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
+    let mut cluster = Cluster::start(&[Kind::Stock, Kind::Balas, Kind::Balas], &[&timeout, SAVES]);
+    cluster.form(2);
+    let [target, source, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    source.ok(&["SET", "a", "1"]);
+    start_migration(15495, source, target);
+    source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), "a", "0", "30000"]);
+    source.ok(&["CLUSTER", "SETSLOT", "15495", "STABLE"]);
+    replica.wait_until_in_sync(target);
+    target.kill();
+    replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_keeps_key_in_closed_slot(replica, 1);
+}
+
+#[test]
+fn a_promoted_replica_does_not_take_stale_keys_for_an_import_from_a_stock_owner() {
+    let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
+    let mut cluster = Cluster::start(&[Kind::Balas, Kind::Stock, Kind::Balas], &[&timeout, SAVES]);
+    cluster.form(2);
+    let [master, _, replica] = &mut cluster.nodes[..] else { unreachable!() };
+    replica.kill();
+    master.kill();
+    insert_dump(replica, &["a", "b"]);
+    replica.restart();
+    replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_keeps_key_in_closed_slot(replica, 1);
 }
 
 #[test]
