@@ -137,16 +137,35 @@ def modules(group: Group) -> None:
     run(str(group.balas), "backup", "127.0.0.1:6379", "modules/backup")
 
 
+def record_replies(name: str, port: int, reads: list[str]) -> None:
+    replies = [f"{line} => {cli(f'-p {port} {line}').strip()}\n" for line in reads]
+    Path(f"killed/{name}/replies.txt").write_text("".join(replies))
+
+
+def killed_with_dictionaries(group: Group, port: int) -> None:
+    """The AOF has one compression dictionary in its base, and another in its increment."""
+    lines = ["appendonly yes", "appendfsync always", "value-compression yes"]
+    group.start("killed/dictionaries/redis.conf", port, *lines, is_killed=True)
+    for name in ("base", "increment"):
+        text = f"a-string-in-the-{name}," * 10
+        writes = [f"RESTORE-STATE CLAIM {name} 0", f'RESTORE-STATE DICTIONARY "\\x00{text}"', f"SET {name} {text}"]
+        cli(f"-p {port}", "\n".join([*writes, ""]).encode())
+        if name == "base":
+            cli(f"-p {port} bgrewriteaof")
+            wait_for("aof_rewrite_in_progress:0", f"-p {port} info persistence")
+    record_replies("dictionaries", port, ["GET base", "GET increment"])
+
+
 def killed(group: Group) -> None:
-    """Servers with other settings, killed before their first AOF rewrite. replies.txt has what each one last served."""
+    """Servers with other settings, killed while they run. replies.txt has what each one last served."""
     with Group(group.balas) as earlier:
         earlier.start("killed/valkey-9-dump/redis.conf", 6379, "rdb-dialect valkey-9")
         cli("set from-dump 1")
     for port, (name, lines) in enumerate(KILLED_SERVERS.items(), 6379):
         group.start(f"killed/{name}/redis.conf", port, "appendonly yes", "appendfsync always", *lines, is_killed=True)
         cli(f"-p {port}", JSON_WRITES)
-        replies = [f"{line} => {cli(f'-p {port} {line}').strip()}\n" for line in JSON_READS]
-        Path(f"killed/{name}/replies.txt").write_text("".join(replies))
+        record_replies(name, port, JSON_READS)
+    killed_with_dictionaries(group, 6379 + len(KILLED_SERVERS))
 
 
 if __name__ == "__main__":
