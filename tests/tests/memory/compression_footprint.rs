@@ -118,8 +118,8 @@ fn a_random_dataset_needs_the_predicted_memory_everywhere() {
 }
 
 /// Returns a server whose dictionary cannot be trained again, because too few keys of each layout are left.
-fn server_with_rare_layouts(directives: &[&str]) -> Server {
-    let server = Server::start(Kind::Balas, &[&SETTINGS[1..], directives].concat());
+fn server_with_rare_layouts() -> Server {
+    let server = Server::start(Kind::Balas, &SETTINGS[1..]);
     let mut client = server.client();
     (0..200).for_each(|number| client.ok(&["SET", &key(number), &record(number % 8, number)]));
     server.ok(&["CONFIG", "SET", "value-compression", "yes"]);
@@ -134,7 +134,7 @@ fn footprint(server: &Server) -> [String; 2] {
 
 #[test]
 fn the_dictionary_travels_in_snapshots() {
-    let mut server = server_with_rare_layouts(&[]);
+    let mut server = server_with_rare_layouts();
     let (expected, file) = (footprint(&server), server.dir.file("dump.rdb"));
     for load in ["disabled", "swapdb"] {
         let replica = start(&[&format!("repl-diskless-load {load}")]);
@@ -164,9 +164,15 @@ fn the_dictionary_travels_in_snapshots() {
 
 #[test]
 fn the_dictionary_travels_in_an_aof_that_stock_servers_can_load() {
+    let source = server_with_rare_layouts();
+    source.ok(&["SAVE"]);
+    let expected = footprint(&source);
     for preamble in [None, Some("yes"), Some("no")] {
-        let mut server = server_with_rare_layouts(&["appendonly yes", "appendfsync no"]);
-        let expected = footprint(&server);
+        // The source's own AOF would have the deleted keys, from which a loader can train a better dictionary.
+        let mut server = Server::start(Kind::Balas, &[&SETTINGS[1..], &["appendonly yes"]].concat());
+        server.ok(&["CONFIG", "SET", "value-compression", "yes"]);
+        let restore = balas(&["restore", &source.dir.file("dump.rdb"), &server.address()]);
+        assert_output(restore, 0, "The restore is complete");
         if let Some(preamble) = preamble {
             server.ok(&["CONFIG", "SET", "aof-use-rdb-preamble", preamble]);
             server.call(&["BGREWRITEAOF"]);

@@ -392,15 +392,11 @@ fn a_slow_dump_does_not_shorten_relative_ttls() {
         }
         server.call(words)
     };
-    thread::scope(|scope| {
-        for rules in ["-pexpiretime", "-pexpiretime -time"] {
-            scope.spawn(move || {
-                let server = server_with_five_keys(&[]);
-                run(&server, &["DEL 4 5", &format!("ACL SETUSER default {rules}")]);
-                assert_scan_equals(&Service::start(&server, delays_dump).address, &save(&server));
-            });
-        }
-    });
+    for rules in ["-pexpiretime", "-pexpiretime -time"] {
+        let server = server_with_five_keys(&[]);
+        run(&server, &["DEL 4 5", &format!("ACL SETUSER default {rules}")]);
+        assert_scan_equals(&Service::start(&server, delays_dump).address, &save(&server));
+    }
 }
 
 #[test]
