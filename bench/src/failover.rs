@@ -87,12 +87,13 @@ pub(crate) fn fail_over(master: &Server, replica: &Server, signal: &str) -> Resu
         sleep_ms(fastrand::Rng::with_seed(u64::from(master.pid())).u64(1000..2000));
         master.signal(signal);
         let mut first = None;
-        wait("the replica to accept a write", || {
+        let promotion = wait("the replica to accept a write", || {
             first = increment(&mut new).map(|count| (count, watch.elapsed_ms()));
             first.is_some()
-        })?;
+        });
         // Otherwise, the writer waits for a frozen master until its timeout.
         master.signal("KILL");
+        promotion?;
         let ((last_count, last_ms), (first_count, first_ms)) =
             (writer.join().unwrap_or_default(), first.unwrap_or_default());
         Ok(Outage {
