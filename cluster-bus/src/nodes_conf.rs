@@ -5,6 +5,7 @@
 //!      <config-epoch> <connected|disconnected> [<slot>|<first>-<last>|[<slot>->-<id>]|[<slot>-<-<id>]]…
 //! vars currentEpoch <n> lastVoteEpoch <n> [openVote <id>]… [inSyncSet <set>]… [pledge <pledge>]… [leavingMember <id>]…
 //!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…] [masterImport <slot>:<id>]…
+//!      [knowsImports 1]
 //! ```
 //!
 //! Redis 7.2 added the aux fields. This module reads lines with or without them, and writes the 7.2 format. Redis 7.0
@@ -54,6 +55,8 @@ pub struct NodesConf {
     pub discarded_slots: SlotSet,
     /// The slots that this replica's master is importing key by key, each with its source.
     pub master_imports: Vec<(Slot, NodeId)>,
+    /// Whether the dataset contains no keys from a migration that this node does not know about.
+    pub knows_imports: bool,
     /// Whether the file contains the `vars` line, which Redis always writes last. Without that line, the file is
     /// damaged or was edited, and this node may have forgotten a vote.
     pub saw_vars: bool,
@@ -209,6 +212,8 @@ impl NodesConf {
                     Slot::new(slot.parse().ok()?).zip(NodeId::parse(source.as_bytes()))
                 });
                 self.master_imports.push(import.ok_or(NodesConfErrorKind::Value("masterImport"))?);
+            } else if pair[0].eq_ignore_ascii_case("knowsImports") {
+                self.knows_imports = pair[1] == "1";
             }
         }
         Ok(())
@@ -245,6 +250,7 @@ impl NodesConf {
         text.extend(
             self.master_imports.iter().map(|(slot, source)| format!(" masterImport {slot}:{source}")),
         );
+        text.extend(self.knows_imports.then_some(" knowsImports 1"));
         text.push('\n');
         text
     }

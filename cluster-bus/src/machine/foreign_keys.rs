@@ -7,9 +7,14 @@
 //! owner sends a reply that claims the slot and proves that it is not migrating to this shard. It is marked as importing
 //! only if the reply says that it is. Without either, the keys stay and the slot stays closed, as in Redis 7.2 after a
 //! promotion: the keys may be the only copy, or stale ones that a repair tool would take for an import.
+//!
+//! Stock masters do not tell their replicas about migrations. If both ends of one are replaced, neither successor knows
+//! about it, so the owner's reply alone proves nothing. This node must also *know its imports*: it is new, has found no
+//! foreign keys in an earlier check, or replicates a master that knows them. It saves that fact in nodes.conf, from which
+//! any other server removes it.
 
 use super::node::NodeIdx;
-use super::{BusStateMachine, Cx, notice};
+use super::{BusStateMachine, Cx, MasterLinkState, notice};
 use crate::wire::{HeartbeatKind, MigrationDirection, PingExtension};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
@@ -39,6 +44,20 @@ impl BusStateMachine {
         self.ask_owners(cx, slots_with_keys)
     }
 
+    fn set_knows_imports(&mut self, knows: bool) {
+        self.todo.save |= std::mem::replace(&mut self.knows_imports, knows) != knows;
+    }
+
+    /// A replica knows its imports if its master does. That starts only once it has the master's data, because a master
+    /// that restarted without its keys has found no foreign ones.
+    pub(super) fn follow_master_imports(&mut self) {
+        let Some(master) = self.me().master.map(|idx| &self.nodes[idx]).filter(|node| node.seen_alive) else {
+            return;
+        };
+        let is_synced = matches!(self.replication.master_link, MasterLinkState::Up { .. });
+        self.set_knows_imports(master.abilities.knows_imports && (self.knows_imports || is_synced));
+    }
+
     fn resume_import(&mut self, slot: Slot, source: NodeIdx) {
         self.slots.importing.insert(slot, source);
         self.todo.save_and_update();
@@ -63,6 +82,8 @@ impl BusStateMachine {
         self.lost.unconfirmed = foreign.iter().copied().collect();
         if !foreign.is_empty() {
             self.lost.restart_wait(cx.steady_ms);
+        } else if self.me().is_master() {
+            self.set_knows_imports(true);
         }
         for owner in BTreeSet::from_iter(foreign.iter().filter_map(|slot| self.slots.owner(*slot))) {
             if let Some(link) = self.link_to(owner) {
@@ -91,10 +112,8 @@ impl BusStateMachine {
                 migrating.extend(slots.iter().copied());
             }
         }
-        // If stock nodes began a migration and both were replaced, neither successor knows about it.
-        let proves_staleness = self.nodes[sender].abilities.reports_migrations
-            && self.shard_peers().all(|node| node.abilities.is_balas || !node.seen_alive);
-        let mut kept_slots = 0;
+        let keys_are_stale = self.knows_imports && self.nodes[sender].abilities.reports_migrations;
+        let mut kept = SlotSet::default();
         for slot in std::mem::take(&mut self.lost.unconfirmed).iter() {
             if !self.expects_no_keys(slot) {
                 continue;
@@ -103,16 +122,22 @@ impl BusStateMachine {
                 self.lost.unconfirmed.insert(slot);
             } else if migrating.contains(slot) {
                 self.resume_import(slot, sender);
-            } else if proves_staleness {
+            } else if keys_are_stale {
                 self.lost.slots.insert(slot);
             } else {
-                kept_slots += 1;
+                kept.insert(slot);
             }
         }
-        if kept_slots > 0 {
-            let owner = self.label(sender);
-            let reason = "Redis, Valkey and Balas 0.4.0 do not report unfinished migrations";
-            notice(cx, format!("Keeping the keys in {kept_slots} slots of node {owner}, because {reason}."));
+        if !kept.is_empty() {
+            let (owner, slots) = (self.label(sender), kept.text(","));
+            notice(
+                cx,
+                format!(
+                    "Keeping the keys in slots of node {owner}, because they may belong to a migration that Redis, \
+                     Valkey or Balas 0.4.0 left unfinished. `balas cluster fix` moves them to their owner. If they are \
+                     stale, delete them here with CLUSTER FLUSHSLOT. The slots: {slots}"
+                ),
+            );
         }
     }
 }

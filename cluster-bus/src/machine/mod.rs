@@ -108,6 +108,8 @@ pub struct BusStateMachine {
     nodes: NodeTable,
     slots: SlotTable,
     lost: lost_slots::LostSlots,
+    /// The dataset contains no keys from a [migration that this node does not know about](foreign_keys).
+    knows_imports: bool,
     links: LinkTable,
     current_epoch: Epoch,
     state: ClusterHealth,
@@ -255,6 +257,7 @@ impl BusStateMachine {
         }
         self.announce_pfail(cx);
         self.follow_master(cx);
+        self.follow_master_imports();
         if self.todo.routing {
             self.leave_shared_shard(cx);
         }

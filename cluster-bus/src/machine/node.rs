@@ -45,6 +45,7 @@ pub(crate) struct NodeCapabilities {
     /// The node supports the Balas protocol for atomic slot migration.
     pub knows_transfers: bool,
     pub reports_migrations: bool,
+    pub knows_imports: bool,
 }
 
 impl NodeCapabilities {
@@ -58,6 +59,7 @@ impl NodeCapabilities {
             knows_reelection: header.balas.is_some_and(|fields| fields.knows_reelection),
             knows_transfers: header.balas.is_some_and(|fields| fields.knows_transfers),
             reports_migrations: header.balas.is_some_and(|fields| fields.reports_migrations),
+            knows_imports: header.balas.is_some_and(|fields| fields.knows_imports),
         }
     }
 }

@@ -60,6 +60,7 @@ impl BusStateMachine {
         machine.restore_sets(cx, conf);
         machine.transfers.discarded.clone_from(&conf.discarded_slots);
         machine.restore_master_imports(&conf.master_imports);
+        machine.knows_imports = conf.knows_imports;
         machine.restore_successions(&conf.transfers);
         machine.restore_transfers(cx, &conf.transfers);
         machine.state.was_restored = true;
@@ -81,6 +82,7 @@ impl BusStateMachine {
             nodes,
             slots: SlotTable::default(),
             lost: Default::default(),
+            knows_imports: true,
             links: LinkTable::default(),
             current_epoch: Epoch(0),
             state: ClusterHealth::default(),
@@ -229,6 +231,8 @@ impl BusStateMachine {
             transfers: self.transfers().cloned().collect(),
             discarded_slots: self.transfers.discarded.clone(),
             master_imports: self.master_imports(),
+            // A node that is alone cannot have foreign keys.
+            knows_imports: self.knows_imports && self.nodes.len() > 1,
             saw_vars: true,
         }
     }

@@ -52,6 +52,7 @@ impl BusStateMachine {
                 knows_reelection: true,
                 knows_transfers: true,
                 reports_migrations: true,
+                knows_imports: self.knows_imports,
                 is_starting: self.replication.is_starting,
                 is_rescuer: self.replication.master_lost_data
                     && self.replication.provenance != DatasetOrigin::Restored,

@@ -106,6 +106,8 @@ pub struct BalasHeaderFields {
     pub is_starting: bool,
     /// The sender's replies list the slots that it is migrating key by key to the receiver's shard.
     pub reports_migrations: bool,
+    /// The sender's dataset contains no keys from a migration that the sender does not know about.
+    pub knows_imports: bool,
 }
 
 impl BalasHeaderFields {
@@ -120,6 +122,7 @@ impl BalasHeaderFields {
 
     const STARTING: u8 = 1;
     const REPORTS_MIGRATIONS: u8 = 2;
+    const KNOWS_IMPORTS: u8 = 4;
 
     fn decode(frame: &[u8]) -> Result<Option<BalasHeaderFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
@@ -138,6 +141,7 @@ impl BalasHeaderFields {
             is_rescuer: election & Self::RESCUER != 0,
             is_starting: status & Self::STARTING != 0,
             reports_migrations: status & Self::REPORTS_MIGRATIONS != 0,
+            knows_imports: status & Self::KNOWS_IMPORTS != 0,
         };
         Ok((u16_at(frame, BALAS)? == HAS_BALAS_FIELDS).then_some(fields))
     }
@@ -156,6 +160,7 @@ impl BalasHeaderFields {
     fn status_byte(self) -> u8 {
         u8::from(self.is_starting) * Self::STARTING
             + u8::from(self.reports_migrations) * Self::REPORTS_MIGRATIONS
+            + u8::from(self.knows_imports) * Self::KNOWS_IMPORTS
     }
 }
 

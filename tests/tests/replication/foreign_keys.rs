@@ -2,7 +2,7 @@
 
 use super::preserved_files::assert_refuses_to_start;
 use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, kept_keys};
-use balas_tests::cluster::{Cluster, start_migration};
+use balas_tests::cluster::{Cluster, NodeLine, start_migration};
 use balas_tests::output::text;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
@@ -20,7 +20,7 @@ fn insert_dump(node: &Server, keys: &[&str]) {
 /// Waits until the node has decided `times` times to keep foreign keys, and checks the slot of the key `a`.
 fn assert_keeps_key_in_closed_slot(node: &Server, times: usize) {
     wait_until("the owner has replied", SOON, || {
-        node.log().matches("Keeping the keys in 1 slots").count() == times
+        node.log().matches("FLUSHSLOT. The slots: 15495").count() == times
     });
     assert!(!node.ask_line("CLUSTER NODES").contains("-<-"));
     assert_eq!(node.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
@@ -167,6 +167,79 @@ fn the_successor_of_a_redis_target_keeps_the_keys_of_a_migration_that_the_source
     target.kill();
     replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
     assert_keeps_key_in_closed_slot(replica, 1);
+}
+
+#[test]
+fn migrated_keys_outlive_the_redis_nodes_at_both_ends_of_their_migration() {
+    let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
+    let kinds = [Kind::Stock, Kind::Stock, Kind::Balas, Kind::Balas];
+    let mut cluster = Cluster::start(&kinds, &[&timeout, SAVES]);
+    cluster.form(2);
+    let [target, source, new_target, new_source] = &mut cluster.nodes[..] else { unreachable!() };
+    source.ok(&["SET", "a", "1"]);
+    start_migration(15495, source, target);
+    source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), "a", "0", "30000"]);
+    new_target.wait_until_in_sync(target);
+    new_source.wait_until_in_sync(source);
+    let stock_ids = [target.id(), source.id()];
+    target.kill();
+    source.kill();
+    for node in [&*new_source, new_target] {
+        node.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        wait_until("the other node knows about the failover", SOON, || {
+            let is_master = |line: &NodeLine| line.id == node.id() && line.has("master");
+            [&*new_source, new_target].iter().all(|peer| peer.view().iter().any(is_master))
+        });
+    }
+    assert_keeps_key_in_closed_slot(new_target, 1);
+    for id in &stock_ids {
+        new_target.ok(&["CLUSTER", "FORGET", id]);
+        new_source.ok(&["CLUSTER", "FORGET", id]);
+    }
+    new_target.terminate();
+    new_target.restart();
+    assert_keeps_key_in_closed_slot(new_target, 2);
+
+    // This replica has never met a Redis node.
+    let mut late = Cluster::start(&[Kind::Balas], &[&timeout, SAVES]);
+    let late = &mut late.nodes[0];
+    for node in [&*new_target, new_source] {
+        late.ok(&["CLUSTER", "MEET", "127.0.0.1", &node.port.to_string()]);
+        wait_until("the nodes have met", SOON, || late.view().iter().any(|line| line.id == node.id()));
+    }
+    late.ok(&["CLUSTER", "REPLICATE", &new_target.id()]);
+    late.wait_until_in_sync(new_target);
+    new_target.kill();
+    late.terminate();
+    late.restart();
+    late.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_keeps_key_in_closed_slot(late, 1);
+}
+
+#[test]
+fn a_master_keeps_the_foreign_keys_in_the_files_of_the_redis_master_that_it_replaces() {
+    let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
+    let mut cluster = Cluster::start(&[Kind::Stock, Kind::Balas], &[&timeout, SAVES]);
+    cluster.form(2);
+    let [target, source] = &mut cluster.nodes[..] else { unreachable!() };
+    source.ok(&["SET", "a", "1"]);
+    start_migration(15495, source, target);
+    source.ok(&["MIGRATE", "127.0.0.1", &target.port.to_string(), "a", "0", "30000"]);
+    // A failover between Redis nodes has the same effect.
+    for node in [&*source, target] {
+        node.ok(&["CLUSTER", "SETSLOT", "15495", "STABLE"]);
+    }
+    target.ok(&["CLUSTER", "SAVECONFIG"]);
+    target.terminate();
+    target.kind = Kind::Balas;
+    for times in 1..=2 {
+        target.restart();
+        assert_keeps_key_in_closed_slot(target, times);
+        target.kill();
+    }
+    target.restart();
+    target.ok(&["CLUSTER", "FLUSHSLOT", "15495"]);
+    assert_eq!(target.ask_line("DBSIZE"), "0");
 }
 
 #[test]

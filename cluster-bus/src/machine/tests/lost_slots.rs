@@ -139,3 +139,21 @@ fn inherited_keys_stay_while_the_owner_of_their_slot_is_absent() {
     cluster.tick(200);
     assert_eq!(cluster.deleted(), SlotSet::from_iter([slot]));
 }
+
+#[test]
+fn foreign_keys_are_deleted_only_if_both_nodes_know_their_migrations() {
+    let mut cluster = Cluster::connected(3, 3);
+    let slot = Slot::new(16383).unwrap();
+    let check = |cluster: &mut Cluster, slots: &[Slot]| {
+        cluster.call(0, |m, cx| m.account_for_keys(cx, slots));
+        cluster.tick(200);
+        (cluster.machines[0].nodes_conf().knows_imports, cluster.deleted())
+    };
+    cluster.machines[0].knows_imports = false;
+    assert_eq!(check(&mut cluster, &[slot]), (false, SlotSet::default()));
+    assert_eq!(check(&mut cluster, &[]), (true, SlotSet::default()));
+    cluster.machines[2].config.speaks_like_redis = true;
+    assert_eq!(check(&mut cluster, &[slot]), (true, SlotSet::default()));
+    cluster.machines[2].config.speaks_like_redis = false;
+    assert_eq!(check(&mut cluster, &[slot]), (true, SlotSet::from_iter([slot])));
+}
