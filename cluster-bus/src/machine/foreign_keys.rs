@@ -9,8 +9,8 @@
 //! promotion: the keys may be the only copy, or stale ones that a repair tool would take for an import.
 //!
 //! Stock masters do not tell their replicas about migrations. If both ends of one are replaced, neither successor knows
-//! about it, so the owner's reply alone proves nothing. This node must also *know its imports*: it is new, has found no
-//! foreign keys in an earlier check, or replicates a master that knows them. It saves that fact in nodes.conf, from which
+//! about it, so the owner's reply alone proves nothing. This node must also *know its imports*: it is new, has found only
+//! its own keys in an earlier check, or replicates a master that knows them. It saves that fact in nodes.conf, from which
 //! any other server removes it.
 
 use super::node::NodeIdx;
@@ -49,7 +49,7 @@ impl BusStateMachine {
     }
 
     /// A replica knows its imports if its master does. That starts only once it has the master's data, because a master
-    /// that restarted without its keys has found no foreign ones.
+    /// that restarted with older files may have missed keys that the replica still has.
     pub(super) fn follow_master_imports(&mut self) {
         let Some(master) = self.me().master.map(|idx| &self.nodes[idx]).filter(|node| node.seen_alive) else {
             return;
@@ -82,7 +82,8 @@ impl BusStateMachine {
         self.lost.unconfirmed = foreign.iter().copied().collect();
         if !foreign.is_empty() {
             self.lost.restart_wait(cx.steady_ms);
-        } else if self.me().is_master() {
+        } else if self.me().is_master() && !slots_with_keys.is_empty() {
+            // An empty dataset proves nothing: the keys may be in other files, or on a replica.
             self.set_knows_imports(true);
         }
         for owner in BTreeSet::from_iter(foreign.iter().filter_map(|slot| self.slots.owner(*slot))) {
@@ -134,8 +135,8 @@ impl BusStateMachine {
                 cx,
                 format!(
                     "Keeping the keys in slots of node {owner}, because they may belong to a migration that Redis, \
-                     Valkey or Balas 0.4.0 left unfinished. `balas cluster fix` moves them to their owner. If they are \
-                     stale, delete them here with CLUSTER FLUSHSLOT. The slots: {slots}"
+                     Valkey or Balas 0.4.0 left unfinished. If so, run `balas cluster fix`. If they are stale, run \
+                     CLUSTER FLUSHSLOT here instead, for each slot in these ranges: {slots}"
                 ),
             );
         }

@@ -60,7 +60,7 @@ impl BusStateMachine {
         machine.restore_sets(cx, conf);
         machine.transfers.discarded.clone_from(&conf.discarded_slots);
         machine.restore_master_imports(&conf.master_imports);
-        machine.knows_imports = conf.knows_imports;
+        machine.knows_imports = conf.knows_imports || conf.nodes.len() == 1;
         machine.restore_successions(&conf.transfers);
         machine.restore_transfers(cx, &conf.transfers);
         machine.state.was_restored = true;
@@ -231,7 +231,7 @@ impl BusStateMachine {
             transfers: self.transfers().cloned().collect(),
             discarded_slots: self.transfers.discarded.clone(),
             master_imports: self.master_imports(),
-            // A node that is alone cannot have foreign keys.
+            // A node that is alone has no imports, so its file needs no mark.
             knows_imports: self.knows_imports && self.nodes.len() > 1,
             saw_vars: true,
         }

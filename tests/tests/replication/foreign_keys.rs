@@ -20,7 +20,7 @@ fn insert_dump(node: &Server, keys: &[&str]) {
 /// Waits until the node has decided `times` times to keep foreign keys, and checks the slot of the key `a`.
 fn assert_keeps_key_in_closed_slot(node: &Server, times: usize) {
     wait_until("the owner has replied", SOON, || {
-        node.log().matches("FLUSHSLOT. The slots: 15495").count() == times
+        node.log().matches("in these ranges: 15495-15495").count() == times
     });
     assert!(!node.ask_line("CLUSTER NODES").contains("-<-"));
     assert_eq!(node.ask_line("CLUSTER COUNTKEYSINSLOT 15495"), "1");
@@ -232,6 +232,13 @@ fn a_master_keeps_the_foreign_keys_in_the_files_of_the_redis_master_that_it_repl
     target.ok(&["CLUSTER", "SAVECONFIG"]);
     target.terminate();
     target.kind = Kind::Balas;
+    // A first start without the data must not count as a check of its keys.
+    let (dump, hidden) = (target.dir.join("dump.rdb"), target.dir.join("hidden.rdb"));
+    fs::rename(&dump, &hidden).unwrap();
+    target.restart();
+    target.ok(&["CLUSTER", "SAVECONFIG"]);
+    target.kill();
+    fs::rename(&hidden, &dump).unwrap();
     for times in 1..=2 {
         target.restart();
         assert_keeps_key_in_closed_slot(target, times);

@@ -151,7 +151,8 @@ fn foreign_keys_are_deleted_only_if_both_nodes_know_their_migrations() {
     };
     cluster.machines[0].knows_imports = false;
     assert_eq!(check(&mut cluster, &[slot]), (false, SlotSet::default()));
-    assert_eq!(check(&mut cluster, &[]), (true, SlotSet::default()));
+    assert_eq!(check(&mut cluster, &[]), (false, SlotSet::default()));
+    assert_eq!(check(&mut cluster, &[Slot::new(0).unwrap()]), (true, SlotSet::default()));
     cluster.machines[2].config.speaks_like_redis = true;
     assert_eq!(check(&mut cluster, &[slot]), (true, SlotSet::default()));
     cluster.machines[2].config.speaks_like_redis = false;
