@@ -45,7 +45,10 @@ pub fn responses_to(input: &[u8]) -> String {
     let [high, low] = CONNECTIONS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.bind(&SocketAddr::from(([127, 1, high, low], 0)).into()).expect("a loopback address");
-    socket.connect(&(*ADDRESS).into()).expect("the port is open");
+    while let Err(error) = socket.connect(&(*ADDRESS).into()) {
+        // libFuzzer's timer interrupts system calls.
+        assert_eq!(error.kind(), std::io::ErrorKind::Interrupted, "the port is open: {error}");
+    }
     let (mut stream, mut responses) = (TcpStream::from(socket), Vec::new());
     // A server that has not read everything resets the connection.
     let _ = stream.write_all(input).and_then(|()| stream.shutdown(Shutdown::Write));
