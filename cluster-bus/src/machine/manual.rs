@@ -46,7 +46,8 @@ pub(crate) struct ManualFailover {
     is_rescue: bool,
     /// On the replica: the offset that it must process before the election.
     master_offset: Option<u64>,
-    /// On the replica: the version of the shard's in-sync set when `master_offset` arrived.
+    /// On the replica: the version of the shard's in-sync set when it requested the failover. A later moment would be
+    /// unsafe, because a set that excludes this replica can overtake `master_offset` on another link.
     stamp: Option<InSyncSetVersion>,
     /// On the replica: the election can start.
     can_start: bool,
@@ -135,6 +136,7 @@ impl BusStateMachine {
     /// On the replica: asks the master to pause writes.
     pub(super) fn begin_graceful_failover(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         self.begin_manual_failover(cx);
+        self.manual.stamp = self.set_stamp();
         self.send_mf_start(cx, master);
     }
 
@@ -251,7 +253,7 @@ impl BusStateMachine {
             && self.manual.master_offset.is_none();
         if awaited {
             let offset = header.repl_offset;
-            (self.manual.master_offset, self.manual.stamp) = (Some(offset), self.set_stamp());
+            self.manual.master_offset = Some(offset);
             self.todo.manual = true;
             notice(cx, format!("Received replication offset for paused master manual failover: {offset}"));
         }
