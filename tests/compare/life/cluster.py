@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -45,12 +45,13 @@ class Node:
     master_id: str
     is_suspected: bool
     slots: tuple[range, ...]
+    has_unanswered_ping: bool = field(compare=False)
 
     @staticmethod
     def parse(line: str) -> "Node":
         node_id, address, flags, master_id, *rest = line.split()
         host = HOST_AT.get(address.partition("@")[0], address)
-        return Node(node_id, host, master_id, "fail" in flags, parse_slots(rest[4:]))
+        return Node(node_id, host, master_id, "fail" in flags, parse_slots(rest[4:]), rest[0] != "0")
 
     def owns(self, slot: int) -> bool:
         return any(slot in slots for slots in self.slots)
@@ -128,6 +129,10 @@ class Cluster:
 
     def info(self, host: str) -> dict[str, str]:
         return self.state(host)[1]
+
+    def require_pong(self, host: str, sender: str) -> None:
+        is_waiting = any(node.host == sender and node.has_unanswered_ping for node in self.state(host)[0])
+        require(not is_waiting, f"{host} waits for a pong from {sender}")
 
     def agreed_view(self, without: Sequence[str] = ()) -> View:
         """Raises `ServerFailure` unless the members agree on masters that serve, and the replicas follow these."""

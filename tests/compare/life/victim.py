@@ -3,6 +3,7 @@
 import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 
 from faults.deployment import address_of
 from faults.disk import HANG_MS
@@ -89,6 +90,9 @@ class Victim:
         """Waits until the cluster is in order. An asynchronous master loses writes if it is replaced."""
         cluster = self._cluster
         eventually(lambda: cluster.ask(self.host, "DBSIZE"))
+        # While a ping from the time of the fault is unanswered, the node timeout can still cause a failover.
+        for host in cluster.members:
+            eventually(partial(cluster.require_pong, host, self.host))
         eventually(cluster.agreed_view)
         info = eventually(lambda: cluster.info(self.host))
         is_same_master = info["role"] == "master" and info["master_replid"] == self._info.get("master_replid")
