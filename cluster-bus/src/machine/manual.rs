@@ -262,7 +262,12 @@ impl BusStateMachine {
     /// On the replica: starts the election once the master's whole replication stream is processed. If the master has
     /// lost its data, the replica does not wait for the stream.
     pub(super) fn advance_manual_failover(&mut self, cx: &mut Cx<'_>) {
-        let has_all = |offset| offset == self.replication.repl_offset || self.replication.master_lost_data;
+        // If the master has dropped this replica since the request, its pause may be over. If it received the request
+        // only afterward, it adds the replica to the in-sync set again.
+        let is_left_out = self.is_left_out_since(self.manual.stamp);
+        let has_all = |offset| {
+            offset == self.replication.repl_offset && !is_left_out || self.replication.master_lost_data
+        };
         let ready = self.manual.is_active()
             && !self.manual.can_start
             && self.manual.master_offset.is_some_and(has_all);
