@@ -91,8 +91,9 @@ impl BusStateMachine {
     /// claimer is that master's successor or `cluster-allow-replica-migration` is enabled. A node that remains a master
     /// [deletes the keys](BusStateMachine::give_up_keys) in the slots that it lost.
     ///
-    /// A slot stays in the IMPORTING state when its owner changes, so that a repair tool can find the keys imported so
-    /// far. Recently imported slots are protected from stale claims; see
+    /// A slot that moves to another shard leaves the MIGRATING state, as in Valkey: after a failover, the closing
+    /// CLUSTER SETSLOT NODE may go to the old master. A slot stays in the IMPORTING state when its owner changes, so that
+    /// a repair tool can find the keys imported so far. Recently imported slots are protected from stale claims; see
     /// [`reclaim_imported_slots`](BusStateMachine::reclaim_imported_slots).
     pub(super) fn apply_slot_claims(
         &mut self,
@@ -134,6 +135,7 @@ impl BusStateMachine {
                     continue;
                 }
                 lost_by_me.extend(Some(slot).filter(|_| !is_offered));
+                self.todo.open_slots |= !is_same_shard && self.slots.migrating.remove(&slot).is_some();
             }
             taken_from_shard += usize::from(owner.is_some() && owner == shard_master && !is_outdated);
             if let Some(owner) = owner.filter(|owner| self.nodes[*owner].shard == self.nodes[claimer].shard) {

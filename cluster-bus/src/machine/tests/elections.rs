@@ -357,6 +357,26 @@ fn a_new_master_completes_an_import_that_the_source_has_ended() {
 }
 
 #[test]
+fn an_inherited_migration_ends_when_its_target_takes_the_slot() {
+    let mut cluster = with_replica();
+    let ([taken, open], ids) = ([0, 1].map(|n| Slot::new(n).unwrap()), [cluster.id(0), cluster.id(2)]);
+    for slot in [taken, open] {
+        cluster.call(2, |m, cx| m.set_slot_importing(cx, slot, ids[0].as_bytes())).unwrap();
+        cluster.call(0, |m, cx| m.set_slot_migrating(cx, slot, ids[1].as_bytes())).unwrap();
+    }
+    cluster.tick(1);
+    cluster.crash_master(|link| BusEvent::LinkClosed { link });
+    cluster.tick(20);
+    let migrating = |cluster: &Cluster| {
+        Vec::from_iter(cluster.machines[3].routing().migrating.iter().map(|(slot, _)| *slot))
+    };
+    assert_eq!(migrating(&cluster), [taken, open]);
+    cluster.call(2, |m, cx| m.set_slot_node(cx, taken, ids[1].as_bytes(), 0)).unwrap();
+    cluster.tick(1);
+    assert_eq!(migrating(&cluster), [open]);
+}
+
+#[test]
 fn a_rescue_request_to_the_earlier_process_of_the_master_is_repeated() {
     let mut cluster = with_replica();
     cluster.deaf = Some(0);
