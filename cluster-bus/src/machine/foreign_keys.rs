@@ -11,7 +11,7 @@
 //! Stock masters do not tell their replicas about migrations. If both ends of one are replaced, neither successor knows
 //! about it, so the owner's reply alone proves nothing. This node must also *know its imports*: it is new, has found only
 //! its own keys in an earlier check, or replicates a master that knows them. It saves that fact in nodes.conf, from which
-//! any other server removes it.
+//! any other server removes it when it saves the file.
 
 use super::node::NodeIdx;
 use super::{BusStateMachine, Cx, MasterLinkState, notice};

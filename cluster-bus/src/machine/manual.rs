@@ -48,7 +48,7 @@ pub(crate) struct ManualFailover {
     master_offset: Option<u64>,
     /// On the replica: the version of the shard's in-sync set when it requested the failover. A later moment would be
     /// unsafe, because a set that excludes this replica can overtake `master_offset` on another link.
-    stamp: Option<InSyncSetVersion>,
+    set_version_at_request: Option<InSyncSetVersion>,
     /// On the replica: the election can start.
     can_start: bool,
 }
@@ -136,7 +136,7 @@ impl BusStateMachine {
     /// On the replica: asks the master to pause writes.
     pub(super) fn begin_graceful_failover(&mut self, cx: &mut Cx<'_>, master: NodeIdx) {
         self.begin_manual_failover(cx);
-        self.manual.stamp = self.set_stamp();
+        self.manual.set_version_at_request = self.set_stamp();
         self.send_mf_start(cx, master);
     }
 
@@ -176,7 +176,7 @@ impl BusStateMachine {
             self.reset_manual_failover(cx);
         } else if self.manual.has_caught_up()
             && !self.replication.master_lost_data
-            && self.is_left_out_since(self.manual.stamp)
+            && self.is_left_out_since(self.manual.set_version_at_request)
         {
             log(
                 cx,
@@ -264,7 +264,7 @@ impl BusStateMachine {
     pub(super) fn advance_manual_failover(&mut self, cx: &mut Cx<'_>) {
         // If the master has dropped this replica since the request, its pause may be over. If it received the request
         // only afterward, it adds the replica to the in-sync set again.
-        let is_left_out = self.is_left_out_since(self.manual.stamp);
+        let is_left_out = self.is_left_out_since(self.manual.set_version_at_request);
         let has_all = |offset| {
             offset == self.replication.repl_offset && !is_left_out || self.replication.master_lost_data
         };

@@ -211,6 +211,41 @@ fn only_the_admitted_replica_is_told_of_the_pause_for_a_manual_failover() {
 }
 
 #[test]
+fn a_replica_that_was_dropped_during_its_manual_failover_does_not_take_over() {
+    for is_dropped in [false, true] {
+        let mut cluster = with_member();
+        cluster.machines[0].config.manual_failover_timeout_ms = 100;
+        cluster.call(3, |m, cx| m.failover(cx, FailoverMode::Graceful)).unwrap();
+        // Hold back the announcement of the pause, so that the set without the replica can overtake it.
+        cluster.filter = Some(Box::new(|_, _, message| !message.header.message_flags.paused));
+        cluster.actions.clear();
+        cluster.call(0, |m, cx| m.step(cx, BusEvent::WritesPaused { repl_offset: 500 }));
+        let announcement = std::mem::take(&mut cluster.actions);
+        if is_dropped {
+            cluster.tick(1);
+            cluster.drop_member();
+            assert_ne!(cluster.machines[3].in_sync_view(0).status, InSyncStatus::Member);
+        }
+        cluster.filter = None;
+        announcement.iter().for_each(|(at, action)| cluster.carry_out(*at, action));
+        assert!(cluster.logged(3, "Received replication offset for paused master"));
+        let caught_up = ReplicationStatus {
+            repl_offset: 500,
+            provenance: DatasetOrigin::Copy,
+            ..ReplicationStatus::default()
+        };
+        cluster.call(3, |m, cx| m.step(cx, BusEvent::Replication(caught_up)));
+        for _ in 0..5 {
+            cluster.tick(1);
+            for at in 0..cluster.machines.len() {
+                cluster.call(at, |m, cx| m.step(cx, BusEvent::Saved { set_changes: m.set_changes() }));
+            }
+        }
+        assert_eq!(cluster.machines[3].is_master(), !is_dropped);
+    }
+}
+
+#[test]
 fn the_candidates_of_all_shards_win_one_after_the_other() {
     let mut cluster = Cluster::connected(6, 3);
     (0..3).for_each(|master| cluster.replica_of(master + 3, master));
