@@ -266,7 +266,14 @@ class Operator:
         limit(cluster.settings.cache_bytes)
 
     def _forget(self, node: Node) -> None:
-        self._terminal.run(f"cluster remove-node {self._rng.choice([node.id, endpoint(node.host)])} {{any}}")
+        def is_forgotten() -> bool:
+            views = (self._cluster.state(host)[0] for host in self._cluster.members)
+            return any(all(other.id != node.id for other in view) for view in views)
+
+        # Once the node is forgotten, the tool cannot tell its address from a misspelled one, and fails.
+        name = self._rng.choice([node.id, endpoint(node.host)])
+        is_done = is_forgotten if name != node.id and self._terminal.step.fault in OF_TOOL else None
+        self._terminal.run(f"cluster remove-node {name} {{any}}", is_done=is_done)
 
     def _replace_node(self) -> None:
         node = self._rng.choice(self._any_shard())

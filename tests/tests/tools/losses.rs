@@ -116,6 +116,16 @@ fn a_removed_node_gets_a_new_id_if_another_node_misses_its_removal() {
 }
 
 #[test]
+fn removing_an_unknown_address_that_does_not_answer_fails_with_advice() {
+    let mut cluster = start(Kind::Balas, 1, &[]);
+    let (seed, gone) = (cluster.nodes[0].address(), cluster.nodes[3].address());
+    let line = format!("cluster remove-node {gone} {seed}");
+    assert_output(balas(&line), 0, "has left");
+    cluster.nodes[3].kill();
+    assert_output(balas(&line), 1, &format!("The cluster lists no node at {gone}."));
+}
+
+#[test]
 fn an_abandoned_master_is_not_added_with_its_old_slots() {
     let mut cluster = start(Kind::Balas, 0, &["appendonly yes"]);
     let (old, seed) = (cluster.nodes[0].address(), cluster.nodes[1].address());

@@ -231,7 +231,10 @@ fn remove_node(args: &RemoveNodeArgs, interrupt: &InterruptCounter) -> Result<()
 fn finish_removal(changer: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
     if let Ok(address) = name.parse::<Address>() {
         let ClusterOperation { cluster, plan, .. } = changer;
-        let member = ConnectedNode::connect(&address, &cluster.auth)?;
+        // An address that does not answer is an error: if it is misspelled, the intended node still has its keys.
+        let member = ConnectedNode::connect(&address, &cluster.auth).inspect_err(|_| {
+            print_line!("The cluster lists no node at {address}. If that node is removed and shut down, nothing is left to do.");
+        })?;
         if cluster.is_known_to(&member) && member.node.slots.is_empty() {
             let removed = cluster.members.len();
             cluster.members.push(member);
