@@ -65,6 +65,7 @@ impl BusStateMachine {
         entry.answered_ms = Some(cx.steady_ms);
         entry.peer_run = Some(fields.run_id);
         entry.peer_endpoints = fields.endpoints;
+        self.nodes[idx].data_received_ms = cx.now_ms;
         if is_new {
             if let Some(old) = self.nodes[idx].idle_link {
                 self.close_link(cx, old);

@@ -406,6 +406,22 @@ fn the_node_timeout_counts_from_the_first_ping_to_a_node_that_receives_nothing()
 }
 
 #[test]
+fn a_message_on_an_idle_link_restarts_the_node_timeout() {
+    let mut cluster = Cluster::connected(3, 3);
+    let is_on_idle_link = |(_, action): &&(usize, BusAction)| {
+        let BusAction::Send { frame, .. } = action else { return false };
+        Message::decode(frame).is_ok_and(|message| message.header.balas.is_some_and(|f| f.is_on_idle_link))
+    };
+    let (sender, ping) = cluster.actions.iter().find(is_on_idle_link).cloned().unwrap();
+    cluster.now_ms += 50;
+    cluster.carry_out(sender, &ping);
+    let id = cluster.machines[sender].my_id();
+    let has_heard =
+        |m: &BusStateMachine| m.nodes[m.nodes.find(&id).unwrap()].data_received_ms == cluster.now_ms;
+    assert!(cluster.machines.iter().any(has_heard));
+}
+
+#[test]
 fn gossip_does_not_add_a_forgotten_node() {
     let mut cluster = Cluster::connected(3, 3);
     let id = cluster.id(2);
