@@ -240,8 +240,11 @@ impl MonitoredMaster {
         } else {
             source.filter(|_| server.info.watch_state.is_some())
         };
-        let long_enough =
-            now_ms - server.role_since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
+        // A Balas server gets no notices while it loads, and needs them to know that it may refuse to sync. Its delay
+        // therefore begins when it has loaded its data.
+        let since_ms =
+            server.role_since_ms.max(server.info.watch_state.and(server.new_run_ms).unwrap_or(i64::MIN));
+        let long_enough = now_ms - since_ms > wrong_role_ms && server.down.was_up_for(now_ms, wrong_role_ms);
         // Skip the delay if a majority of the Sentinels has told this server that it was replaced, and it has not been
         // promoted since.
         let is_replaced =

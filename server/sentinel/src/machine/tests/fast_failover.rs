@@ -282,3 +282,18 @@ fn an_appointment_does_not_undo_a_later_election() {
     bench.pass(1500);
     assert!(!bench.events.iter().any(|event| event.starts_with("+convert-to-slave")));
 }
+
+#[test]
+fn a_balas_server_gets_notices_before_it_is_made_a_replica_after_a_slow_load() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    let is_converted =
+        |bench: &Bench| bench.events.iter().any(|event| event.starts_with("+convert-to-slave"));
+    let info = "role:master\nsentinel_watch:role=settled,offset=0\n";
+    bench.infos.insert(NEW_REPLICA.to_owned(), format!("loading:1\n{info}"));
+    bench.pass(30_000);
+    bench.infos.insert(NEW_REPLICA.to_owned(), info.to_owned());
+    bench.pass(7000);
+    assert!(!is_converted(&bench), "{:#?}", bench.events);
+    bench.pass(25_000);
+    assert!(is_converted(&bench), "{:#?}", bench.events);
+}
