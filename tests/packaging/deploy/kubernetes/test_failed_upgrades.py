@@ -217,14 +217,16 @@ class Helm4(unittest.TestCase):
         self.assertNotIn("BALAS_FORM_REBALANCE", str(current_job()))
 
     def test_a_job_of_the_last_chart_must_end_first(self) -> None:
-        release = self.install({}, LAST_CHART)
-        self.time_out(release, {"masters": 4}, LAST_CHART)
+        # The charts have different default images, and another check refuses to change the image here.
+        image: Values = {"image": {"tag": "a"}}
+        release, grown = self.install(image, LAST_CHART), image | {"masters": 4}
+        self.time_out(release, grown, LAST_CHART)
         (job,) = release.items("jobs")
         release.request("PATCH", f"jobs/{job}/status", {"status": {"active": 1}})
         with self.refuses(f"kubectl delete job {job}"):
-            release.upgrade({"masters": 4})
+            release.upgrade(grown)
         release.kubectl("delete", "job", job)
-        release.upgrade({"masters": 4})
+        release.upgrade(grown)
 
     def test_stopped_pods_are_not_removed(self) -> None:
         smaller: list[Values] = [{}, {"allowFewerPods": True}, {"masters": 4, "replicasPerMaster": 0}]
