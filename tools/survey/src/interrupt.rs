@@ -5,13 +5,19 @@ use crate::{interrupt_message, prompt};
 use nix::sys::signal::Signal;
 use platform::tools::is_ignored;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
+use signal_hook::iterator::{Handle, Signals};
+use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Whether the command checks an [`InterruptCounter`], in which case a signal need not end the process.
-static IS_CAUGHT: AtomicBool = AtomicBool::new(false);
-static HAS_SIGNAL: AtomicBool = AtomicBool::new(false);
+/// The one thread that receives the signals. It either counts a signal or ends the process, and holds the lock for
+/// both, so no signal is lost and none ends the process after [`InterruptCounter::catch_signals`] has returned.
+struct SignalListener {
+    handle: Option<Handle>,
+    /// Set if the command polls for signals.
+    counter: Option<InterruptCounter>,
+}
+
+static LISTENER: Mutex<SignalListener> = Mutex::new(SignalListener { handle: None, counter: None });
 
 /// A shared count of the signals received. Blocking functions must poll it and return after the first signal.
 #[derive(Clone, Default)]
@@ -26,38 +32,21 @@ struct ReceivedSignals {
 impl InterruptCounter {
     /// Installs the signal handlers. From then on, a signal ends the process only during a prompt.
     pub fn catch_signals() -> Result<InterruptCounter, Error> {
-        let interrupt = InterruptCounter::default();
         let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
-        let mut signals = take_over([SIGINT, SIGTERM].into_iter().chain(hangup))?;
-        IS_CAUGHT.store(true, Ordering::SeqCst);
-        let received = Arc::clone(&interrupt.0);
-        std::thread::spawn(move || {
-            for signal in signals.forever() {
-                if prompt::is_asking() {
-                    end_process(signal);
-                }
-                HAS_SIGNAL.store(true, Ordering::SeqCst);
-                received.last.store(signal, Ordering::SeqCst);
-                received.count.fetch_add(1, Ordering::SeqCst);
-            }
-        });
-        Ok(interrupt)
+        let mut listener = listener();
+        listener.take_over([SIGINT, SIGTERM].into_iter().chain(hangup))?;
+        Ok(listener.counter.get_or_insert_default().clone())
     }
 
     /// Arranges to print the [`interrupt_message`] message if a signal ends the process, even without
     /// [`InterruptCounter::catch_signals`].
     pub fn explain_signals() -> Result<(), Error> {
-        let mut signals =
-            take_over([SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)))?;
-        std::thread::spawn(move || {
-            signals.forever().filter(|_| !IS_CAUGHT.load(Ordering::SeqCst)).for_each(end_process)
-        });
-        Ok(())
+        listener().take_over([SIGINT, SIGTERM, SIGHUP].into_iter().filter(|signal| !is_ignored(*signal)))
     }
 
     /// Whether any signal has been caught.
     pub fn has_happened() -> bool {
-        HAS_SIGNAL.load(Ordering::SeqCst)
+        listener().counter.as_ref().is_some_and(|counter| counter.count() > 0)
     }
 
     pub fn count(&self) -> usize {
@@ -73,8 +62,31 @@ impl InterruptCounter {
     }
 }
 
-fn take_over(signals: impl Iterator<Item = i32>) -> Result<Signals, Error> {
-    Signals::new(signals).map_err(|error| Error::file("take over", "the signals", error))
+fn listener() -> MutexGuard<'static, SignalListener> {
+    LISTENER.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl SignalListener {
+    fn take_over(&mut self, mut signals: impl Iterator<Item = i32>) -> Result<(), Error> {
+        let result = match &self.handle {
+            Some(handle) => signals.try_for_each(|signal| handle.add_signal(signal)),
+            None => Signals::new(signals).map(|mut signals| {
+                self.handle = Some(signals.handle());
+                std::thread::spawn(move || signals.forever().for_each(|signal| listener().receive(signal)));
+            }),
+        };
+        result.map_err(|error| Error::file("take over", "the signals", error))
+    }
+
+    fn receive(&self, signal: i32) {
+        match &self.counter {
+            Some(InterruptCounter(received)) if !prompt::is_asking() => {
+                received.last.store(signal, Ordering::SeqCst);
+                received.count.fetch_add(1, Ordering::SeqCst);
+            }
+            _ => end_process(signal),
+        }
+    }
 }
 
 fn end_process(signal: i32) {
