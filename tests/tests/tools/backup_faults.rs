@@ -135,6 +135,22 @@ fn sigterm_leaves_no_upload_and_no_file() {
     assert_eq!(dir.read_dir().unwrap().count(), 0);
 }
 
+/// If the signal ended the process, that could happen between the removal of a manifest and that of its directory.
+#[test]
+fn pruning_catches_sigterm_and_the_next_run_finishes() {
+    let (store, server) = (MockStore::default(), Server::start(Kind::Balas, &[]));
+    let port = store.port(HEALTHY);
+    let must = |line: &str, expected| assert_output(run(&mut tool(port, line)), 0, expected);
+    for name in ["a", "b", "c"] {
+        must(&format!("backup {} s3://backups/{name}", server.address()), "Saved");
+    }
+    let prune = "backup prune s3://backups --keep 1";
+    let stalled = stalled_at(&store, "DELETE", prune);
+    stalled.signal("TERM");
+    assert_output(stalled.finish(), 1, "Interrupted. Some old backups may remain");
+    must(prune, "Deleted 2 backups and kept 1");
+}
+
 #[test]
 fn a_backup_that_was_killed_before_its_last_rename_can_be_repeated() {
     let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());

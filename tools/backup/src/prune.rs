@@ -41,6 +41,8 @@ pub(crate) fn run(all: &[BackupSeries], retention: RetentionArgs, consent: Confi
     interrupt_message::set(
         "Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.",
     );
+    // Stop only between backups. A directory that has lost its manifest is no longer a backup, so no later run removes it.
+    timeout::catch_signals()?;
     let mut failures = Vec::new();
     for entry in old {
         timeout::check_signal()?;

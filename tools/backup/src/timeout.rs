@@ -18,13 +18,14 @@ static SIGNALS: OnceLock<InterruptCounter> = OnceLock::new();
 /// [`CLEANUP_MS`] after the signal, even if a node or a disk hangs.
 pub(crate) fn catch_signals() -> Result<(), Error> {
     let interrupt = InterruptCounter::catch_signals()?;
-    let interrupt = SIGNALS.get_or_init(|| interrupt);
-    std::thread::spawn(move || {
-        let _ = clock::pause(u64::MAX, interrupt);
-        sleep(CLEANUP_MS);
-        survey::interrupt_message::print();
-        std::process::exit(1);
-    });
+    if SIGNALS.set(interrupt.clone()).is_ok() {
+        std::thread::spawn(move || {
+            let _ = clock::pause(u64::MAX, &interrupt);
+            sleep(CLEANUP_MS);
+            survey::interrupt_message::print();
+            std::process::exit(1);
+        });
+    }
     Ok(())
 }
 
