@@ -9,6 +9,7 @@ use balas_tests::missing;
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, signal};
 use balas_tests::wait::{SOON, wait_until};
+use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
@@ -306,6 +307,24 @@ fn a_new_replica_goes_to_a_master_without_one_rather_than_to_one_whose_replica_r
     let [seed, alone] = [0, 1].map(|at| cluster.nodes[at].address());
     let plan = balas(&format!("cluster add-node {} {seed} --replica --dry-run", new.address()));
     assert_output(plan, 0, &format!("a replica of {alone}"));
+}
+
+#[test]
+fn a_new_replica_goes_to_a_master_without_one_rather_than_to_one_whose_predecessor_restarts() {
+    let directives = ["cluster-node-timeout 60000", "cluster-replica-no-failover yes"];
+    let mut cluster = Cluster::start(&[Kind::Balas; 4], &directives);
+    let new = cluster.nodes.pop().unwrap();
+    cluster.form(2);
+    cluster.nodes[0].kill();
+    let [alone, seed] = [1, 2].map(|at| cluster.nodes[at].address());
+    let line = format!("cluster add-node {} {seed} --replica --dry-run", new.address());
+    let mut tool = command(Kind::Balas, &line).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(tool.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let has_waited = lines.any(|line| line.contains("no replica has taken its slots"));
+    cluster.nodes[2].ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    let rest: String = lines.collect();
+    assert_output((tool.wait().unwrap().code(), rest), 0, &format!("a replica of {alone}"));
+    assert!(has_waited);
 }
 
 #[test]

@@ -135,13 +135,16 @@ pub fn copy_functions(
     to.request(&[&b"FUNCTION"[..], b"RESTORE", &dump_functions(from)?, b"REPLACE"]).map(drop)
 }
 
-/// Returns the master with the fewest running replicas, breaking ties by total known replicas. Masters with slots are
-/// preferred.
+/// Returns the master with the fewest running replicas. Masters with slots are preferred. Ties go to the shard with
+/// the fewest nodes, including unreachable replicas and a replaced master, which will be a replica when it returns.
 pub fn least_replicated(cluster: &ConnectedCluster, except: &str) -> Option<usize> {
     let masters = cluster.masters().into_iter().filter(|&master| cluster.node(master).id != except);
     masters.min_by_key(|&master| {
         let node = cluster.node(master);
-        let known = cluster.nodes().filter(|other| other.master.as_ref() == Some(&node.id)).count();
+        let is_in_shard = |other: &&ClusterNode| {
+            other.master.as_ref() == Some(&node.id) || cluster.successor(&other.id) == Some(master)
+        };
+        let known = cluster.nodes().filter(|other| other.id != except).filter(is_in_shard).count();
         (node.slots.is_empty(), cluster.replicas_of(&node.id).len(), known)
     })
 }
