@@ -10,7 +10,7 @@ use client::printable;
 use common::approval::ConfirmArgs;
 use common::progress::counted;
 use common::{print_error, print_line};
-use survey::{Error, interrupt_message, prompt};
+use survey::{Error, InterruptCounter, interrupt_message, prompt};
 
 pub(crate) fn run(all: &[BackupSeries], retention: RetentionArgs, consent: ConfirmArgs) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());
@@ -42,7 +42,7 @@ pub(crate) fn run(all: &[BackupSeries], retention: RetentionArgs, consent: Confi
         "Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.",
     );
     // Stop only between backups. A directory that has lost its manifest is no longer a backup, so no later run removes it.
-    timeout::catch_signals()?;
+    timeout::watch_signals(InterruptCounter::defer_signals());
     let mut failures = Vec::new();
     for entry in old {
         timeout::check_signal()?;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The one thread that receives the signals. It either counts a signal or ends the process, and holds the lock for
-/// both, so no signal is lost and none ends the process after [`InterruptCounter::catch_signals`] has returned.
+/// both, so no signal is lost and none ends the process once `counter` is set.
 struct SignalListener {
     handle: Option<Handle>,
     /// Set if the command polls for signals.
@@ -33,9 +33,14 @@ impl InterruptCounter {
     /// Installs the signal handlers. From then on, a signal ends the process only during a prompt.
     pub fn catch_signals() -> Result<InterruptCounter, Error> {
         let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
-        let mut listener = listener();
-        listener.take_over([SIGINT, SIGTERM].into_iter().chain(hangup))?;
-        Ok(listener.counter.get_or_insert_default().clone())
+        listener().take_over([SIGINT, SIGTERM].into_iter().chain(hangup))?;
+        Ok(InterruptCounter::defer_signals())
+    }
+
+    /// Counts the signals that are already handled, such as those of [`InterruptCounter::explain_signals`]. Unlike
+    /// [`InterruptCounter::catch_signals`], this leaves an ignored SIGINT or SIGTERM ignored.
+    pub fn defer_signals() -> InterruptCounter {
+        listener().counter.get_or_insert_default().clone()
     }
 
     /// Arranges to print the [`interrupt_message`] message if a signal ends the process, even without
