@@ -7,11 +7,14 @@ pub(super) mod balancer;
 mod rows;
 mod world;
 
+use super::backup::Tool;
 use super::command_line::subcommands;
 use super::dry_runs::{LIKE_REDIS, WITHOUT_PLAN};
 use super::manager::command;
 use super::pty::Pty;
 use balancer::Balancer;
+use balas_tests::cluster::Cluster;
+use balas_tests::output::assert_output;
 use balas_tests::process::{Process, signal};
 use balas_tests::server::Kind;
 use balas_tests::wait::{SOON, wait_until};
@@ -194,4 +197,26 @@ fn the_nodes_agree_with_each_exit_code_and_message() {
             }
         }
     });
+}
+
+#[test]
+fn a_failed_creation_leaves_empty_nodes_although_a_meet_arrives_between_their_resets() {
+    let nodes = Cluster::start(&[Kind::Balas; 3], &[]).nodes;
+    nodes[2].ok(&["ACL", "SETUSER", "default", "-cluster|addslots"]);
+    let (sender, held) = mpsc::channel();
+    let forward = Balancer::holding(nodes[2].port, "CLUSTER RESET", sender);
+    let tool = Tool::start(&format!(
+        "cluster create {} {} {}",
+        nodes[0].address(),
+        nodes[1].address(),
+        forward.address()
+    ));
+    let release = held.recv_timeout(SOON).expect("the last node is reset");
+    nodes[2].ok(&["CLUSTER", "MEET", "127.0.0.1", &nodes[0].port.to_string()]);
+    wait_until("the nodes have met", SOON, || {
+        [(0, 2), (2, 0)].iter().all(|&(a, b)| nodes[a].ask_line("CLUSTER NODES").contains(&nodes[b].id()))
+    });
+    drop((held, release));
+    assert_output(tool.finish(), 1, "NOPERM");
+    assert!(nodes.iter().all(|node| node.view().len() == 1));
 }

@@ -9,7 +9,11 @@ use crate::membership;
 use crate::plan::ClusterLayoutPlan;
 use common::approval::PlanApproval;
 use common::print_error;
+use survey::clock::pause;
 use survey::{Error, InterruptCounter};
+
+/// How long a MEET that has been sent may take to arrive.
+const MEET_ARRIVES_MS: u64 = 500;
 
 pub fn require_empty(member: &mut ConnectedNode) -> Result<(), Error> {
     membership::content(member)?.map_or(Ok(()), |what| Err(not_empty(member, what)))
@@ -70,10 +74,16 @@ pub fn join(
 }
 
 /// Resets the nodes after an error. A master that has received keys in the meantime rejects the reset.
+///
+/// A node that was reset still accepts a MEET from one that was not. The first round ends all handshakes, and the
+/// second removes the nodes that their last messages have introduced.
 pub fn undo(cluster: &mut ConnectedCluster) {
-    for member in &mut cluster.members {
-        if let Err(error) = member.request(&["CLUSTER", "RESET", "HARD"]) {
-            print_error!("balas: could not reset {error}");
-        }
+    let mut members = Vec::from_iter(&mut cluster.members);
+    for pause_ms in [0, MEET_ARRIVES_MS] {
+        let _ = pause(pause_ms, &InterruptCounter::default());
+        members.retain_mut(|member| {
+            let reply = member.request(&["CLUSTER", "RESET", "HARD"]);
+            reply.inspect_err(|error| print_error!("balas: could not reset {error}")).is_ok()
+        });
     }
 }
