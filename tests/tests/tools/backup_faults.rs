@@ -135,20 +135,50 @@ fn sigterm_leaves_no_upload_and_no_file() {
     assert_eq!(dir.read_dir().unwrap().count(), 0);
 }
 
-/// If the signal ended the process, that could happen between the removal of a manifest and that of its directory.
+/// The first deletion is in progress when the signal arrives. If the second one begins, it hangs.
 #[test]
-fn pruning_catches_sigterm_and_the_next_run_finishes() {
+fn sigterm_ends_pruning_after_the_current_backup_and_the_next_run_finishes() {
     let (store, server) = (MockStore::default(), Server::start(Kind::Balas, &[]));
-    let port = store.port(HEALTHY);
-    let must = |line: &str, expected| assert_output(run(&mut tool(port, line)), 0, expected);
+    let healthy = store.port(HEALTHY);
+    let must = |line: &str, expected| assert_output(run(&mut tool(healthy, line)), 0, expected);
     for name in ["a", "b", "c"] {
         must(&format!("backup {} s3://backups/{name}", server.address()), "Saved");
     }
+    let ((announce, deletions), (release, held)) = (mpsc::channel(), mpsc::channel::<()>());
+    let port = store.port(move |head, work| {
+        if head.starts_with("DELETE /backups/a/") {
+            let _ = (announce.send(()), held.recv());
+        }
+        if head.starts_with("DELETE /backups/b/") { STALL.into() } else { work() }
+    });
     let prune = "backup prune s3://backups --keep 1";
-    let stalled = stalled_at(&store, "DELETE", prune);
-    stalled.signal("TERM");
-    assert_output(stalled.finish(), 1, "Interrupted. Some old backups may remain");
-    must(prune, "Deleted 2 backups and kept 1");
+    let pruning = Tool::spawn(tool(port, prune));
+    deletions.recv_timeout(SOON).expect("the first deletion begins");
+    pruning.signal("TERM");
+    drop(release);
+    let (code, output) = pruning.finish();
+    assert!(
+        code.is_none() && output.contains("Interrupted. Some old backups may remain"),
+        "{code:?}: {output}"
+    );
+    assert!(!store.keys().iter().any(|key| key.starts_with("a/")), "{:?}", store.keys());
+    must(prune, "Deleted 1 backup and kept 1");
+}
+
+#[test]
+fn sigterm_ends_pruning_although_a_deletion_hangs() {
+    let (store, server) = (MockStore::default(), Server::start(Kind::Balas, &[]));
+    for name in ["a", "b"] {
+        let backup = format!("backup {} s3://backups/{name}", server.address());
+        assert_output(run(&mut tool(store.port(HEALTHY), &backup)), 0, "Saved");
+    }
+    let pruning = stalled_at(&store, "DELETE", "backup prune s3://backups --keep 1");
+    pruning.signal("TERM");
+    let (code, output) = pruning.finish();
+    assert!(
+        code.is_none() && output.contains("Interrupted. Some old backups may remain"),
+        "{code:?}: {output}"
+    );
 }
 
 #[test]

@@ -41,12 +41,11 @@ pub(crate) fn run(all: &[BackupSeries], retention: RetentionArgs, consent: Confi
     interrupt_message::set(
         "Some old backups may remain or be partly deleted. 'balas backup prune' deletes them.",
     );
-    // Stop only between backups. A directory that has lost its manifest is no longer a backup, so no later run removes it.
-    timeout::watch_signals(InterruptCounter::defer_signals());
     let mut failures = Vec::new();
     for entry in old {
         timeout::check_signal()?;
-        match delete(entry) {
+        // A directory that has lost its manifest is no longer a backup, so no later run would remove it.
+        match InterruptCounter::delay_exit_during(|| delete(entry)) {
             Ok(true) => (deleted, kept) = (deleted + 1, kept - usize::from(entry.is_complete())),
             Ok(false) => {}
             Err(error) => failures.push(error),

@@ -14,17 +14,18 @@ const CLEANUP_MS: u64 = 5000;
 
 static SIGNALS: OnceLock<InterruptCounter> = OnceLock::new();
 
-/// Makes [`check_signal`] fail once `interrupt` has counted a signal. The process exits at most [`CLEANUP_MS`] after
-/// the signal, even if a node or a disk hangs.
-pub(crate) fn watch_signals(interrupt: InterruptCounter) {
-    if SIGNALS.set(interrupt.clone()).is_ok() {
-        std::thread::spawn(move || {
-            let _ = clock::pause(u64::MAX, &interrupt);
-            sleep(CLEANUP_MS);
-            survey::interrupt_message::print();
-            std::process::exit(1);
-        });
-    }
+/// Installs signal handlers, so that [`check_signal`] fails once a signal has arrived. The process exits at most
+/// [`CLEANUP_MS`] after the signal, even if a node or a disk hangs.
+pub(crate) fn catch_signals() -> Result<(), Error> {
+    let interrupt = InterruptCounter::catch_signals()?;
+    let interrupt = SIGNALS.get_or_init(|| interrupt);
+    std::thread::spawn(move || {
+        let _ = clock::pause(u64::MAX, interrupt);
+        sleep(CLEANUP_MS);
+        survey::interrupt_message::print();
+        std::process::exit(1);
+    });
+    Ok(())
 }
 
 pub(crate) fn check_signal() -> Result<(), Error> {

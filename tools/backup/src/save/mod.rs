@@ -29,7 +29,7 @@ use source::{SourceSelector, SyncSource};
 use std::path::Path;
 use survey::clock::Stopwatch;
 use survey::table::{self, Align, Table};
-use survey::{Error, InterruptCounter, interrupt_message};
+use survey::{Error, interrupt_message};
 
 /// The maximum number of attempts that get as far as pausing writes or starting snapshots.
 const ATTEMPTS_MAX: usize = 4;
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &BackupArgs, location: &StorageLocation) -> Result<(), E
     let is_of_one_shard = args.only_node || deployment.kind == DeploymentKind::Sentinel;
     let had_checkpoint =
         (is_of_one_shard || args.one_by_one) && has_checkpoint(&mut deployment) == Some(true);
-    timeout::watch_signals(InterruptCounter::catch_signals()?);
+    timeout::catch_signals()?;
     let mut saver =
         BackupRunner { args, deployment, directory: BackupDirectory::claim(location)?, choice, is_cluster };
     let mut timeout = RetryDeadline::new(args.access.wait);
