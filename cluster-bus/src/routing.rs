@@ -2,9 +2,9 @@
 
 use crate::for_clients::ClientFacingInfo;
 use crate::id::{Epoch, NodeAddress, NodeId};
-use protocol::restart_wait::RestartWaitReason;
 use protocol::slot_set::SlotSet;
 use protocol::{SLOT_COUNT, Slot};
+use recovery::RestartWaitReason;
 use std::fmt;
 use std::sync::Arc;
 

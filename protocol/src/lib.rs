@@ -21,8 +21,6 @@
 mod unsupported_types;
 pub mod glob;
 pub mod json_rules;
-pub mod lineage;
-pub mod restart_wait;
 pub mod link;
 pub mod module;
 pub mod number;

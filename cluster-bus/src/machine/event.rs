@@ -3,6 +3,8 @@
 use crate::id::{NodeId, NodeIp};
 use protocol::Slot;
 use protocol::link::EndpointsDigest;
+pub use recovery::DatasetOrigin;
+use recovery::Recovery;
 use std::fmt;
 use std::sync::Arc;
 
@@ -127,21 +129,21 @@ pub struct ReplicationStatus {
     pub has_written: bool,
 }
 
-/// Where a replica's dataset came from, relative to its current master. Times are Unix time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum DatasetOrigin {
-    /// The dataset is unrelated to the master, or this node is a master.
-    #[default]
-    Foreign,
-    /// The dataset came from the shard's current master or an earlier one. Its age is known only from the
-    /// [`MasterLinkState`].
-    Copy,
-    /// An operator has declared the dataset authoritative.
-    Restored,
-    /// This node followed an earlier master of the shard until this time.
-    Replica { until_ms: i64 },
-    /// This node was the master of the shard until this time.
-    Master { until_ms: i64 },
+impl ReplicationStatus {
+    /// Returns the fields that describe the dataset's origin. The others have their defaults.
+    pub fn of(recovery: &Recovery, steady_ms: i64, changes: u64) -> ReplicationStatus {
+        let predecessor = recovery.predecessor();
+        ReplicationStatus {
+            may_lack_data: recovery.may_lack_data(),
+            predecessor: predecessor.and_then(|(id, offset)| Some((NodeId::parse(id.as_bytes())?, offset))),
+            is_stopped_cache: recovery.is_stopped_cache(),
+            provenance: recovery.origin(steady_ms),
+            master_lost_data: recovery.refused().is_some(),
+            has_intact_files: recovery.has_intact_files(),
+            has_written: recovery.has_written(changes),
+            ..ReplicationStatus::default()
+        }
+    }
 }
 
 /// The state of a replica's replication link to its master.

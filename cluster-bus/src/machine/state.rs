@@ -5,7 +5,7 @@
 use super::node::{Node, NodeIdx};
 use super::{BusStateMachine, Cx, LogLevel, log};
 use crate::flags::NodeFlags;
-use protocol::restart_wait::RestartWaitReason;
+use recovery::RestartWaitReason;
 
 /// How long a master waits after startup before serving clients, because a replica may have replaced it.
 const WRITABLE_DELAY_MS: i64 = 2000;

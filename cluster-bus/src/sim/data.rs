@@ -1,11 +1,12 @@
-//! A model of the server around each state machine: its dataset and its replication state.
+//! A model of the server around each state machine: its dataset, which is kept in an AOF, and its link to a master.
 
 use super::net::Host;
 use super::parcels::{PARCELS, Route};
 use super::stream::Streams;
 use super::world::World;
-use crate::{DatasetOrigin, MasterLinkState, NodeId, NodeIp, ReplicationStatus};
-use protocol::lineage::{Lineage, LineageTerm};
+use crate::{MasterLinkState, NodeId, NodeIp, ReplicationStatus};
+use recovery::sim::{SimulatedServer, StartAs};
+use recovery::{Event, Facts, FileFacts, Lineage, Startup, StartupFiles};
 use std::ops::Range;
 
 /// The size of one write in the replication stream.
@@ -16,118 +17,109 @@ pub(super) fn offset_of(writes: usize) -> u64 {
 }
 
 /// The data and the replication state of a server.
-#[derive(Default)]
 pub(super) struct Server {
     /// The dataset, as a log of unique write IDs.
     pub writes: Vec<u64>,
     /// On a replica: the master's ID, and the address used to connect to it.
     pub follows: Option<(NodeId, NodeIp)>,
-    lineage: Lineage,
-    /// On a replica: the master that the dataset was copied from. On a master: the master that it replaced.
-    source: Option<NodeId>,
-    provenance: DatasetOrigin,
-    /// When this master last heard from the master that it replaced.
-    replaced_ms: Option<i64>,
-    /// When this server last accepted a write as a master.
-    served_ms: Option<i64>,
-    /// The replication offset at which this server was promoted.
-    promoted_at: u64,
+    process: SimulatedServer,
+    /// The master's lineage, from the last check that accepted it.
+    accepted: Lineage,
     pub link: MasterLinkState,
     pub is_paused: bool,
     /// Whether replication is stalled: the link is up, but no writes arrive.
     pub is_lagging: bool,
-    master_lost_data: bool,
     pub streams: Streams,
     pub routes: [Route; PARCELS],
-    /// The number of writes on disk when the previous process exited, or `None` if the files may lack acknowledged
-    /// writes.
-    intact_writes: Option<usize>,
-    has_written: bool,
+    /// The dataset has every acknowledged write, and each write was synced to disk.
+    is_intact: bool,
 }
 
 impl Server {
-    /// Simulates a restart, keeping only the state that is stored on disk.
-    pub(super) fn restart(&mut self, replid: String, node_timeout_ms: i64) {
-        let old = std::mem::take(self);
-        let (is_master, is_empty) = (old.follows.is_none(), old.writes.is_empty());
-        let mut lineage = if is_empty { Lineage::default() } else { old.lineage() };
-        if is_master || is_empty {
-            lineage.push(LineageTerm::provisional(replid, 0));
+    /// Creates a server without files. `seed` must be unique.
+    pub(super) fn new(seed: usize) -> Server {
+        let facts = Facts { has_aof: true, ..Facts::default() };
+        Server::with(SimulatedServer::new(String::new(), seed, true, facts), Vec::new())
+    }
+
+    fn with(process: SimulatedServer, writes: Vec<u64>) -> Server {
+        Server {
+            writes,
+            follows: None,
+            process,
+            accepted: Lineage::default(),
+            link: MasterLinkState::Never,
+            is_paused: false,
+            is_lagging: false,
+            streams: Streams::default(),
+            routes: Default::default(),
+            is_intact: false,
         }
-        let is_new =
-            |replaced_ms| old.served_ms.is_none_or(|served_ms| served_ms - replaced_ms < node_timeout_ms);
-        let keeps_source =
-            if is_master { is_empty && old.replaced_ms.is_some_and(is_new) } else { !is_empty };
-        let served_ms = old.served_ms;
-        let provenance = served_ms.map_or(DatasetOrigin::Copy, |until_ms| DatasetOrigin::Master { until_ms });
-        let (source, replaced_ms) = (old.source.filter(|_| keeps_source), old.replaced_ms);
-        *self = Server {
-            lineage,
-            source,
-            provenance,
-            replaced_ms,
-            served_ms,
-            promoted_at: old.promoted_at,
-            intact_writes: old.intact_writes.filter(|count| *count == old.writes.len()),
-            writes: old.writes,
-            ..Server::default()
-        };
+    }
+
+    /// Starts a process from the files. A dataset that the scenario has cleared stands for a missing AOF.
+    pub(super) fn start(&mut self, id: NodeId, is_master: bool, now_ms: i64) {
+        let is_lost =
+            self.writes.is_empty() && (self.process.facts.has_data || self.process.record.is_none());
+        let files = if is_lost { StartupFiles::Missing } else { self.process.aof_at(self.offset()) };
+        *self = Server::with(self.process.clone(), std::mem::take(&mut self.writes));
+        self.process.name = id.to_string();
+        let role = if is_master { StartAs::Master } else { StartAs::ClusterReplica };
+        let has_data = !self.writes.is_empty();
+        self.at(now_ms).start(role, &Startup { files, ..Startup::default() }, has_data);
+        // Without a position, the log begins at 0. The ledgers still count the writes from the first.
+        self.process.facts.offset = self.offset();
+    }
+
+    fn at(&mut self, now_ms: i64) -> &mut SimulatedServer {
+        (self.process.facts.now_ms, self.process.facts.wall_ms) = (now_ms, now_ms);
+        &mut self.process
+    }
+
+    /// Saves the record of a process that exits. `recovery/tests/sequences.rs` covers records that are out of date.
+    pub(super) fn close_record(&mut self) {
+        self.process.save_record(FileFacts { is_intact: self.is_intact, ..FileFacts::default() });
     }
 
     /// Determines what remains on disk when the process exits. Without `appendfsync always`, the latest writes may be
     /// lost.
     pub(super) fn close_files(&mut self, syncs_each_write: bool, is_intact: bool, rng: &mut fastrand::Rng) {
-        self.intact_writes = (syncs_each_write && is_intact).then_some(self.writes.len());
+        self.is_intact = syncs_each_write && is_intact;
         if !syncs_each_write && rng.bool() {
             self.writes.truncate(self.writes.len().saturating_sub(rng.usize(..20)));
-            let earlier = self.lineage.terms.split_last().map_or(&[][..], |(_, earlier)| earlier);
-            let kept = earlier.iter().take_while(|term| term.end <= self.offset()).count();
-            self.lineage.terms.truncate(kept + 1);
         }
     }
 
+    /// Whether the files of a process that has exited contain every acknowledged write.
     pub(super) fn has_intact_files(&self) -> bool {
-        self.intact_writes == Some(self.writes.len())
+        self.is_intact && self.offset() == self.process.facts.offset
     }
 
-    pub(super) fn follow(&mut self, master: NodeId, ip: NodeIp, is_successor: bool) {
+    pub(super) fn follow(&mut self, master: NodeId, ip: NodeIp, is_successor: bool, now_ms: i64) {
         if self.follows.is_none_or(|(id, _)| id != master) {
-            if is_successor && (self.follows.is_none() || self.has_history()) {
-                self.source = Some(master);
-            }
-            self.provenance = match (self.last_linked_ms(), self.served_ms) {
-                (Some(until_ms), _) => DatasetOrigin::Replica { until_ms },
-                (None, Some(until_ms)) => DatasetOrigin::Master { until_ms },
-                (None, None) => self.provenance,
-            };
-            (self.link, self.master_lost_data) = (MasterLinkState::Never, false);
+            let heard_ms = self.heard_ms();
+            self.at(now_ms).step(Event::Followed { master: &master.to_string(), is_successor, heard_ms });
+            self.link = MasterLinkState::Never;
         }
         self.follows = Some((master, ip));
     }
 
-    pub(super) fn promote(&mut self, replid: String) {
-        self.lineage = self.lineage();
-        self.lineage.push(LineageTerm::new(replid, 0));
-        self.lineage.settle();
-        self.promoted_at = self.offset();
-        (self.replaced_ms, self.served_ms) = (self.last_linked_ms(), None);
-        self.provenance =
-            self.replaced_ms.map_or(self.provenance, |until_ms| DatasetOrigin::Replica { until_ms });
-        (self.follows, self.link, self.master_lost_data) = (None, MasterLinkState::Never, false);
-    }
-
-    fn last_linked_ms(&self) -> Option<i64> {
-        match self.link {
-            MasterLinkState::Never => None,
-            MasterLinkState::Up { last_interaction_ms: at_ms }
-            | MasterLinkState::Down { since_ms: at_ms } => Some(at_ms),
+    pub(super) fn promote(&mut self, is_rollback: bool, node_timeout_ms: i64, now_ms: i64) {
+        let heard_ms = self.heard_ms();
+        let timeout_ms = if self.is_linked() { 0 } else { heard_ms + node_timeout_ms };
+        self.at(now_ms).step(Event::Promoted { heard_ms, timeout_ms });
+        if is_rollback {
+            self.process.step(Event::RolledBack);
         }
+        (self.follows, self.link) = (None, MasterLinkState::Never);
     }
 
-    fn lineage(&self) -> Lineage {
-        let mut lineage = Lineage { has_keys: !self.writes.is_empty(), ..self.lineage.clone() };
-        lineage.terms.last_mut().into_iter().for_each(|term| term.end = self.offset());
-        lineage
+    fn heard_ms(&self) -> i64 {
+        match self.link {
+            MasterLinkState::Never => 0,
+            MasterLinkState::Up { last_interaction_ms: at_ms }
+            | MasterLinkState::Down { since_ms: at_ms } => at_ms,
+        }
     }
 
     pub(super) fn offset(&self) -> u64 {
@@ -136,10 +128,6 @@ impl Server {
 
     pub(super) fn is_linked(&self) -> bool {
         matches!(self.link, MasterLinkState::Up { .. })
-    }
-
-    fn has_history(&self) -> bool {
-        self.follows.is_some_and(|(id, _)| self.source == Some(id))
     }
 
     pub(super) fn lose_link(&mut self) {
@@ -153,24 +141,16 @@ impl World {
     /// Returns the replication status that a host's server reports to its state machine.
     pub(super) fn facts(&self, host: Host) -> ReplicationStatus {
         let server = &self.nodes[host].server;
-        let may_lack_data =
-            server.follows.is_none() && server.lineage.is_provisional() && server.writes.is_empty();
         let is_replacing_data = server.streams.full_sync_ms.is_some();
         ReplicationStatus {
             repl_offset: if is_replacing_data { 0 } else { server.offset() },
             acknowledged_offset: server.offset(),
             master_link: server.link,
             connected_replicas: self.linked_replicas(host).len(),
-            may_lack_data,
-            predecessor: server.source.filter(|_| may_lack_data).map(|id| (id, server.promoted_at)),
-            provenance: if server.has_history() { server.provenance } else { DatasetOrigin::Foreign },
-            master_lost_data: server.master_lost_data,
             syncs_each_write: self.config.syncs_each_write,
             is_replacing_data,
             is_applying: self.is_busy(host),
-            has_intact_files: server.has_intact_files(),
-            has_written: server.has_written,
-            ..ReplicationStatus::default()
+            ..ReplicationStatus::of(&server.process.recovery, self.now_ms, server.process.facts.changes)
         }
     }
 
@@ -203,8 +183,12 @@ impl World {
         let write = self.next_serial();
         let server = &mut self.nodes[host].server;
         server.writes.push(write);
-        server.lineage.settle();
-        (server.served_ms, server.has_written) = (Some(self.now_ms), true);
+        let process = server.at(self.now_ms);
+        process.step(Event::Serving);
+        process.write(WRITE_BYTES);
+        process.facts.has_lease = true;
+        process.step(Event::Tick);
+        process.facts.has_lease = false;
     }
 
     pub(super) fn reachable_master(&self, host: Host) -> Option<Host> {
@@ -215,14 +199,33 @@ impl World {
         self.host_of(&id).filter(is_reached)
     }
 
-    /// Decides whether the replica `host` refuses to sync from `source`, and records the result. A Balas replica
-    /// refuses if the replication histories show that the master has lost data.
+    /// Returns the servers of a replica and its master.
+    fn pair(&mut self, host: Host, source: Host) -> [&mut Server; 2] {
+        let mut servers =
+            self.nodes.get_disjoint_mut([host, source]).expect("two hosts").map(|node| &mut node.server);
+        servers.iter_mut().for_each(|server| _ = server.at(self.now_ms));
+        servers
+    }
+
+    /// Whether the replica `host` refuses to sync from `source`. A stock replica never does.
     pub(super) fn refuses_master(&mut self, host: Host, source: Host) -> bool {
-        let lineage = self.nodes[source].server.lineage();
-        let replica = &mut self.nodes[host].server;
-        replica.master_lost_data =
-            replica.has_history() && !self.config.stock[host] && replica.lineage().outranks(&lineage, true);
-        replica.master_lost_data
+        let is_stock = self.config.stock[host];
+        let [replica, master] = self.pair(host, source);
+        if is_stock {
+            replica.process.step(Event::Accepted);
+        }
+        replica.process.check(&mut master.process).map(|lineage| replica.accepted = lineage).is_none()
+    }
+
+    /// Completes the sync of the replica `host`, which keeps its first `kept` writes.
+    pub(super) fn finish_sync(&mut self, host: Host, source: Host, kept: usize) {
+        let now_ms = self.now_ms;
+        let [replica, master] = self.pair(host, source);
+        let is_partial = kept == replica.writes.len() && replica.process.can_continue(&master.process);
+        replica.writes.truncate(kept);
+        let full_at = (!is_partial).then(|| replica.offset());
+        replica.process.sync(&mut master.process, &replica.accepted, full_at);
+        replica.link = MasterLinkState::Up { last_interaction_ms: now_ms };
     }
 
     /// Brings a replica up to date with its master, if the master is reachable.
@@ -245,6 +248,10 @@ impl World {
             if is_prefix { replica.writes.len() } else { pairs().take_while(|(a, b)| a == b).count() };
         let dropped = replica.writes.len() - common;
         let missing = common..master.writes.len();
+        let replid = |server: &Server| server.process.recovery.history().ids.replid.clone();
+        if replica.is_linked() && dropped == 0 && replid(replica) == replid(master) {
+            return self.copy(host, source, missing);
+        }
         if self.refuses_master(host, source) {
             return;
         }
@@ -254,21 +261,16 @@ impl World {
                 format!("node {host} drops {dropped} writes that its master, node {source}, lacks"),
             );
         }
+        self.finish_sync(host, source, common);
         self.copy(host, source, missing);
     }
 
-    /// Truncates the log of the replica `host` at `writes.start`, then appends the range `writes` from the log of
-    /// `source`.
+    /// Appends the range `writes` from the log of `source` to that of its replica `host`.
     pub(super) fn copy(&mut self, host: Host, source: Host, writes: Range<usize>) {
-        let (id, master) = (self.nodes[source].id, &self.nodes[source].server);
-        let (mut lineage, missing) = (master.lineage(), master.writes[writes.clone()].to_vec());
-        let server = &mut self.nodes[host].server;
-        server.has_written |= !missing.is_empty();
-        server.writes.truncate(writes.start);
-        server.writes.extend(missing);
-        lineage.settle();
-        (server.lineage, server.provenance, server.served_ms) = (lineage, DatasetOrigin::Copy, None);
-        (server.source, server.master_lost_data) = (Some(id), false);
-        server.link = MasterLinkState::Up { last_interaction_ms: self.now_ms };
+        let now_ms = self.now_ms;
+        let [replica, master] = self.pair(host, source);
+        replica.process.write(offset_of(writes.len()));
+        replica.writes.extend(&master.writes[writes]);
+        replica.link = MasterLinkState::Up { last_interaction_ms: now_ms };
     }
 }

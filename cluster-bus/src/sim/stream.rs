@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::Reply;
 use super::world::World;
-use crate::{MasterLinkState, RosterReviewContext};
+use crate::RosterReviewContext;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum duration of a full sync.
@@ -125,7 +125,7 @@ impl World {
             // Occasionally force a full sync, as if the backlog were too short.
             && self.rng.u8(..8) > 0;
         if can_continue {
-            self.nodes[host].server.link = MasterLinkState::Up { last_interaction_ms: self.now_ms };
+            self.finish_sync(host, source, self.nodes[host].server.writes.len());
         } else if self.machine(source).is_some_and(|machine| machine.must_refuse_full_sync(&replica_id))
             || self.machine(host).is_some_and(|machine| machine.must_keep_data())
         {
@@ -197,7 +197,7 @@ impl World {
             return;
         }
         if streams.full_sync_ms.take().is_some() {
-            self.nodes[to].server.writes.clear();
+            self.finish_sync(to, from, 0);
             self.close_to_replicas(to);
         }
         let have = self.nodes[to].server.writes.len();

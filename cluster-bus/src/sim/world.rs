@@ -218,7 +218,7 @@ impl World {
                 ip: NodeIp::EMPTY,
                 incoming: 0,
                 disk: Disk::default(),
-                server: Server::default(),
+                server: Server::new(host),
                 last_set: None,
                 rng,
             });
@@ -326,7 +326,6 @@ impl World {
         node.process += 1;
         node.state = HostState::Running;
         node.stalled_until_ms = 0;
-        node.server.restart(format!("{host}-{}", node.process), self.config.node_timeout_ms);
         let process = node.process;
         let mut out = Vec::new();
         let mut cx = Cx { now_ms, steady_ms, rng: &mut node.rng, out: &mut out };
@@ -339,6 +338,7 @@ impl World {
             }
         };
         node.id = machine.my_id();
+        node.server.start(node.id, machine.is_master(), now_ms);
         node.machine = Some(machine);
         let first_tick_ms = self.rng.i64(0..tick_ms);
         self.push(first_tick_ms, SimEvent::Tick { host, process });
@@ -369,6 +369,7 @@ impl World {
             }
         }
         let node = &mut self.nodes[host];
+        node.server.close_record();
         node.machine = None;
         node.state = state;
         let is_all_there = state == HostState::Crashed || self.rng.bool();
@@ -430,7 +431,7 @@ impl World {
     /// Removes the files of a host whose process has ended.
     pub(super) fn erase_disk(&mut self, host: Host) {
         self.nodes[host].disk = Disk::default();
-        self.nodes[host].server = Server::default();
+        self.nodes[host].server = Server::new(host + self.nodes.len() * self.nodes[host].process as usize);
         self.checker.erased(host);
     }
 
@@ -736,12 +737,12 @@ impl World {
                 BusAction::Resolve { host: name, bus_port } => self.resolve(host, &name, bus_port),
                 BusAction::ReplicateFrom { node, ip, is_successor, .. } => {
                     self.end_role(host);
-                    self.nodes[host].server.follow(node, ip, is_successor)
+                    self.nodes[host].server.follow(node, ip, is_successor, self.now_ms)
                 }
                 BusAction::BecomeMaster | BusAction::ResumeAsMaster => {
                     self.end_role(host);
-                    let replid = self.next_serial().to_string();
-                    self.nodes[host].server.promote(replid);
+                    let is_rollback = matches!(action, BusAction::ResumeAsMaster);
+                    self.nodes[host].server.promote(is_rollback, self.config.node_timeout_ms, self.now_ms);
                 }
                 BusAction::PauseWrites { .. } => {
                     self.nodes[host].server.is_paused = true;

@@ -203,9 +203,9 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Def
             execute(cluster, exclusive, DeferredAction::Action(BusAction::RoutingChanged));
         }
         BusAction::BecomeMaster | BusAction::ResumeAsMaster => {
-            match action {
-                BusAction::BecomeMaster => cluster.replication.promote(proof),
-                _ => cluster.replication.resume_as_master(proof),
+            cluster.replication.promote(proof);
+            if matches!(action, BusAction::ResumeAsMaster) {
+                cluster.replication.note(proof, recovery::Event::RolledBack);
             }
             finish_valkey_imports(cluster);
             cluster.account_for_inherited_keys();
@@ -217,7 +217,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Def
             cluster.data.log_own(&proof.into(), [(0, [&b"FLUSHALL"[..]])]);
             cluster.replication.replace_dump_soon();
             // A new replication ID keeps the nodes of the old shard from getting a partial resync.
-            cluster.data.history().begin(os::random::hex(40));
+            cluster.replication.note(proof, recovery::Event::HistoryReset);
         }
         BusAction::PauseWrites { until_ms } => {
             cluster.data.holds().hold(PauseOwner::Failover, PauseScope::Writes, until_ms);

@@ -1,7 +1,7 @@
 //! Collects the replication and dataset status for the bus state machine.
 
 use crate::Cluster;
-use cluster_bus::{NodeId, ReplicationStatus};
+use cluster_bus::ReplicationStatus;
 use replication::LinkState;
 use std::sync::atomic::Ordering;
 
@@ -11,6 +11,7 @@ impl Cluster {
         // Read `is_starting` first, because the values below are valid only once startup has finished.
         let is_starting = self.is_starting.load(Ordering::Acquire);
         let replication = &self.replication;
+        let status = replication.recovery_status();
         let standing = replication.standing();
         // Report offset 0 during a full sync. As in Redis, CLUSTER SLOTS omits a replica with that offset, which keeps
         // clients away while its data is being replaced.
@@ -21,21 +22,13 @@ impl Cluster {
             master_link: replication.master_link(),
             connected_replicas: replication.replica_count(),
             is_starting,
-            may_lack_data: replication.may_lack_data(),
-            predecessor: replication
-                .predecessor()
-                .and_then(|(id, offset)| Some((NodeId::parse(id.as_bytes())?, offset))),
             syncs_each_write: self.config.settings_shared().syncs_each_write(),
-            provenance: standing.provenance,
             has_unapplied_writes: !standing.was_in_sync,
             master_has_shut_down: standing.master_has_shut_down,
-            is_stopped_cache: replication.is_stopped_cache(),
             is_applying: replication.is_applying(),
-            master_lost_data: standing.master_lost_data,
             has_skipped_writes: standing.has_failed,
             is_replacing_data: is_syncing || self.data.history().is_unknown(),
-            has_intact_files: replication.has_intact_files(),
-            has_written: replication.has_written(),
+            ..status
         }
     }
 }

@@ -79,7 +79,7 @@ impl Cluster {
             // Add the slots that have moved to other masters, but may still have stale keys here. Skip them after a
             // restore from a backup, when those keys may be the only copy: `report_keys` then handles them, and ensures
             // that the files are preserved.
-            slots.extend(machine.discarded_slots().filter(|_| !self.data.history().is_restored()));
+            slots.extend(machine.discarded_slots().filter(|_| !self.data.history().get().is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
             slots
         });

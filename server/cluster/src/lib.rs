@@ -274,7 +274,7 @@ impl Cluster {
         // expired. Do not make them wait while the cluster is down: they should fail with CLUSTERDOWN instead.
         self.data.holds().set_writes_held(PauseOwner::Lease, table.needs_lease && table.state_ok);
         if table.myself().is_master && table.state_ok {
-            self.replication.note_serving(proof);
+            self.replication.note(proof, recovery::Event::Serving);
             self.data.holds().hold(PauseOwner::Members, PauseScope::Keys, UNTIL_RELEASED);
         } else {
             self.data.holds().release(PauseOwner::Members);

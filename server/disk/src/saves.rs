@@ -6,7 +6,7 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::rdb::{RdbReadEvent, ReadOptions, Reader};
 use protocol::ReplyError;
-use protocol::lineage::LineageTerm;
+use recovery::LineageTerm;
 use session::reader;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
@@ -102,7 +102,7 @@ impl SaveState {
     /// Records the replication ID and offset of the RDB file that this process has just written.
     pub fn note_own_dump(&self, settings: &Settings, history: &ReplicationHistory) {
         let point = point_in(&settings.dbfilename);
-        self.set_dump_point(point.unwrap_or_else(|| history.uncounted_point()));
+        self.set_dump_point(point.unwrap_or_else(|| history.get().uncounted_point()));
     }
 
     pub fn set_dump_point(&self, point: LineageTerm) {

@@ -1,5 +1,5 @@
 //! Fingerprints the RDB file, so that a restarted node can tell whether it is the file that the [restart
-//! record](super::record) describes.
+//! record](recovery::RestartRecord) describes.
 
 use config::Settings;
 use std::fs::File;

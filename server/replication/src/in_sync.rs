@@ -150,12 +150,14 @@ impl Replication {
         self.data.commits().advance(self.data.log(), progress);
     }
 
-    /// Sets the role, at startup or on a role change. Writes that are uncommitted at this point are never committed.
-    pub(crate) fn begin_role(&self, proof: ExclusiveProof<'_>, is_replica: bool) {
+    /// Sends the event that sets the role, at startup or on a role change. Writes that are uncommitted at this point are
+    /// never committed.
+    pub(crate) fn begin_role(&self, proof: ExclusiveProof<'_>, event: recovery::Event<'_>) {
         let rule = self.in_sync.rule.lock();
         let commits = self.data.commits();
         commits.end_term(proof);
-        self.data.history().set_replica(proof, is_replica);
+        self.step(event);
+        self.data.history().set_replica(proof, self.recovery().is_replica());
         commits.begin_term(proof, self.data.log());
         self.in_sync.asked_offset.store(0, Relaxed);
         self.commit_by(&rule);

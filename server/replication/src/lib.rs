@@ -28,10 +28,9 @@ mod in_sync;
 mod log_entries;
 mod payload;
 mod dump_id;
-mod record;
 mod record_file;
 mod recorder;
-mod recovery;
+mod recovery_events;
 mod stream;
 mod sentinel_monitoring;
 mod replica;
@@ -55,7 +54,8 @@ pub use failover::FailoverOptions;
 pub use in_sync::CommitRule;
 pub use json_marks::{READS_JSON_MARKS, ValkeyReaderGuard};
 pub use log_entries::{LogEntry, LogEntryScope, all_entries};
-pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, PERSISTS_NOTHING, READS_RDB_17};
+pub use master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, READS_RDB_17};
+pub use recovery::PERSISTS_NOTHING;
 pub use replica::{ConnectedReplica, replica_label};
 pub use sentinel_monitoring::SentinelWatchHandle;
 pub use target::MasterEndpoint;
@@ -67,9 +67,11 @@ use disk::Disk;
 use os::{ReloadableTlsContext, clock, log};
 use parking_lot::{Condvar, Mutex};
 use protocol::{ReplyError, ReplyWriter};
+use recovery::{Address, Recovery};
 use session::{Conn, IoThreadGate, IoThreadMessage, Mailboxes, ReplicaFeed, SharedHandles, reader};
 use stats::{Stats, ThreadStats};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use store::Dataset;
@@ -106,8 +108,8 @@ pub struct Replication {
     unapplied_bytes: AtomicU64,
     /// When the link to the master went down, as a [`clock::steady_ms`] timestamp. 0 if the link has never been up.
     link_down_since_ms: AtomicI64,
-    /// Whether this process has synced with the current master and has not discarded that dataset since.
-    ever_synced: AtomicBool,
+    /// While the log continues the loaded AOF: the range of offsets at that file's end that contains no writes.
+    quiet: Mutex<Option<Range<u64>>>,
     /// After this replica restarts from its AOF: the master's offset when the replica reconnected. Pub/Sub messages
     /// before that offset may already have been delivered before the restart.
     catches_up_at: AtomicU64,
@@ -122,10 +124,7 @@ pub struct Replication {
     /// Whether the `roll-call` thread is running. When this server loses its Sentinels, that thread announces the
     /// server to its former peers.
     is_in_roll_call: AtomicBool,
-    /// Whether this node's `requirepass` is also valid on its master, and so can stand in for an unset `masterauth`.
-    /// True if the master was chosen by a Sentinel logged in as the default user, because a Sentinel uses one password
-    /// for all servers.
-    shares_password: AtomicBool,
+    recovery: Mutex<Recovery>,
     recorder: recorder::RestartRecorder,
     in_sync: in_sync::InSyncState,
     dialects: dialects::ReplicaDialects,
@@ -172,9 +171,10 @@ impl Replication {
         disk: Arc<Disk>,
         tls: Arc<ReloadableTlsContext>,
     ) -> Replication {
-        let recorder = recorder::RestartRecorder::open(&shared.config);
+        let (recorder, last) = recorder::RestartRecorder::open(&shared.config);
         let settings = shared.config.settings_shared();
-        let configured = settings.replicaof.as_ref().map(|(host, port)| sentinel::Address::new(host, *port));
+        let configured = settings.replicaof.as_ref().map(|(host, port)| Address::new(host, *port));
+        let recovery = Recovery::new(data.history().get(), settings.cluster_enabled, last, configured);
         Replication {
             watched: sentinel_monitoring::new_watch(&shared.config, recorder.saved_rules()).map(Mutex::new),
             data,
@@ -190,18 +190,18 @@ impl Replication {
             feeds: ArcSwap::default(),
             has_replicas: AtomicBool::new(false),
             sent_offset: AtomicU64::new(0),
-            target: ComponentMutex::new(ReplicationTarget::after(&recorder.last, configured)),
+            target: ComponentMutex::default(),
             target_changed: Condvar::new(),
             link: AtomicU64::new(0),
             master_io_ms: AtomicI64::new(0),
             unapplied_bytes: AtomicU64::new(0),
             link_down_since_ms: AtomicI64::new(0),
-            ever_synced: AtomicBool::new(false),
+            quiet: Mutex::default(),
             catches_up_at: AtomicU64::new(0),
             backlog_used_ms: AtomicI64::new(clock::steady_ms()),
             balancer_due_ms: AtomicI64::new(0),
             held_since_ms: AtomicI64::new(0),
-            shares_password: AtomicBool::new(recorder.last.shares_password),
+            recovery: Mutex::new(recovery),
             is_in_roll_call: AtomicBool::new(false),
             recorder,
             in_sync: Default::default(),

@@ -1,11 +1,9 @@
 //! The replica's side of replication: the thread that connects to the master.
 
 use crate::attempt::{MasterLinkAttempt, sync_error};
-use crate::master_check::{
-    CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheckResult, PERSISTS_NOTHING, READS_RDB_17,
-};
+use crate::master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheckResult, READS_RDB_17};
 use crate::payload::{MARK_LEN, SnapshotFileError};
-use crate::target::{MasterEndpoint, SyncConsent};
+use crate::target::MasterEndpoint;
 use crate::transfer::AnnouncedFullSync;
 use crate::wire::keeping_alive;
 use crate::{LinkState, Replication, SentinelWatchHandle};
@@ -13,13 +11,14 @@ use config::{Settings, strerror};
 use os::{clock, log, supervised};
 use peers::PeerConnection;
 use protocol::json_rules::JsonWriteOrigin;
-use protocol::lineage::Lineage;
+use recovery::{Event, Lineage, PERSISTS_NOTHING};
 use session::{Conn, IoThreadMessage, Session};
 use socket2::SockRef;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use threads::ExclusiveProof;
 
 /// The delay between connection attempts.
 const RETRY: Duration = Duration::from_millis(500);
@@ -66,7 +65,8 @@ impl Replication {
     /// Returns the delay before the next attempt. After a lost link, this is a tenth of the downtime, clamped between
     /// `RETRY_SOON` and `RETRY`.
     fn retry_delay(&self) -> Duration {
-        if !self.ever_synced.load(Ordering::Relaxed) || self.master_lost_data() {
+        let was_linked = self.recovery().was_linked();
+        if !was_linked || self.master_lost_data() {
             return RETRY;
         }
         let down_ms = clock::steady_ms() - self.link_down_since_ms.load(Ordering::Relaxed);
@@ -140,7 +140,7 @@ impl MasterLinkAttempt<'_> {
 
     fn sync(&self) -> io::Result<()> {
         let replication = self.replication;
-        let was_linked = replication.ever_synced.load(Ordering::Relaxed);
+        let was_linked = replication.recovery().was_linked();
         let doing = if was_linked { "Reconnecting" } else { "Connecting" };
         self.log_step(&format!("{doing} to MASTER {}:{}", self.master.host, self.master.port));
         self.log_step("MASTER <-> REPLICA sync started");
@@ -150,7 +150,12 @@ impl MasterLinkAttempt<'_> {
         let (is_balas, is_valkey) = self.handshake(&mut wire)?;
         let writer = || if is_balas { JsonWriteOrigin::Balas } else { replication.stock_writer(is_valkey) };
         let verdict = self.check_master(&mut wire, is_balas)?;
-        let is_at_end_of_aof = !was_linked && replication.recorder.ends_at(replication.data.log().end());
+        let is_at_end_of_aof = !was_linked
+            && replication
+                .quiet
+                .lock()
+                .as_ref()
+                .is_some_and(|quiet| quiet.end == replication.data.log().end());
         let master_offset = if is_at_end_of_aof { self.master_offset(&mut wire, &verdict)? } else { None };
         replication.catches_up_at.store(master_offset.unwrap_or(0), Ordering::Relaxed);
         let position = match self.psync(&mut wire)? {
@@ -197,7 +202,6 @@ impl MasterLinkAttempt<'_> {
 
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
     fn check_master(&self, wire: &mut PeerConnection<'_>, is_balas: bool) -> io::Result<MasterCheckResult> {
-        let data = &self.replication.data;
         // Take exclusive access to wait for running commands. This attempt may have been triggered by REPLICAOF or
         // CLIENT KILL inside a transaction that is still appending to the log, in which case this node's offset is not
         // final yet.
@@ -205,7 +209,7 @@ impl MasterLinkAttempt<'_> {
         if self.replication.failover.asks_target() {
             return Ok(MasterCheckResult::Acceptable(Lineage::default()));
         }
-        data.drop_unused_id(exclusive.proof());
+        self.replication.note(exclusive.proof(), Event::Connected);
         drop(exclusive);
         if is_balas { self.check_balas(wire) } else { self.check_other(wire) }
     }
@@ -316,28 +320,33 @@ impl MasterLinkAttempt<'_> {
              read-write mode.\n",
         );
         let replication = self.replication;
-        let data = &replication.data;
         let exclusive = self.enter_exclusive()?;
-        if let Some(replid) = replid.filter(|replid| *replid != data.history().ids().replid) {
+        let own = replication.data.history().ids().replid;
+        let replid = replid.unwrap_or_else(|| own.clone());
+        if replid != own {
             log::notice(&format!("Master replication ID changed to {replid}"));
-            data.rename_history(exclusive.proof(), replid);
             replication.close_feeds(exclusive.proof());
         }
-        data.share_history();
-        self.adopt_lineage(verdict);
-        self.lock_target()?.synced(&self.master);
+        self.note_synced(exclusive.proof(), &replid, verdict, false);
         log::notice("MASTER <-> REPLICA sync: Master accepted a Partial Resynchronization.");
         Ok(())
     }
 
-    /// Adopts the master's lineage (its sequence of replication IDs) after a sync.
-    pub(crate) fn adopt_lineage(&self, verdict: &MasterCheckResult) {
-        let history = self.replication.data.history();
-        match verdict {
-            MasterCheckResult::Acceptable(lineage) => history.adopt(lineage),
-            MasterCheckResult::Unknown => history.settle(),
-        }
-        self.replication.note_synchronized(verdict.lineage());
+    /// Records that the dataset continues the master's history, under the ID `replid`.
+    pub(crate) fn note_synced(
+        &self,
+        proof: ExclusiveProof<'_>,
+        replid: &str,
+        verdict: &MasterCheckResult,
+        is_full: bool,
+    ) {
+        let replication = self.replication;
+        let lineage = verdict.lineage();
+        let has_dump = lineage.is_blank && disk::has_data(&replication.settings().dbfilename);
+        replication
+            .note(proof, Event::Synced { master: &self.master.name(), replid, lineage, is_full, has_dump });
+        replication.target.lock().failure = None;
+        replication.recorder.notify();
     }
 
     /// Gives the connection to IO thread 0, which applies the stream.
@@ -363,11 +372,10 @@ impl MasterLinkAttempt<'_> {
         assert!(replication.is_replica(), "a master gets a link to a master");
         assert!(replication.is_link(0), "a second link could change the dataset");
         target.has_moved = false;
-        target.consent = SyncConsent::Unasked;
+        replication.step(Event::Linked);
         replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
         replication.link.store(id, Ordering::Relaxed);
         replication.link_state.store(LinkState::Up);
-        replication.ever_synced.store(true, Ordering::Relaxed);
         replication.stats.connected.fetch_add(1, Ordering::Relaxed);
         replication.mailboxes.post(0, IoThreadMessage::Connection(conn));
         drop(target);

@@ -5,6 +5,7 @@ use crate::replica::{ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip
 use crate::{Replication, SentinelWatchHandle};
 use disk::SnapshotRecipient;
 use os::{Socket, clock, log};
+use recovery::Event;
 use session::{Conn, DeferredConnAction, IoThreadMessage, ReplicaFeed, ReplicaFeedState, ReplicaHandshake};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -109,13 +110,13 @@ impl Replication {
         self.dialects.note_replica(dialect, self.data.log().end());
         self.backlog_used_ms.store(clock::steady_ms(), Ordering::Relaxed);
         if handshake.snapshot_only {
-            self.data.offer_history();
+            self.step(Event::BackupTaken);
+            self.data.log().offer_backlog();
         } else {
-            self.data.share_history();
-            self.recorder.note_replica(&address, !handshake.persists_nothing);
-            if self.watched.is_some() {
-                self.target.lock().remember_peer(sentinel::Address::parse(&address));
-            }
+            self.step(Event::ReplicaConnected {
+                address: &address,
+                may_persist: !handshake.persists_nothing,
+            });
             // Let the Sentinels discover this replica now, because a failover does not reconfigure unknown replicas.
             self.watched().filter(SentinelWatchHandle::is_watched).inspect(SentinelWatchHandle::ask_for_info);
         }
@@ -214,10 +215,7 @@ impl Replication {
         replid: &[u8],
         offset: i64,
     ) -> Option<LogCursor> {
-        let history = self.data.history().ids();
-        let end = self.data.log().end() as i64;
-        let known = replid == history.replid.as_bytes() && offset <= end + 1
-            || replid == history.replid2.as_bytes() && offset <= history.second_offset;
+        let known = self.data.history().ids().continues(replid, offset, self.data.log().end());
         if !known || offset < 1 || !self.data.log().is_active() {
             return None;
         }

@@ -5,12 +5,10 @@
 //! ```text
 //!  replica                            master
 //!  REPLCONF capa balas          ──▶   +OK balas                       other servers reply +OK
-//!  REPLCONF history REPLID      ──▶   +NODE-ID LOSS OFFSET LINEAGE    `-` means no ID or no offset
+//!  REPLCONF history REPLID      ──▶   +NODE-ID REPORT                 `-` means no ID
 //! ```
 //!
-//! OFFSET is where the term REPLID ended on the master. LOSS summarizes whether the master has lost data, for older
-//! replicas that do not read LINEAGE. The master appends `balas-no-files` if its shard persists nothing, and the age of
-//! its last [recovery](crate::recovery) if there was one.
+//! [`Recovery::report`](recovery::Recovery::report) describes REPORT.
 //!
 //! For a Redis or Valkey master, the replica infers part of the lineage from INFO. If the replica is not permitted to
 //! run INFO, the only sign of data loss is an empty snapshot.
@@ -19,13 +17,11 @@
 
 use crate::Replication;
 use crate::attempt::{MasterLinkAttempt, sync_error};
-use crate::recorder::OBJECTION_MS;
-use crate::target::{MasterEndpoint, SyncConsent};
+use crate::target::MasterEndpoint;
 use os::log;
 use peers::PeerConnection;
-use protocol::lineage::{FileOrigin, Lineage, LineageTerm};
+use recovery::{Decision, Event, FileOrigin, Lineage, LineageTerm, OBJECTION_MS};
 use std::io::{self, Read};
-use std::sync::atomic::Ordering;
 
 /// The capability announced by a replica that supports REPLCONF HISTORY.
 pub const CAPABILITY: &str = "balas";
@@ -33,8 +29,6 @@ pub const CAPABILITY: &str = "balas";
 pub const READS_RDB_17: &str = "balas-rdb-17";
 /// The capability announced by a replica that can distinguish its master's clean shutdown from a crash.
 pub const KNOWS_STOP_MARK: &str = "balas-stop";
-/// The capability announced by a replica that has neither save points nor an AOF.
-pub const PERSISTS_NOTHING: &str = "balas-no-files";
 /// The reply to REPLCONF CAPA from a master that supports [`CAPABILITY`].
 pub const CAPABLE_REPLY: &str = "OK balas";
 /// The maximum length, in bytes, of the master's reply to INFO or CLUSTER MYID.
@@ -65,30 +59,14 @@ impl MasterCheckResult {
 impl Replication {
     /// Returns the reply to REPLCONF HISTORY.
     pub fn report_lineage(&self, replid: &[u8], node_id: Option<&str>) -> String {
-        self.settle_if_due();
-        let lineage = self.lineage();
-        let found = lineage.find(&String::from_utf8_lossy(replid));
-        let count = lineage.terms.len();
-        let was_left_on_purpose = |at: usize| lineage.terms[at + 1..].iter().any(|term| !term.is_provisional);
-        let loss = match () {
-            () if !lineage.is_provisional() => "intact",
-            () if found.is_some_and(|at| at + 1 == count || was_left_on_purpose(at)) => "intact",
-            () if !lineage.has_keys => "empty",
-            () => "crashed",
-        };
-        if loss != "intact" {
-            self.recorder.note_objection();
-        }
-        let left_at =
-            found.filter(|at| at + 1 < count).map_or("-".to_owned(), |at| lineage.terms[at].end.to_string());
-        let is_cache = !self.settings().persists() && !self.recorder.knows_persistent_peer();
-        let cache = if is_cache { format!(" {PERSISTS_NOTHING}") } else { String::new() };
-        format!("{} {loss} {left_at} {lineage}{cache}{}", node_id.unwrap_or("-"), self.recovery_age_text())
+        let replid = &String::from_utf8_lossy(replid);
+        self.step(Event::HistoryAsked { replid });
+        format!("{} {}", node_id.unwrap_or("-"), self.ask(|recovery, facts| recovery.report(facts, replid)))
     }
 
     /// Whether this replica refuses to sync, because its data is newer than its master's.
     pub fn master_lost_data(&self) -> bool {
-        self.standing().master_lost_data
+        self.recovery().refused().is_some()
     }
 
     /// Allows the next full sync to replace the dataset, even if the master's data is older. Does nothing if the link
@@ -98,19 +76,10 @@ impl Replication {
         if target.master.is_none() || self.is_link_up() {
             return;
         }
-        if matches!(std::mem::replace(&mut target.consent, SyncConsent::Given), SyncConsent::Refused { .. }) {
+        if self.step(Event::Accepted).contains(&Decision::Reconnect) {
             log::notice("Accepted the master's dataset. It replaces this replica's data.");
             target.generation += 1;
             self.target_changed.notify_all();
-        }
-    }
-
-    /// Whether this replica can be promoted without an operator.
-    fn can_take_over(&self) -> bool {
-        let settings = self.settings();
-        match settings.cluster_enabled {
-            true => settings.cluster_replica_no_failover != config::NoFailoverMode::Yes,
-            false => self.restart_rules().is_some_and(|rules| rules.keeps_data),
         }
     }
 }
@@ -128,8 +97,7 @@ impl MasterLinkAttempt<'_> {
             )));
         };
         self.check_node_id(Some(*node_id).filter(|id| *id != "-"))?;
-        self.replication.recorder.note_peer(!reply.split(' ').any(|word| word == PERSISTS_NOTHING));
-        self.replication.yield_to_later_recovery(&reply);
+        self.replication.step(Event::MasterReported(&reply));
         let left_at = left_at.parse().ok();
         left_at.map_or(Ok(()), |offset| self.go_back_to(offset))?;
         match rest.first().and_then(|text| Lineage::parse(text)) {
@@ -151,7 +119,9 @@ impl MasterLinkAttempt<'_> {
         let own = self.replication.lineage();
         if own.start == FileOrigin::Restored {
             self.decide(&Lineage::default(), "")?;
-        } else if own.has_keys && self.replication.keeps_record() && self.lock_target()?.has_history() {
+        } else if own.has_keys
+            && self.replication.ask(|recovery, facts| recovery.is_member(facts) && recovery.has_history())
+        {
             let info = self.inquire(wire, "INFO")?;
             match info.and_then(|info| self.lineage_in(&info)) {
                 Some((lineage, replid)) => self.decide(&lineage, &replid)?,
@@ -228,40 +198,24 @@ impl MasterLinkAttempt<'_> {
     /// Whether this node has already refused a master with this replication ID. The refusal stands even if that master
     /// has since accepted writes and no longer looks empty.
     fn was_refused(&self, replid: &str) -> bool {
-        matches!(&self.replication.target.lock().consent, SyncConsent::Refused { replid: id } if id == replid)
+        self.replication.recovery().refused() == Some(replid)
     }
 
     /// Fails if this node refuses to sync because its data is newer than the master's. For a Redis or Valkey master,
     /// pass its `replid` so that the refusal is remembered: a later check may no longer show that the master started
     /// empty.
     fn decide(&self, master: &Lineage, replid: &str) -> io::Result<()> {
-        let replication = self.replication;
-        let own = replication.lineage();
-        let can_take_over = replication.can_take_over();
-        let mut target = self.lock_target()?;
-        let is_restored = own.start == FileOrigin::Restored;
-        if target.consent != SyncConsent::Given {
-            let has_claim = target.has_history() || target.loaded.are_foreign && master.is_blank;
-            let may_refuse = is_restored || has_claim && can_take_over;
-            // Also refuse to sync from the master that this node replaced. Outside a cluster, an outdated configuration
-            // file can still point to that node.
-            let is_successor = target.was_master && self.master.node_id.is_none() && own.succeeds(master);
-            if may_refuse
-                && (is_successor || own.outranks(master, replication.ever_synced.load(Ordering::Relaxed)))
-            {
-                let refused = SyncConsent::Refused { replid: replid.to_owned() };
-                if std::mem::replace(&mut target.consent, refused) == SyncConsent::Unasked {
-                    self.log_refusal(is_restored, master);
-                }
-                return Err(sync_error("the master has lost data"));
-            }
-            target.consent = SyncConsent::Unasked;
+        let _target = self.lock_target()?;
+        let decisions = self.replication.step(Event::MasterChecked { lineage: master, replid });
+        let [Decision::Refuse { is_new }] = decisions[..] else { return Ok(()) };
+        if is_new {
+            self.log_refusal(master);
         }
-        target.was_master = false;
-        Ok(())
+        Err(sync_error("the master has lost data"))
     }
 
-    fn log_refusal(&self, is_restored: bool, master: &Lineage) {
+    fn log_refusal(&self, master: &Lineage) {
+        let is_restored = self.replication.recovery().history().is_restored();
         let MasterEndpoint { host, port, .. } = &self.master;
         let command = self.master.command_to_accept();
         let why = match (is_restored, master.has_keys) {

@@ -22,14 +22,14 @@ impl MasterLinkAttempt<'_> {
         }
         // After a restart, the log contains nothing from before the end of the loaded AOF. `quiet` is the offset range
         // just before that point that is known to contain no writes, so the scan can skip it.
-        let quiet = replication.recorder.quiet();
+        let quiet = replication.quiet.lock().clone().unwrap_or_default();
         let from = if quiet.contains(&offset) { quiet.end } else { offset };
         if log.end() - from > MAX_BYTES
             || !all_logged(log, from..log.end(), |entry| entry.kind() == LogEntryScope::WithoutData)
         {
             return Ok(());
         }
-        replication.recorder.forget_files();
+        *replication.quiet.lock() = None;
         // Disconnect this node's own replicas, because they have also received the part being truncated.
         replication.close_feeds(exclusive.proof());
         replication.disk.aof().go_back_to(exclusive.proof(), offset)?;

@@ -1,9 +1,9 @@
-//! Stores the [restart record](super::record), which describes the dataset for the next startup, in
+//! Stores the [restart record](RestartRecord), which describes the dataset for the next startup, in
 //! `replication-PORT.state`. The name contains the port, because servers can share a directory.
 
-use crate::record::RestartRecord;
 use config::{Settings, replace_file, strerror};
 use os::{clock, log};
+use recovery::RestartRecord;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};

@@ -17,7 +17,7 @@
 use crate::link::announce_address;
 use crate::{Replication, SentinelWatchHandle};
 use peers::{ConnectOptions, PeerConnection};
-use sentinel::Address;
+use recovery::{Address, Recovery};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,7 +36,7 @@ impl Replication {
         let replication = self.clone();
         let run = move || {
             while replication.has_lost_sentinels() {
-                let peers = replication.target.lock().former_peers.clone();
+                let peers = replication.recovery().peers().former.clone();
                 // Ignore errors: a peer that is down, or does not support the command, is retried in the next round.
                 for peer in &peers {
                     let _ = replication.report_to(peer);
@@ -67,35 +67,17 @@ impl Replication {
         let mut wire = PeerConnection::new(socket, &TIMEOUT);
         if wire.log_in(&settings)?.is_none() {
             announce_address(&mut wire, &settings)?;
-            let replids = if is_own { OWN_MASTER.to_owned() } else { self.known_replids().join(",") };
+            let replids =
+                if is_own { OWN_MASTER.to_owned() } else { self.ask(Recovery::known_replids).join(",") };
             wire.ask(&[b"REPLCONF", b"present", replids.as_bytes()])?;
         }
         Ok(())
     }
 
-    /// Returns the replication IDs that the dataset has had, including those recorded by the previous process.
-    fn known_replids(&self) -> Vec<String> {
-        let terms = self
-            .data
-            .lineage(false)
-            .terms
-            .into_iter()
-            .chain(self.recorder.last.lineage.terms.iter().cloned());
-        terms.map(|term| term.replid).collect()
-    }
-
     /// Handles REPLCONF PRESENT.
-    ///
-    /// Once a master has seen as many replicas as before its restart, it ignores further servers that share a
-    /// replication ID with it, because they may be clones started from a copy of its data. It still reports a former
-    /// peer whose dataset an operator has rejected in favor of this node's, so that the Sentinels demote that peer.
     pub fn note_present(self: &Arc<Self>, address: &str, replids: &str) {
-        let known = self.known_replids();
-        let is_related = replids.split(',').any(|replid| known.iter().any(|own| own == replid));
-        let is_overruled =
-            Address::parse(address).is_some_and(|caller| self.target.lock().overruled.contains(&caller));
-        let is_expected = is_overruled || self.is_replica() || self.recorder.misses_replica();
-        if replids == OWN_MASTER || is_related && is_expected {
+        let is_expected = |caller| self.ask(|recovery, facts| recovery.expects(facts, &caller, replids));
+        if replids == OWN_MASTER || Address::parse(address).is_some_and(is_expected) {
             self.watched()
                 .filter(|watched| watched.server_waits(address))
                 .inspect(SentinelWatchHandle::ask_for_info);

@@ -6,10 +6,8 @@ use config::{Config, Settings};
 use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::CloseKind;
-use protocol::restart_wait::RestartWaitReason;
-use sentinel::{
-    Address, HelloMessage, MonitoredServerStatus, RestartRules, SentinelNotice, SentinelWatch, StartRole,
-};
+use recovery::{Address, Event, RestartRules, RestartWaitReason};
+use sentinel::{HelloMessage, MonitoredServerStatus, SentinelNotice, SentinelWatch, StartRole};
 use session::{ClientMode, Conn, PauseOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -63,24 +61,16 @@ impl Replication {
 
     /// Whether this replica authenticates to its master with `requirepass`, because `masterauth` is not set.
     pub(crate) fn logs_in_with_own_password(&self, settings: &Settings) -> bool {
-        self.shares_password.load(Relaxed)
-            && settings.masterauth.is_empty()
+        settings.masterauth.is_empty()
             && !settings.requirepass.is_empty()
+            && self.recovery().shares_password()
     }
 }
 
 impl SentinelWatchHandle<'_> {
     /// Tells the state machine in which role this server starts. Requires: the dataset is loaded, and no command has used it.
     pub fn loaded(&self, _: ExclusiveProof<'_>) {
-        let recorder = &self.replication.recorder;
-        let candidates = if recorder.last.is_cache || self.replication.data.history().is_restored() {
-            Some(Vec::new())
-        } else {
-            (recorder.last.has_final_replicas && recorder.is_complete())
-                .then(|| recorder.last.replicas.clone())
-        };
-        let role =
-            if self.replication.is_replica() { StartRole::Replica } else { StartRole::Master { candidates } };
+        let role = StartRole::of(&self.replication.recovery());
         self.change(|watch| watch.loaded(clock::steady_ms(), role));
     }
 
@@ -90,7 +80,7 @@ impl SentinelWatchHandle<'_> {
     /// Sending the password to a server of the Sentinel's choice is safe, because the Sentinel already knows it.
     pub fn note_login(&self, session: &Session) {
         let is_shared = session.is(SessionFlags::SENTINEL) && session.user_name() == b"default";
-        self.replication.shares_password.store(is_shared, Relaxed);
+        self.replication.step(Event::SharesPassword(is_shared));
     }
 
     /// Handles REPLICAOF NO ONE, which confirms this server as a master regardless of the Sentinels.
@@ -227,15 +217,7 @@ impl SentinelWatchHandle<'_> {
         watch_state.allows_fast_failover &=
             self.can_become_replica(acl) && !(settings.syncs_each_write() && would_be_alone);
         let is_loading = replication.data.is_incomplete();
-        watch_state.was_master = replication.is_replica() && replication.target.lock().was_master;
-        watch_state.is_stopped_cache = replication.is_stopped_cache();
-        watch_state.is_planned_start = replication.recorder.is_planned_start();
-        watch_state.may_lack_data = replication.may_lack_data()
-            || watch_state.was_master && !replication.recorder.is_complete()
-            || is_loading && !replication.is_replica() && !settings.appendonly;
-        watch_state.started_empty =
-            watch_state.may_lack_data && !is_loading && !replication.lineage().has_keys;
-        watch_state.offset = self.replication.data.log().end();
+        replication.ask(|recovery, facts| watch_state.describe_dataset(recovery, facts, is_loading));
         let standing = replication.standing();
         if replication.is_link_down() && standing.was_in_sync {
             let down_ms = clock::steady_ms() - replication.link_down_since_ms.load(Relaxed);
@@ -309,8 +291,8 @@ impl SentinelWatchHandle<'_> {
             (false, true) => {
                 log::notice("Writes wait until the Sentinels have confirmed that this server is the master");
                 if awaited > 0 {
-                    let names =
-                        Address::list(&self.replication.recorder.last.replicas).unwrap_or("all".to_owned());
+                    let names = Address::list(&self.replication.recovery().last().peers.replicas)
+                        .unwrap_or("all".to_owned());
                     log::notice(&format!(
                         "Another server may have replaced this one. If the wait continues, start its replicas \
                          ({names}), or discard their data with 'balas sentinel recover' or REPLICAOF NO ONE"

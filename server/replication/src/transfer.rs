@@ -12,9 +12,9 @@
 
 use crate::Replication;
 use crate::attempt::{MasterLinkAttempt, sync_error};
+use crate::dump_id::RdbFingerprint;
 use crate::master_check::MasterCheckResult;
 use crate::payload::{MARK_LEN, PrefixHookReader, SnapshotFileError, receive_exactly, receive_until};
-use crate::target::SyncConsent;
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
 use disk::{LoadError, RdbMetadata, StagedDataset};
@@ -22,12 +22,12 @@ use os::{log, memory, random, supervised};
 use peers::PeerConnection;
 use persistence::index_catalog::{IndexCatalog, RecordKind};
 use persistence::storage::{TemporaryFile, sync_dir};
+use recovery::Event;
 use scripting::LibrarySet;
 use session::ExclusiveGuard;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use store::{ReplicationPosition, lazyfree};
 use threads::SoleAccessProof;
 
@@ -56,7 +56,7 @@ impl Replication {
             std::fs::remove_file(&settings.dbfilename)?;
         }
         self.disk.saves().note_own_dump(&self.settings(), self.data.history());
-        self.recorder.note_sync_file(&settings);
+        self.step(Event::SyncFileWritten(RdbFingerprint::Modified.read(&settings).as_deref()));
         Ok(replaced)
     }
 }
@@ -267,18 +267,16 @@ impl MasterLinkAttempt<'_> {
     fn give_up_dataset(&self, exclusive: &mut ExclusiveGuard<'_>) -> SoleAccessProof<'_> {
         let replication = self.replication;
         let data = &replication.data;
+        assert!(replication.is_replica(), "a master gives up its dataset");
         log::notice("MASTER <-> REPLICA sync: Flushing old data");
         let sole = data.loading().begin_alone(exclusive.proof());
         replication.disk.aof().switch_off(exclusive.proof());
         replication.disk.snapshots().cancel_save();
         replication.close_feeds(exclusive.proof());
-        data.forget_history(exclusive.proof());
+        replication.note(exclusive.proof(), Event::Discarding);
+        data.log().restart_at(exclusive.proof(), 0);
         forget_offsets(exclusive, 0);
-        let mut target = replication.target.lock();
-        target.source = None;
-        target.was_in_sync = false;
-        target.consent = SyncConsent::Unasked;
-        replication.ever_synced.store(false, Ordering::Relaxed);
+        replication.target.lock().was_in_sync = false;
         sole
     }
 
@@ -381,17 +379,16 @@ impl MasterLinkAttempt<'_> {
         let replication = self.replication;
         let position = sync.position.clone().or_else(|| loaded.replication.point());
         let (replid, offset) = position.unwrap_or_else(|| (random::hex(40), 0));
-        replication.target.lock().synced(&self.master);
-        replication.recorder.forget_files();
+        *replication.quiet.lock() = None;
         replication.disk.remove_dump_if_kept();
         replication.dialects.forget_history();
         let position = ReplicationPosition { replid, offset, stream_db: loaded.replication.stream_db };
-        replication.data.take_over_history(exclusive.proof(), position);
-        self.adopt_lineage(&sync.verdict);
+        replication.data.restart_log(exclusive.proof(), &position);
+        self.note_synced(exclusive.proof(), &position.replid, &sync.verdict, true);
         forget_offsets(exclusive, offset);
         if !replication.is_replica() {
-            // This node was promoted while it loaded the snapshot, so its next writes begin a new history.
-            replication.data.become_master(exclusive.proof());
+            // This node was promoted while it loaded the snapshot.
+            replication.log_new_id();
         }
         // Disconnect this node's replicas, which still have the old dataset.
         replication.close_feeds(exclusive.proof());

@@ -4,8 +4,8 @@
 //!
 //! Each single-value setting is a row in [`GLOBAL`] or [`PER_MASTER`], which drives both parsing and rewriting.
 
-use crate::address::Address;
 use crate::settings::{GlobalOptions, MasterConf, MasterOptions, SentinelConf};
+use recovery::Address;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 

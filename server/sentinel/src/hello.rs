@@ -1,7 +1,7 @@
 //! Hello messages, which Sentinels use to discover each other and announce the current master.
 
-use crate::address::Address;
 use crate::settings::{Epoch, SentinelId, is_sentinel_id};
+use recovery::Address;
 use std::fmt;
 
 /// A message on the channel `__sentinel__:hello`. `Display` returns its text:

@@ -4,7 +4,7 @@
 //! for a master while a replica reports another. This module only caches lookups; the state machine's caller performs
 //! them.
 
-use crate::address::Address;
+use recovery::Address;
 use std::collections::HashMap;
 use std::net::IpAddr;
 

@@ -1,7 +1,7 @@
 //! The fields of INFO that a Sentinel uses.
 
-use crate::address::Address;
 use crate::notice::{MonitoredServerStatus, NameValueList};
+use recovery::Address;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReportedRole {

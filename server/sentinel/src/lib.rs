@@ -14,12 +14,12 @@
 //!
 //! `docs/internals/sentinel.md` describes the state machine and how it differs from Redis.
 
-mod address;
 mod hosts;
 mod timing;
 mod settings;
 mod notice;
 mod watch;
+mod restart;
 mod info;
 mod hello;
 mod conf;
@@ -28,14 +28,14 @@ mod scripts;
 #[cfg(feature = "sim")]
 pub mod sim;
 
-pub use address::Address;
 pub use conf::{ConfError, ConfErrorKind, DirectiveDoc};
 pub use hello::HelloMessage;
 pub use hosts::HostCache;
 pub use info::{InfoReply, ReportedRole};
 pub use machine::*;
 pub use notice::{AssignedRole, MasterConfirmation, MonitoredServerStatus, SentinelNotice};
+pub use recovery::Address;
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
 pub use settings::{Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelConf, SentinelId};
 pub use timing::TimingConfig;
-pub use watch::{PLANNED_START_MS, RestartRules, SentinelWatch, StartRole};
+pub use watch::{SentinelWatch, StartRole};

@@ -1,6 +1,6 @@
 //! The settings of a Sentinel, and the state that it keeps in sentinel.conf.
 
-use crate::address::Address;
+use recovery::Address;
 use std::collections::BTreeMap;
 
 /// An increasing counter that identifies an election, and versions the configuration produced by its winner.

@@ -16,16 +16,12 @@
 //!
 //! Every wait has a time limit, so a server whose Sentinels are gone works like one that never had any.
 
-use crate::address::Address;
-use crate::notice::{AssignedRole, MasterConfirmation, MonitoredServerStatus, NameValueList, SentinelNotice};
+use crate::notice::{AssignedRole, MasterConfirmation, MonitoredServerStatus, SentinelNotice};
 use crate::settings::SentinelId;
 use protocol::link::{CloseKind, EndpointsDigest, grace_period_ms, indicates_peer_exit};
-use protocol::restart_wait::RestartWaitReason;
+use recovery::{Address, PLANNED_START_MS, RestartRules, RestartWaitReason};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
-/// How long a restarted node waits for an offline node that may have replaced it. Also used in cluster mode.
-pub const PLANNED_START_MS: i64 = 60_000;
 /// How long writes are held initially, and again after each notice that does not confirm the role. This leaves time for
 /// Sentinels to reconnect, which they attempt once a second.
 pub(crate) const HOLD_MS: i64 = 3000;
@@ -49,40 +45,6 @@ const FORGET_MS: i64 = 60_000;
 const KEEP_DATA_MS: i64 = PLANNED_START_MS + UNCONFIRMED_MS;
 /// The maximum number of tracked Sentinels, and of servers listed as waiting.
 const NOTICES_MAX: usize = 128;
-
-/// What a monitored server does after it or its master restarts. The rules are saved in its replication state file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RestartRules {
-    /// After starting as a master, the server holds writes until this many Sentinels confirm its role. 0 disables the
-    /// hold.
-    pub confirmations: usize,
-    /// Whether the server, as a replica, keeps its data instead of syncing from a master that has lost data.
-    pub keeps_data: bool,
-    /// If the Sentinels do not confirm the role, writes are held until this many replicas have connected, or for
-    /// `down_after_ms`.
-    pub replicas: usize,
-    pub down_after_ms: i64,
-}
-
-impl RestartRules {
-    /// Parses the saved rules. Returns `None` if they are malformed.
-    pub fn parse(text: &str) -> Option<RestartRules> {
-        let fields = NameValueList(text.trim());
-        Some(RestartRules {
-            confirmations: fields.number("confirmations")?,
-            keeps_data: fields.flag("guard"),
-            replicas: fields.number("replicas").unwrap_or_default(),
-            down_after_ms: fields.duration_ms("down_after_ms"),
-        })
-    }
-}
-
-impl fmt::Display for RestartRules {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "confirmations={},guard={}", self.confirmations, u8::from(self.keeps_data))?;
-        writeln!(f, ",replicas={},down_after_ms={}", self.replicas, self.down_after_ms)
-    }
-}
 
 /// The role with which a server starts.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,7 +4,7 @@
 use crate::Mailboxes;
 use crossbeam_utils::atomic::AtomicCell;
 use os::clock;
-use protocol::restart_wait::RestartWaitReason;
+use recovery::RestartWaitReason;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed};
 use strum::EnumCount;

@@ -53,7 +53,7 @@ pub use effects::{CommandEffects, PublishedMessage};
 pub use evict::{AccessClock, EvictionPause, is_full};
 pub use expire::ExpireCycleCursors;
 pub use expiry_help::ThreadExpiryState;
-pub use history::{ReplicationHistory, ReplicationPosition, StartupFiles};
+pub use history::{ReplicationHistory, ReplicationPosition};
 pub use imports::{SlotImports, encode_syncslots};
 pub use index_feed::{IndexerLockMode, RequiredFields, with_source};
 pub use indexes::{

@@ -205,7 +205,7 @@ fn check_replica(
     if standing.has_failed {
         return Err(ProbeFailure::CannotApply);
     }
-    if standing.master_lost_data {
+    if replication.master_lost_data() {
         return Err(ProbeFailure::MasterLostData);
     }
     let down_since_ms = replication.link_down_since_ms();

@@ -167,7 +167,7 @@ fn cluster_link(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn change_repl_id(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     os::log::notice("Changing replication IDs after receiving DEBUG change-repl-id");
-    cx.server.data.history().begin(os::random::hex(40));
+    cx.server.replication.note(cx.proof(), recovery::Event::HistoryReset);
     cx.reply.ok();
     Ok(())
 }

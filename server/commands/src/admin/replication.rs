@@ -27,9 +27,9 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
         if cx.session.is(SessionFlags::SENTINEL) {
             // Record that the Sentinels have confirmed this server as master, even if it already had that role.
-            server.data.history().settle();
+            server.replication.note(cx.proof(), recovery::Event::Elected);
         } else {
-            server.replication.forget_former_peers();
+            server.replication.note(cx.proof(), recovery::Event::RoleSet);
         }
         server.replication.watched().inspect(|watched| watched.role_was_set());
         cx.keys.effects().follow_log(server.data.log());
@@ -43,14 +43,14 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // this safeguard: it counts as consent to replace the local dataset with the new master's, regardless of its
     // contents. A Sentinel's REPLICAOF does not, because it only names the old master's successor.
     let is_sentinel = cx.session.is(SessionFlags::SENTINEL);
-    let accept = || {
+    let accept = |cx: &Cx<'_>| {
         if !is_sentinel {
             server.replication.accept_master();
-            server.replication.forget_former_peers();
+            server.replication.note(cx.proof(), recovery::Event::RoleSet);
         }
     };
     if cx.server.replication.master().is_some_and(|(h, p)| h == host && p == port) {
-        accept();
+        accept(cx);
         cx.reply.simple("OK Already connected to specified master");
         return Ok(());
     }
@@ -60,7 +60,7 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     // If this command is part of a transaction, the remaining writes are still propagated under the old replication ID,
     // because replication from the new master does not start until the transaction ends.
-    accept();
+    accept(cx);
     cx.reply.ok();
     Ok(())
 }

@@ -10,8 +10,8 @@ use super::{
 };
 use command_table::{Command, CommandSlots, Flags, table};
 use node::{Server, ServiceLevel};
-use protocol::restart_wait::RestartWaitReason;
 use protocol::{Argv, ErrorKind, ReplyError, Slot};
+use recovery::RestartWaitReason;
 use scripting::ScriptingState;
 use session::{IoThreadGate, PauseScope, Session, SessionFlags};
 use std::cell::Cell;

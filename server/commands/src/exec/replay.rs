@@ -19,6 +19,7 @@ use persistence::rdb::{Reader, UnsupportedData, has_magic};
 use persistence::storage::{DiskStorage, Storage};
 use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
+use recovery::{Event, StartupFiles};
 use session::{CommandFailure, ExclusiveAccess, Session};
 use stats::ThreadStats;
 use std::cell::RefCell;
@@ -28,7 +29,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
-use store::{ReplicationPosition, SlotImports, StartupFiles};
+use store::{ReplicationPosition, SlotImports};
 use threads::{ExclusiveProof, SoleAccessProof};
 
 /// Loads the dataset from the working directory. `check-config` passes a `Storage` implementation that leaves the files
@@ -154,11 +155,11 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     ///
     /// Requires: the AOF is open and has no data.
     pub fn replace_blank_aof(&self) -> Result<StartupFiles, LoadError> {
-        let data = &self.server.data;
+        let replication = &self.server.replication;
         let exclusive = self.server.gate.enter_exclusive();
         self.server.disk.aof().switch_off(exclusive.proof());
-        data.history().begin(os::random::hex(40));
-        data.history().set_unknown(data.is_replica());
+        replication.note(exclusive.proof(), Event::HistoryReset);
+        replication.note_loading(exclusive.proof(), replication.is_replica());
         drop(exclusive);
         log::warning(&format!(
             "The AOF has never contained a key, but {} has data: it replaces the AOF.",
@@ -201,7 +202,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         let exclusive = self.server.gate.enter_exclusive();
         let end = match seal {
             Some(seal) if seal.is_valid(&writer) => {
-                self.server.data.resume_history(exclusive.proof(), &seal.position, seal.is_shared);
+                self.server.replication.resume_history(exclusive.proof(), &seal.position, seal.is_shared);
                 AofEnding::Sealed
             }
             Some(seal) if seal.detects_edit(&writer) => AofEnding::Edited,
@@ -423,7 +424,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     fn resume_history(&self, loaded: &disk::RdbMetadata) -> Option<ReplicationPosition> {
         let (replid, offset) = loaded.replication.point().filter(|(id, _)| id.len() == 40)?;
         let position = ReplicationPosition { replid, offset, stream_db: loaded.replication.stream_db };
-        self.server.data.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);
+        self.server.replication.resume_history(self.server.gate.enter_exclusive().proof(), &position, true);
         // Loading skipped the expired keys, but replicas that resume from this offset still have them, so propagate a
         // DEL for each.
         self.server.data.log_own(self.sole, loaded.expired.iter().map(|(db, key)| (*db, [&b"DEL"[..], key])));

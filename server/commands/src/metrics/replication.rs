@@ -5,7 +5,7 @@ use super::{MetricsContext, RequesterKind};
 use config::ReplicationMode;
 use node::{InSyncReport, Server};
 use os::clock;
-use protocol::restart_wait::RestartWaitReason;
+use recovery::RestartWaitReason;
 use replication::{ConnectedReplica, LinkState, SentinelWatchHandle};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -20,7 +20,7 @@ metrics! {
         let needs_replicas = settings.required_replicas() > 0;
         let commits = server.data.commits();
         let in_sync = InSyncReport::read(settings, replication, server.cluster.as_deref());
-        let has_old_keys = server.cluster.is_some() && replication.may_lack_data() && !server.data.keyspace().is_empty();
+        let has_old_keys = server.cluster.is_some() && !server.data.keyspace().is_empty() && replication.recovery().may_lack_data();
         let is_shown = |watched: &SentinelWatchHandle<'_>| source.reader == RequesterKind::Sentinel || watched.is_watched();
         let watch_state = |watched: SentinelWatchHandle<'_>| match source.reader == RequesterKind::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),

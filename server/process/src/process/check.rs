@@ -26,10 +26,10 @@ use os::{complain, memory, say};
 use persistence::aof::{PlanError, plan};
 use persistence::check::{EXIT_FAILURE, EXIT_OK};
 use persistence::storage::{DiskStorage, OverlayStorage};
+use recovery::StartupFiles;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use store::StartupFiles;
 
 pub use aof::check_aof;
 

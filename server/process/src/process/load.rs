@@ -6,11 +6,11 @@ use disk::{LoadError, RestoreMarker};
 use node::Server;
 use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
+use recovery::StartupFiles;
 use replication::MasterEndpoint;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use store::StartupFiles;
 use threads::SoleAccessProof;
 
 /// Loads the dataset. Meanwhile, clients receive LOADING errors.
@@ -122,15 +122,13 @@ pub fn is_small(settings: &Settings) -> bool {
 /// recognized as an earlier copy of the new master's dataset.
 pub fn take_role(server: &Server, settings: &Settings) {
     let mut exclusive = server.gate.enter_exclusive();
-    if let Some(cluster) = &server.cluster {
-        // The cluster state machine supplies the master's address later.
-        server.data.history().set_replica(exclusive.proof(), cluster.view(|machine| !machine.is_master()));
-    } else if let Some((host, port)) = &settings.replicaof {
+    if let Some((host, port)) = settings.replicaof.as_ref().filter(|_| server.cluster.is_none()) {
         server.replication.follow(&mut exclusive, MasterEndpoint::at(host, *port), false);
     }
-    // Mark a replica's replication offset as unknown until it is read from the data files. If they contain no offset,
-    // the replica needs a full sync.
-    server.data.history().set_unknown(server.replication.is_replica());
+    // The cluster state machine supplies the master's address later.
+    let is_cluster_replica =
+        server.cluster.as_ref().is_some_and(|cluster| cluster.view(|machine| !machine.is_master()));
+    server.replication.note_loading(exclusive.proof(), is_cluster_replica || server.replication.is_replica());
 }
 
 fn make_aof_dir(settings: &Settings) -> Result<(), LoadError> {

@@ -1,9 +1,9 @@
 //! The events and actions of the state machine.
 
-use crate::address::Address;
 use crate::hosts::HostCache;
 use crate::timing::TimingConfig;
 use protocol::link::{CloseKind, EndpointsDigest};
+use recovery::Address;
 
 /// The context for one call into the state machine: clocks, resolved host names, random number generator and output
 /// buffer.

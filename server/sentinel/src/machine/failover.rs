@@ -20,9 +20,9 @@ use super::fast_failover;
 use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer, ReconfigState};
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};
-use crate::address::Address;
 use crate::info::ReportedRole;
 use crate::settings::Epoch;
+use recovery::Address;
 
 /// How long replica selection waits for every replica's INFO, and for a suitable replica to appear.
 const SELECTION_MS: i64 = 1000;

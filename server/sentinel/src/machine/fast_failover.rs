@@ -14,11 +14,11 @@ use super::SentinelGlobals;
 use super::event::{Cx, LogLevel, SentinelAction};
 use super::instance::{MonitoredMaster, MonitoredReplica};
 use super::newest_data::NewerDataWaitReason;
-use crate::address::Address;
 use crate::info::ReportedRole;
 use crate::notice::AssignedRole;
 use crate::watch::FOLLOWS_MS;
 use protocol::link::{EndpointsDigest, grace_period_ms};
+use recovery::Address;
 
 /// The deadline for promoting a replica in a fast failover, measured from the vote request.
 pub(super) const ELECTION_MS: i64 = 1000;

@@ -5,9 +5,9 @@ use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer, PeerMa
 use super::link::InstanceLink;
 use super::profile::EventSubject;
 use super::{PeerSentinel, SentinelGlobals, SentinelMachine};
-use crate::address::Address;
 use crate::hello::HelloMessage;
 use crate::info::ReportedRole;
+use recovery::Address;
 
 /// The maximum number of other Sentinels per master. A limit is needed because any client that can publish on the
 /// master could announce fake Sentinels.

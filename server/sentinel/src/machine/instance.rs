@@ -6,10 +6,10 @@ use super::fast_failover::{FastFailoverReason, MasterPosition};
 use super::link::InstanceLink;
 use super::profile::{EventSubject, MasterProfile};
 use super::selection::RecentReplIds;
-use crate::address::Address;
 use crate::info::{InfoReply, ReportedRole};
 use crate::notice::{MasterConfirmation, SentinelNotice};
 use crate::settings::{Epoch, SentinelId};
+use recovery::Address;
 use std::collections::BTreeMap;
 
 /// Whether an instance is down.

@@ -2,8 +2,8 @@
 
 use super::error_log::ErrorReplyLog;
 use super::event::{Cx, LinkId, LinkPurpose, SentinelAction};
-use crate::address::Address;
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
+use recovery::Address;
 use std::collections::VecDeque;
 
 /// The minimum interval between connection attempts, as in Redis.

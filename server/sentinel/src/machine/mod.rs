@@ -50,7 +50,6 @@ pub use set::SentinelSetError;
 pub use summary::{FailoverStats, LastFailover, MasterSummary, SentinelSummary};
 pub use views::{CachedInfo, InstanceFields, QuorumCheck};
 
-use crate::address::Address;
 use crate::hello::HelloMessage;
 use crate::notice::MonitoredServerStatus;
 use crate::settings::{Epoch, GlobalOptions, MasterConf, SentinelConf, SentinelId};
@@ -58,6 +57,7 @@ use instance::{LeaderVote, MonitoredMaster, MonitoredReplica, MonitoredServer, P
 use link::InstanceLink;
 use profile::{EventSubject, MasterProfile};
 use protocol::link::CloseKind;
+use recovery::Address;
 use std::collections::BTreeMap;
 
 /// The state machine of one Sentinel.

@@ -8,12 +8,12 @@ use super::link::{ExpectedReply, GREETING, InstanceLink};
 use super::newest_data::NewerDataWaitReason;
 use super::profile::{EventSubject, MasterProfile};
 use super::{LinkOwner, PeerSentinel, SentinelGlobals, SentinelMachine};
-use crate::address::Address;
 use crate::hello::HelloMessage;
 use crate::info::ReportedRole;
 use crate::notice::{AssignedRole, SentinelNotice};
 use crate::settings::{Epoch, GlobalOptions, MasterOptions};
 use protocol::link::EndpointsDigest;
+use recovery::Address;
 use std::collections::BTreeSet;
 
 /// How often INFO is requested while the reply matters for a failover.

@@ -5,8 +5,8 @@
 use super::event::{Cx, SentinelAction};
 use super::instance::MonitoredMaster;
 use super::{SentinelGlobals, SentinelMachine};
-use crate::address::Address;
 use crate::settings::MasterConf;
+use recovery::Address;
 
 impl SentinelGlobals {
     /// Returns whether a host's IP address is known. For a host name, also requests a lookup if `resolve-hostnames` is

@@ -9,9 +9,9 @@
 
 use super::event::Cx;
 use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer};
-use crate::address::Address;
 use crate::info::ReportedRole;
 use crate::notice::{MasterConfirmation, MonitoredServerStatus};
+use recovery::Address;
 
 /// The time allowed for a running replica to connect to its master and compare their data.
 const COMPARISON_MS: i64 = 1500;

@@ -4,8 +4,8 @@ use super::SentinelMachine;
 use super::event::{Cx, LogLevel, SentinelAction};
 use super::failover::FailoverKind;
 use super::profile::EventSubject;
-use crate::address::Address;
 use crate::settings::{Epoch, MasterConf, SentinelId, is_sentinel_id};
+use recovery::Address;
 use std::fmt;
 
 /// An error from a SENTINEL subcommand. `Display` produces Redis' message, including the error code.

@@ -1,8 +1,8 @@
 //! A master's name, address and settings, with helpers for emitting Sentinel events about that master.
 
 use super::event::{Cx, LogLevel, SentinelAction};
-use crate::address::Address;
 use crate::settings::MasterOptions;
+use recovery::Address;
 
 /// The subject of an event.
 #[derive(Clone, Copy)]

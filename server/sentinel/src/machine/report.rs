@@ -7,10 +7,10 @@ use super::instance::{LeaderVote, MonitoredMaster, MonitoredReplica, ReconfigSta
 use super::link::ExpectedReply;
 use super::profile::EventSubject;
 use super::{LinkOwner, SentinelAction, SentinelGlobals, SentinelMachine};
-use crate::address::Address;
 use crate::info::{InfoReply, ReportedRole};
 use crate::notice::{MasterConfirmation, MonitoredServerStatus};
 use crate::settings::is_sentinel_id;
+use recovery::Address;
 
 impl SentinelMachine {
     pub(super) fn reply(&mut self, cx: &mut Cx<'_>, id: LinkId, reply: InstanceReply) {

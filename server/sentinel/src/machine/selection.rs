@@ -2,8 +2,8 @@
 
 use super::event::Cx;
 use super::instance::{MonitoredMaster, MonitoredReplica};
-use crate::address::Address;
 use crate::watch::FAILOVER_MS;
+use recovery::Address;
 use std::collections::VecDeque;
 
 /// The number of replication IDs remembered per master. A master gets a new ID on every restart.

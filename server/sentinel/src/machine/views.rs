@@ -7,8 +7,8 @@ use super::instance::{
 };
 use super::link::InstanceLink;
 use super::{CommandError, PeerSentinel, SentinelMachine};
-use crate::address::Address;
 use crate::info::ReportedRole;
+use recovery::Address;
 use std::collections::BTreeSet;
 use std::fmt;
 

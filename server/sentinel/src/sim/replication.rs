@@ -1,14 +1,10 @@
 //! The simulated servers' data path: accepting client writes and replicating them.
 
 use super::data::Data;
-use super::server::{Dir, Link};
+use super::server::Link;
 use super::world::{Host, HostState, MASTER_NAME, World};
 use crate::Address;
-
-/// How long a restarted master's new term (its history under a new replication ID) stays provisional, so that a replica
-/// can still object that the master has lost writes. Measured from the first write, or from the last time a replica
-/// refused to sync.
-const OBJECTION_MS: i64 = 5000;
+use recovery::Event;
 
 /// Two simulated clients and the record of their writes, used by the checkers in [`drill`](super::drill).
 #[derive(Default)]
@@ -63,10 +59,8 @@ impl World {
         let data = self.writes.append(self.server(host).data);
         let (now_ms, server) = (self.now_ms, self.server_mut(host));
         server.data = data;
-        server.settle_ms.get_or_insert(now_ms + OBJECTION_MS);
-        if server.dir == Dir::Intact {
-            server.lineage.settle();
-        }
+        server.process.facts.is_logging = true;
+        server.at(now_ms).write(1);
         self.clients.accepted.push(data);
         // Replicate immediately, because a real master sends a write to its replicas before it replies.
         self.servers().for_each(|replica| self.receive(replica));
@@ -78,7 +72,9 @@ impl World {
         if !self.is_running(host) {
             return;
         }
+        let synced_replicas = self.linked_replicas(host).len();
         let (now_ms, server) = (self.now_ms, self.server_mut(host));
+        server.process.facts.synced_replicas = synced_replicas;
         server.watch.note_service(now_ms, true);
         if server.master.is_some() {
             server.watch.role_was_set();
@@ -86,14 +82,11 @@ impl World {
         if server.master.is_some() && !server.is_linked() {
             server.watch.note_link_down(now_ms);
         }
-        server.watch.tick(now_ms, server.master_lost_data);
-        server.saved = server.watch.restart_rules();
+        server.watch.tick(now_ms, server.master_lost_data());
         if server.watch.must_accept_master(now_ms) {
-            server.has_history = false;
+            server.at(now_ms).step(Event::Accepted);
         }
-        if server.settle_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
-            server.lineage.settle();
-        }
+        server.save_record(now_ms);
         if server.is_linked() {
             self.receive(host)
         } else {
@@ -103,32 +96,47 @@ impl World {
     }
 
     /// Announces a disconnected replica's address to its master. A server that has lost its Sentinels also announces
-    /// itself to its former masters.
+    /// itself to its former peers.
     fn report_to_masters(&mut self, host: Host) {
         let (now_ms, address, server) = (self.now_ms, self.address(host), self.server(host));
         let has_lost_sentinels = server.watch.has_lost_sentinels(now_ms);
-        let former = server.old_masters.iter().flatten().filter(|_| has_lost_sentinels);
-        let masters = server.master.iter().filter(|_| !server.is_linked()).chain(former);
+        let recovery = &server.process.recovery;
+        let is_expected = |&peer: &Host| {
+            let replids = recovery.known_replids(&server.process.facts).join(",");
+            let peer = &self.server(peer).process;
+            peer.recovery.expects(&peer.facts, &address, &replids)
+        };
+        let former = recovery.peers().former.iter().filter(|_| has_lost_sentinels);
+        let former = former.filter_map(|peer| self.host_of(peer)).filter(is_expected);
+        let own =
+            server.master.iter().filter(|_| !server.is_linked()).filter_map(|master| self.host_of(master));
         let is_reached = |&other: &Host| {
             other != host
                 && server.can_log_in
                 && self.are_connected(host, other)
                 && !self.network.barriers.contains_key(&other)
         };
-        for master in Vec::from_iter(masters.filter_map(|master| self.host_of(master)).filter(is_reached)) {
+        for master in Vec::from_iter(own.chain(former).filter(is_reached)) {
             self.server_mut(master).watch.server_waits(now_ms, address.clone());
         }
     }
 
+    pub(super) fn linked_replicas(&self, host: Host) -> Vec<Host> {
+        let link = Link::Up { host, started: self.started(host) };
+        Vec::from_iter(
+            self.servers()
+                .filter(|&other| self.state(other) != HostState::Crashed && self.server(other).link == link),
+        )
+    }
+
     /// Shuts a process down cleanly.
     pub(super) fn stop(&mut self, host: Host) {
-        let (now_ms, link) = (self.now_ms, Link::Up { host, started: self.started(host) });
-        for replica in Vec::from_iter(self.servers().filter(|&other| self.server(other).link == link)) {
-            self.server_mut(replica).master_stopped_ms = Some(now_ms);
-        }
+        let (now_ms, replicas) = (self.now_ms, self.linked_replicas(host));
+        replicas.iter().for_each(|&replica| self.server_mut(replica).master_stopped_ms = Some(now_ms));
         self.crash(host);
         if self.servers().contains(&host) {
-            self.server_mut(host).was_stopped = true;
+            let replicas = Vec::from_iter(replicas.into_iter().map(|replica| self.address(replica)));
+            self.server_mut(host).at(now_ms).stop(true, replicas);
         }
     }
 
@@ -140,11 +148,13 @@ impl World {
             return;
         }
         let (replica, master) = (self.server(host), self.server(source));
-        if self.started(source) != started || master.replid != replica.replid {
+        if self.started(source) != started || master.replid() != replica.replid() {
             let was_in_sync = replica.data == self.last_sent[source];
             self.server_mut(host).link = Link::Down { since_ms: self.now_ms, was_in_sync };
         } else if self.is_running(source) {
-            self.server_mut(host).data = master.data;
+            let (data, missing) = (master.data, master.process.facts.offset - replica.process.facts.offset);
+            self.server_mut(host).data = data;
+            self.server_mut(host).process.write(missing);
             self.show_up(host, source);
         }
     }
@@ -170,37 +180,18 @@ impl World {
         if master.master.is_some() && !master.is_linked() {
             return;
         }
-        let ended_with =
-            master.previous.as_ref().filter(|(replid, _)| *replid == replica.replid).map(|(_, data)| *data);
-        let shared = if master.replid == replica.replid { Some(master.data) } else { ended_with };
-        if !shared.is_some_and(|shared| self.writes.contains(shared, replica.data)) {
-            let keeps_data =
-                replica.watch.restart_rules().is_some_and(|rules| rules.keeps_data) && replica.has_history;
-            let refuses =
-                keeps_data && replica.lineage(&self.writes).outranks(&master.lineage(&self.writes), true);
-            let is_held = self.now_ms < master.watch.holds_until_ms();
-            if refuses || is_held {
-                self.server_mut(host).master_lost_data = refuses;
-                self.server_mut(host).was_master &= refuses;
-                let until_ms = self.now_ms + OBJECTION_MS;
-                self.server_mut(source)
-                    .settle_ms
-                    .iter_mut()
-                    .filter(|_| refuses)
-                    .for_each(|at_ms| *at_ms = until_ms);
-                if !refuses {
-                    self.show_up(host, source);
-                }
-                return;
-            }
+        let (data, started, is_held) =
+            (master.data, self.started(source), self.now_ms < master.watch.holds_until_ms());
+        let [replica, master] = self.pair(host, source);
+        let Some(lineage) = replica.check(master) else { return };
+        let full_at = (!replica.can_continue(master)).then_some(master.facts.offset);
+        if full_at.is_some() && is_held {
+            return self.show_up(host, source);
         }
-        let (data, replid, started) = (master.data, master.replid.clone(), self.started(source));
-        let mut lineage = master.lineage.clone();
-        lineage.settle();
+        replica.sync(master, &lineage, full_at);
+        replica.write(master.facts.offset - replica.facts.offset);
         let replica = self.server_mut(host);
-        (replica.data, replica.replid, replica.previous) = (data, replid, None);
-        (replica.lineage, replica.has_history, replica.master_lost_data) = (lineage, true, false);
-        (replica.was_master, replica.master_stopped_ms) = (false, None);
+        (replica.data, replica.master_stopped_ms) = (data, None);
         replica.link = Link::Up { host: source, started };
     }
 

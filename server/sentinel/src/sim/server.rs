@@ -2,8 +2,9 @@
 
 use super::data::{Data, Writes};
 use super::world::Host;
-use crate::{Address, MonitoredServerStatus, PLANNED_START_MS, RestartRules, SentinelWatch, StartRole};
-use protocol::lineage::{Lineage, LineageTerm};
+use crate::{Address, MonitoredServerStatus, SentinelWatch, StartRole};
+use recovery::sim::{SimulatedServer, StartAs};
+use recovery::{Event, Facts, FileFacts, Startup, StartupFiles};
 
 /// The connection of a replica to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,10 +19,11 @@ pub(super) enum Link {
 /// The state of a server's data directory at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Dir {
+    /// An AOF has all writes.
     Intact,
-    /// The files lack this many of the most recent writes.
+    /// An RDB file lacks this many of the most recent writes.
     Behind(u64),
-    /// The directory survives but holds no dataset, because persistence is disabled.
+    /// The directory survives but holds no dataset.
     WithoutData,
     Lost,
 }
@@ -38,121 +40,111 @@ pub(super) struct Server {
     /// Whether `masterauth` is set. Without it, this server cannot sync from a master.
     pub can_log_in: bool,
     pub data: Data,
-    pub replid: String,
-    /// The previous replication ID, and the dataset at the time the ID changed.
-    pub previous: Option<(String, Data)>,
-    pub lineage: Lineage,
-    /// When the current term (the latest entry in `lineage`) stops being provisional.
-    pub settle_ms: Option<i64>,
-    /// Whether the dataset comes from this replication group, and the server has not been told to discard it.
-    pub has_history: bool,
-    pub master_lost_data: bool,
+    pub process: SimulatedServer,
     pub watch: SentinelWatch,
-    /// The restart rules saved in the data directory.
-    pub saved: Option<RestartRules>,
-    /// Whether this server was a master before a restart, and has not accepted another server as its master since.
-    pub was_master: bool,
-    /// The state of the data directory when this process started.
-    pub dir: Dir,
-    /// Whether the previous process shut down cleanly.
-    pub was_stopped: bool,
     /// When this replica's master shut down cleanly.
     pub master_stopped_ms: Option<i64>,
 }
 
-fn start_role(master: &Option<Address>) -> StartRole {
-    if master.is_some() { StartRole::Replica } else { StartRole::Master { candidates: None } }
-}
-
 impl Server {
-    pub(super) fn new(run_id: String, master: Option<Address>, now_ms: i64) -> Server {
-        let mut watch = SentinelWatch::new(None);
-        watch.loaded(now_ms, start_role(&master));
+    pub(super) fn new(host: Host, master: Option<Address>) -> Server {
         Server {
-            lineage: Lineage { terms: vec![LineageTerm::new(&run_id, 0)], ..Lineage::default() },
-            replid: run_id.clone(),
-            run_id,
-            started_ms: now_ms,
-            was_master: false,
-            dir: Dir::Intact,
-            was_stopped: false,
-            master_stopped_ms: None,
+            run_id: String::new(),
+            started_ms: 0,
             master,
             old_masters: Vec::new(),
-            link: Link::Down { since_ms: now_ms, was_in_sync: false },
+            link: Link::Down { since_ms: 0, was_in_sync: false },
             priority: 100,
             can_log_in: true,
             data: Data::EMPTY,
-            previous: None,
-            settle_ms: None,
-            has_history: false,
-            master_lost_data: false,
-            watch,
-            saved: None,
+            process: SimulatedServer::new(
+                String::new(),
+                host,
+                false,
+                Facts { has_aof: true, ..Facts::default() },
+            ),
+            watch: SentinelWatch::new(None),
+            master_stopped_ms: None,
         }
     }
 
     /// Starts a new process, in the role given by `self.master`.
-    pub(super) fn restart(&mut self, run_id: String, now_ms: i64, dir: Dir, writes: &Writes) {
+    pub(super) fn start(
+        &mut self,
+        run_id: String,
+        address: &Address,
+        now_ms: i64,
+        dir: Dir,
+        writes: &Writes,
+    ) {
         self.data = match dir {
             Dir::Intact => self.data,
             Dir::Behind(count) => writes.before(self.data, count),
             Dir::WithoutData | Dir::Lost => Data::EMPTY,
         };
-        self.lineage = self.lineage(writes);
-        if self.data == Data::EMPTY {
-            (self.replid, self.previous, self.lineage) = (run_id.clone(), None, Lineage::default());
-        } else if self.master.is_none() {
-            self.begin_history(run_id.clone());
-        }
-        if self.replid == run_id {
-            self.lineage.push(LineageTerm::provisional(&run_id, 0));
-        }
-        (self.has_history, self.settle_ms) = (self.data != Data::EMPTY, None);
-        self.saved = self.saved.filter(|_| dir != Dir::Lost);
-        self.was_master &= dir != Dir::Lost;
-        self.dir = dir;
-        self.watch = SentinelWatch::new(self.saved);
-        self.watch.loaded(now_ms, start_role(&self.master));
+        let (process, offset) = (&mut self.process, writes.offset(self.data));
+        let files = match dir {
+            Dir::Intact => process.aof_at(offset),
+            Dir::Behind(_) => StartupFiles::Dump { point: process.point_at(offset) },
+            Dir::WithoutData | Dir::Lost => StartupFiles::Missing,
+        };
+        process.record.take_if(|_| dir == Dir::Lost);
+        process.name = address.to_string();
+        (process.facts.now_ms, process.facts.wall_ms) = (now_ms, now_ms);
+        let master = self.master.as_ref().map(Address::to_string);
+        let role = master.as_deref().map_or(StartAs::Master, StartAs::ReplicaOf);
+        process.start(role, &Startup { files, ..Startup::default() }, self.data != Data::EMPTY);
+        process.facts.offset = offset;
+        self.watch = SentinelWatch::new(process.facts.rules);
+        self.watch.loaded(now_ms, StartRole::of(&process.recovery));
         self.link = Link::Down { since_ms: now_ms, was_in_sync: false };
-        (self.run_id, self.started_ms, self.master_lost_data) = (run_id, now_ms, false);
+        (self.run_id, self.started_ms) = (run_id, now_ms);
     }
 
-    /// Handles SLAVEOF from a Sentinel. `replid` becomes the new replication ID if the server is promoted.
-    pub(super) fn replicate(
-        &mut self,
-        master: Option<Address>,
-        replid: String,
-        now_ms: i64,
-        writes: &Writes,
-    ) {
+    fn facts(&self, now_ms: i64) -> Facts {
+        Facts {
+            now_ms,
+            wall_ms: now_ms,
+            rules: self.watch.restart_rules(),
+            is_confirmed: !self.watch.is_unconfirmed(),
+            is_held: now_ms < self.watch.holds_until_ms(),
+            ..self.process.facts
+        }
+    }
+
+    /// Returns the process, with current facts.
+    pub(super) fn at(&mut self, now_ms: i64) -> &mut SimulatedServer {
+        self.process.facts = self.facts(now_ms);
+        &mut self.process
+    }
+
+    pub(super) fn save_record(&mut self, now_ms: i64) {
+        self.at(now_ms).save_record(FileFacts::default());
+    }
+
+    /// Handles SLAVEOF from a Sentinel.
+    pub(super) fn replicate(&mut self, master: Option<Address>, now_ms: i64) {
         self.watch.role_was_set();
         if self.master != master {
-            self.has_history |= self.master.is_none();
+            let name = master.as_ref().map(Address::to_string);
+            self.at(now_ms).step(match &name {
+                Some(master) => Event::Followed { master, is_successor: true, heard_ms: now_ms },
+                None => Event::Promoted { heard_ms: now_ms, timeout_ms: 0 },
+            });
             self.old_masters.push(std::mem::replace(&mut self.master, master));
-            (self.link, self.master_lost_data) = (Link::Down { since_ms: now_ms, was_in_sync: false }, false);
-            if self.master.is_none() {
-                self.lineage = self.lineage(writes);
-                self.lineage.push(LineageTerm::new(&replid, 0));
-                self.begin_history(replid);
-            }
+            self.link = Link::Down { since_ms: now_ms, was_in_sync: false };
         }
-        if self.master.is_none() || self.settle_ms.take().is_some() {
-            self.lineage.settle();
+        if self.master.is_none() {
+            self.at(now_ms).step(Event::Elected);
         }
     }
 
-    pub(super) fn lineage(&self, writes: &Writes) -> Lineage {
-        // As in the real server, `has_keys` ignores the keys written to a master that restarted empty, as long as its
-        // history is provisional.
-        let has_keys = self.data != Data::EMPTY && self.lineage.terms.iter().any(|term| !term.is_provisional);
-        let mut lineage = Lineage { has_keys, ..self.lineage.clone() };
-        lineage.terms.last_mut().into_iter().for_each(|term| term.end = writes.offset(self.data));
-        lineage
+    pub(super) fn replid(&self) -> &str {
+        &self.process.recovery.history().ids.replid
     }
 
-    fn begin_history(&mut self, replid: String) {
-        self.previous = Some((std::mem::replace(&mut self.replid, replid), self.data));
+    pub(super) fn master_lost_data(&self) -> bool {
+        self.process.recovery.refused().is_some()
     }
 
     pub(super) fn is_linked(&self) -> bool {
@@ -163,16 +155,11 @@ impl Server {
         self.master.is_none() && now_ms >= self.watch.holds_until_ms()
     }
 
-    pub(super) fn watch_state(&self, now_ms: i64, writes: &Writes) -> MonitoredServerStatus {
-        let mut watch_state = self.watch.state(now_ms, self.saved);
+    pub(super) fn watch_state(&self, now_ms: i64) -> MonitoredServerStatus {
+        let mut watch_state =
+            self.watch.state(now_ms, self.process.record.as_ref().and_then(|record| record.rules));
         watch_state.allows_fast_failover &= self.can_log_in;
-        watch_state.may_lack_data =
-            self.master.is_none() && self.lineage.terms.iter().all(|term| term.is_provisional);
-        watch_state.started_empty = watch_state.may_lack_data;
-        watch_state.was_master = self.was_master && self.master.is_some();
-        watch_state.may_lack_data |= watch_state.was_master && self.dir != Dir::Intact;
-        watch_state.is_planned_start = self.was_stopped && now_ms - self.started_ms < PLANNED_START_MS;
-        watch_state.offset = writes.offset(self.data);
+        watch_state.describe_dataset(&self.process.recovery, &self.facts(now_ms), false);
         if let Link::Down { since_ms, was_in_sync: true } = self.link
             && self.master_stopped_ms.is_none_or(|at_ms| !self.watch.is_in_grace_period(now_ms - at_ms))
         {
@@ -181,30 +168,24 @@ impl Server {
         watch_state
     }
 
-    pub(super) fn info(&self, now_ms: i64, writes: &Writes, replicas: &[Address]) -> String {
-        let offset = writes.offset(self.data);
+    pub(super) fn info(&self, now_ms: i64, replicas: &[Address]) -> String {
+        let (offset, ids) = (self.process.facts.offset, &self.process.recovery.history().ids);
         let mut lines = vec![
             format!("run_id:{}", self.run_id),
             format!("uptime_in_seconds:{}", (now_ms - self.started_ms) / 1000),
             format!("role:{}", if self.master.is_none() { "master" } else { "slave" }),
-            format!("master_replid:{}\nmaster_repl_offset:{offset}", self.replid),
-            format!(
-                "{}:{}",
-                MonitoredServerStatus::FIELD,
-                self.watch_state(now_ms, writes).for_sentinel(None)
-            ),
+            format!("master_replid:{}\nmaster_repl_offset:{offset}", ids.replid),
+            format!("master_replid2:{}\nsecond_repl_offset:{}", ids.replid2, ids.second_offset),
+            format!("{}:{}", MonitoredServerStatus::FIELD, self.watch_state(now_ms).for_sentinel(None)),
             format!("db0:keys={offset}"),
             format!("waiting_replicas:{}", Address::list(self.watch.waiting(now_ms)).unwrap_or_default()),
         ];
-        if let Some((replid, data)) = &self.previous {
-            lines.push(format!("master_replid2:{replid}\nsecond_repl_offset:{}", writes.offset(*data) + 1));
-        }
         if let Some(Address { host, port }) = &self.master {
             lines.push(format!("master_host:{host}\nmaster_port:{port}\nslave_repl_offset:{offset}"));
             lines.push(format!(
                 "slave_priority:{}\nmaster_lost_data:{}",
                 self.priority,
-                u8::from(self.master_lost_data)
+                u8::from(self.master_lost_data())
             ));
             lines.push(match self.link {
                 Link::Up { .. } => "master_link_status:up".to_owned(),

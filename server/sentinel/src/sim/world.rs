@@ -4,12 +4,13 @@ use super::check::{Checker, Violation};
 use super::data::{Data, Writes};
 use super::network::{Network, Proxy};
 use super::replication::Clients;
-use super::server::{Dir, Link, Server};
+use super::server::{Dir, Server};
 use crate::{
     Address, Cx, HelloMessage, HostCache, InstanceReply, LinkId, LinkPurpose, MasterConf, MasterOptions,
     SentinelAction, SentinelConf, SentinelInput, SentinelMachine, SentinelNotice, TimingConfig,
 };
 use protocol::link::{CloseKind, EndpointsDigest};
+use recovery::sim::SimulatedServer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The index of a host. The servers come first, then the Sentinels.
@@ -161,7 +162,8 @@ impl World {
         let master = world.address(0);
         for host in 0..servers {
             let replicates = (host != 0).then(|| master.clone());
-            let server = Server::new(random_id(&mut world.rng), replicates, START_MS);
+            let mut server = Server::new(host, replicates);
+            server.start(random_id(&mut world.rng), &world.address(host), START_MS, Dir::Lost, &world.writes);
             world.nodes.push(Node {
                 state: HostState::Running,
                 started: 0,
@@ -245,6 +247,15 @@ impl World {
             panic!("host {host} is not a server")
         };
         server
+    }
+
+    /// Returns the processes of a replica and its master, with current facts.
+    pub(super) fn pair(&mut self, host: Host, master: Host) -> [&mut SimulatedServer; 2] {
+        let now_ms = self.now_ms;
+        self.nodes.get_disjoint_mut([host, master]).expect("two hosts").map(|node| match &mut node.process {
+            Process::Server(server) => server.at(now_ms),
+            Process::Sentinel(_) => panic!("a Sentinel is no server"),
+        })
     }
 
     pub(super) fn server_mut(&mut self, host: Host) -> &mut Server {
@@ -497,13 +508,9 @@ impl World {
                 ok()
             }
             ["INFO"] if is_server => {
-                let link = Link::Up { host, started: self.started(host) };
-                let follows = |other: &Host| {
-                    self.state(*other) != HostState::Crashed && self.server(*other).link == link
-                };
-                let replicas: Vec<Address> =
-                    self.servers().filter(follows).map(|other| self.address(other)).collect();
-                InstanceReply::Text(self.server(host).info(self.now_ms, &self.writes, &replicas))
+                let replicas =
+                    Vec::from_iter(self.linked_replicas(host).into_iter().map(|other| self.address(other)));
+                InstanceReply::Text(self.server(host).info(self.now_ms, &replicas))
             }
             ["SLAVEOF", "NO", "ONE"] => self.set_master(host, None),
             ["SLAVEOF", master, port] => {
@@ -551,9 +558,7 @@ impl World {
         if let Some(notice) = SentinelNotice::parse(text) {
             let now_ms = self.now_ms;
             let link = self.server_mut(host).watch.notice(now_ms, notice);
-            return InstanceReply::Text(
-                self.server(host).watch_state(now_ms, &self.writes).for_sentinel(link).to_string(),
-            );
+            return InstanceReply::Text(self.server(host).watch_state(now_ms).for_sentinel(link).to_string());
         }
         let subscribers = self.connections.iter().filter(|(_, c)| {
             c.server == host && c.purpose == LinkPurpose::Subscription && c.accepted_by.is_some()
@@ -565,11 +570,9 @@ impl World {
     }
 
     fn set_master(&mut self, host: Host, master: Option<Address>) -> InstanceReply {
-        let (now_ms, replid) = (self.now_ms, random_id(&mut self.rng));
+        let now_ms = self.now_ms;
         self.last_sent[host] = self.server(host).data;
-        if let Process::Server(server) = &mut self.nodes[host].process {
-            server.replicate(master, replid, now_ms, &self.writes);
-        }
+        self.server_mut(host).replicate(master, now_ms);
         self.note_writers();
         InstanceReply::Status("OK".to_owned())
     }
@@ -598,9 +601,8 @@ impl World {
         self.trace(host, "crashes");
         self.checker.ended(host);
         if self.servers().contains(&host) {
-            let server = self.server_mut(host);
-            server.was_master |= server.master.is_none();
-            server.was_stopped = false;
+            let now_ms = self.now_ms;
+            self.server_mut(host).save_record(now_ms);
             self.last_sent[host] = self.server(host).data;
             self.servers().for_each(|replica| self.receive(replica));
         }
@@ -642,7 +644,7 @@ impl World {
         self.trace(host, &format!("starts with {dir:?}"));
         self.nodes[host].state = HostState::Running;
         if let Process::Server(server) = &mut self.nodes[host].process {
-            server.restart(random_id(&mut self.rng), self.now_ms, dir, &self.writes);
+            server.start(random_id(&mut self.rng), &self.addresses[host], self.now_ms, dir, &self.writes);
         }
     }
 

@@ -3,7 +3,7 @@
 use client::topology::{ClusterNode, TopologyView};
 use client::{Address, InfoReply};
 use protocol::SLOT_COUNT;
-use protocol::lineage::{Lineage, LineageRelation, LineageTerm};
+use recovery::{Lineage, LineageRelation, LineageTerm};
 use std::cmp::Reverse;
 use survey::machines::is_majority;
 

@@ -9,7 +9,7 @@ use crate::sentinel::address_of;
 use crate::table::plural;
 use crate::target::PollTargetsByAddress;
 use client::{Address, InfoReply};
-use protocol::restart_wait::RestartWaitReason;
+use recovery::RestartWaitReason;
 
 /// User-facing messages about synchronous replication, grouped by severity.
 #[derive(Default, Debug)]

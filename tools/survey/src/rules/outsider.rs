@@ -4,7 +4,7 @@
 use crate::DeploymentSurvey;
 use crate::overview::{CheckVerdict, HealthProblem, Severity};
 use client::topology::{ClusterNode, TopologyView};
-use protocol::restart_wait::RestartWaitReason;
+use recovery::RestartWaitReason;
 
 pub(crate) fn problem(survey: &DeploymentSurvey) -> Option<HealthProblem> {
     let view = survey.view();

@@ -3,7 +3,7 @@
 use crate::layout::sentinel::SentinelGroup;
 use crate::overview::{HealthProblem, Severity};
 use client::{Address, InfoReply};
-use protocol::restart_wait::RestartWaitReason;
+use recovery::RestartWaitReason;
 use std::collections::BTreeMap;
 
 /// Returns the problems of the servers that Sentinels monitor.

@@ -99,7 +99,7 @@ pub(super) fn failover(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     };
     let result = step(cx, cluster, |machine, bus| machine.failover(bus, mode));
     if result.is_ok() && mode != FailoverMode::Graceful {
-        cx.server.replication.note_recovery(cx.proof());
+        cx.server.replication.note(cx.proof(), recovery::Event::Forced);
     }
     reply_ok(cx, result)
 }

@@ -5,22 +5,49 @@
 //! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
 //! the format.
 
-use protocol::lineage::{FileOrigin, Lineage, LineageTerm};
-use sentinel::{Address, RestartRules};
+use crate::address::Address;
+use crate::lineage::{FileOrigin, Lineage, LineageTerm};
+use crate::peers::Peers;
+use crate::rules::RestartRules;
 use std::fmt;
-use store::StartupFiles;
+use std::ops::Range;
 
 const FIRST_LINE: &str = "balas-record 1";
 const LAST_LINE: &str = "end";
-/// The maximum number of entries in each address list.
-pub(crate) const ADDRESSES_MAX: usize = 6;
 
+/// The data files loaded at startup. `point` is a lower bound on their replication position.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct RestartRecord {
+pub enum StartupFiles {
+    #[default]
+    Missing,
+    Dump {
+        point: Option<LineageTerm>,
+    },
+    /// If the AOF ends exactly at `point`, `quiet` is the range of offsets after its last write command.
+    Aof {
+        point: Option<LineageTerm>,
+        quiet: Option<Range<u64>>,
+        /// The AOF was edited, or is shorter than the length that the previous process synced.
+        is_damaged: bool,
+    },
+}
+
+impl StartupFiles {
+    /// Returns the position at which the files end, if it is known exactly.
+    pub fn exact_point(&self) -> Option<&LineageTerm> {
+        match self {
+            StartupFiles::Dump { point } | StartupFiles::Aof { point, quiet: Some(_), .. } => point.as_ref(),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct RestartRecord {
     /// The dataset's lineage. The newest term's end is stored as 0, because only the data files have the real offset.
     pub lineage: Lineage,
     /// On a replica, the master that the dataset came from. On a master, its
-    /// [predecessor](super::Replication::predecessor): the master that it replaced.
+    /// [predecessor](super::Recovery::predecessor): the master that it replaced.
     pub source: Option<String>,
     /// The offset at which this node was promoted. Meaningful only if there is a predecessor.
     pub promoted_at: u64,
@@ -36,7 +63,7 @@ pub(crate) struct RestartRecord {
     pub dump_digest: Option<String>,
     /// The RDB file found at startup does not match `dump_digest`. This field is not saved.
     pub has_other_dump: bool,
-    pub end: ShutdownKind,
+    pub(crate) end: ShutdownKind,
     pub rules: Option<RestartRules>,
     /// The last replication position at which a master's dataset was seen to be empty.
     pub empty_at: Option<LineageTerm>,
@@ -44,7 +71,7 @@ pub(crate) struct RestartRecord {
     pub served_ms: Option<i64>,
     /// This node is a master, or is a former master that has not accepted another master's data.
     pub was_master: bool,
-    /// `replicas` lists exactly the replicas that were connected at shutdown. So no unlisted server can have been
+    /// `peers` lists exactly the replicas that were connected at shutdown. So no unlisted server can have been
     /// promoted by a fast failover, which the Sentinels start as soon as they see the master exit.
     pub has_final_replicas: bool,
     /// Persistence is disabled on this node, its master and all its replicas.
@@ -53,20 +80,14 @@ pub(crate) struct RestartRecord {
     pub sync_file: Option<String>,
     /// This node has no persistence, and its dataset has not changed since the RDB file was saved.
     pub is_unchanged: bool,
-    /// The masters and replicas that this server has had while monitored by Sentinel, oldest first.
-    pub peers: Vec<Address>,
-    /// The peers that have not connected since an operator declared this server's dataset authoritative.
-    pub overruled: Vec<Address>,
-    /// This server's most recent replicas, if it is monitored by Sentinel. After a restart, they are named in log
-    /// messages while the server waits for them.
-    pub replicas: Vec<Address>,
+    /// After a restart, the replicas are named in log messages while the server waits for them.
+    pub peers: Peers,
     /// This node's `requirepass` is also valid on its master, so it can stand in for an unset `masterauth`.
-    /// [`SentinelWatchHandle::note_login`](super::SentinelWatchHandle::note_login) explains when that holds.
     pub shares_password: bool,
 }
 
 /// How a process exited.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) enum ShutdownKind {
     /// The process is running, or has crashed.
     #[default]
@@ -165,6 +186,16 @@ impl RestartRecord {
             || self.source.is_some() && (self.is_unchanged || is_newer_than_record)
     }
 
+    /// Whether the RDB file with this size and modification time is the one that a full sync left.
+    pub(crate) fn is_sync_file(&self, dump_id: Option<&str>) -> bool {
+        dump_id.is_some() && self.sync_file.as_deref() == dump_id
+    }
+
+    /// Returns the part of the record that applies to a cluster node with a new node ID, which has no history.
+    pub fn for_new_node(self) -> RestartRecord {
+        RestartRecord { sync_file: self.sync_file, ..RestartRecord::default() }
+    }
+
     /// Whether the AOF was truncated or edited after a crash. After a clean shutdown, such a change is detected from
     /// the files' replication position instead.
     pub(crate) fn was_aof_changed(&self, files: &StartupFiles) -> bool {
@@ -204,13 +235,13 @@ impl RestartRecord {
     }
 
     /// Whether the records differ only in fields that need not survive a power failure.
-    pub(crate) fn is_like(&self, other: &RestartRecord) -> bool {
+    pub fn is_like(&self, other: &RestartRecord) -> bool {
         *self == RestartRecord { empty_at: self.empty_at.clone(), served_ms: self.served_ms, ..other.clone() }
     }
 
     /// Parses a record, or returns `None` if it is invalid or truncated. Unknown lines are ignored, so that later
     /// versions can add fields.
-    pub(crate) fn parse(text: &str) -> Option<RestartRecord> {
+    pub fn parse(text: &str) -> Option<RestartRecord> {
         let body = text.strip_prefix(FIRST_LINE)?.trim_end().strip_suffix(LAST_LINE)?;
         let field = |name: &str| body.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         let addresses =
@@ -237,16 +268,18 @@ impl RestartRecord {
             dump_digest: field("dump-digest").map(str::to_owned),
             has_other_dump: false,
             sync_file: field("sync-file").map(str::to_owned),
-            peers: addresses("masters"),
-            overruled: addresses("overruled"),
-            replicas: addresses("replicas"),
+            peers: Peers {
+                former: addresses("masters"),
+                overruled: addresses("overruled"),
+                replicas: addresses("replicas"),
+            },
             shares_password: field("shared-password").is_some(),
         })
     }
 
     /// Builds a record from the two files that older releases wrote (data format 3): `replication.state` and
     /// `watched-by-sentinels-PORT`. Either text can be empty.
-    pub(crate) fn of_format_3(state: &str, rules: &str) -> RestartRecord {
+    pub fn of_format_3(state: &str, rules: &str) -> RestartRecord {
         let record = RestartRecord { rules: RestartRules::parse(rules), ..RestartRecord::default() };
         let words: Vec<&str> = state.strip_suffix('\n').unwrap_or_default().splitn(6, ' ').collect();
         let [role, _created, replid, replid2, second_offset, rest @ ..] = &words[..] else { return record };
@@ -288,9 +321,9 @@ impl fmt::Display for RestartRecord {
             ("dump-digest", self.dump_digest.clone()),
             ("sync-file", self.sync_file.clone()),
             ("unchanged", flag(self.is_unchanged)),
-            ("masters", Address::list(&self.peers)),
-            ("overruled", Address::list(&self.overruled)),
-            ("replicas", Address::list(&self.replicas)),
+            ("masters", Address::list(&self.peers.former)),
+            ("overruled", Address::list(&self.peers.overruled)),
+            ("replicas", Address::list(&self.peers.replicas)),
             ("shared-password", flag(self.shares_password)),
             ("empty-at", self.empty_at.as_ref().map(LineageTerm::to_string)),
             ("served", self.served_ms.map(|ms| ms.to_string())),
@@ -304,21 +337,21 @@ impl fmt::Display for RestartRecord {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn record(lines: &str) -> RestartRecord {
+    pub(crate) fn record(lines: &str) -> RestartRecord {
         let text = format!("{FIRST_LINE}\n{}\n{LAST_LINE}\n", lines.replace("; ", "\n"));
         let record = RestartRecord::parse(&text).expect("a record");
         assert_eq!(record.to_string(), text);
         record
     }
 
-    fn dump(point: &str) -> StartupFiles {
+    pub(crate) fn dump(point: &str) -> StartupFiles {
         StartupFiles::Dump { point: LineageTerm::parse(point) }
     }
 
-    fn aof(point: &str, is_sealed: bool) -> StartupFiles {
+    pub(crate) fn aof(point: &str, is_sealed: bool) -> StartupFiles {
         StartupFiles::Aof {
             point: LineageTerm::parse(point),
             quiet: is_sealed.then_some(0..0),

@@ -1,10 +1,10 @@
-//! The address of an instance.
+//! The address of a server or Sentinel.
 
 use std::fmt;
 use std::net::IpAddr;
 
 /// An IP address or a host name, and a port.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Address {
     pub host: String,
     pub port: u16,

@@ -15,10 +15,10 @@
 use std::fmt;
 
 /// Maximum number of terms in a lineage, so that its text fits in one line of the replication handshake.
-pub const TERMS_MAX: usize = 12;
+const TERMS_MAX: usize = 12;
 
 /// The part of a lineage that was written under one replication ID.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LineageTerm {
     pub replid: String,
     /// The replication offset that the dataset reached in this term.
@@ -30,7 +30,7 @@ pub struct LineageTerm {
 }
 
 /// The origin of the files that a node loaded at startup. This matters only until the node has writes of its own.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum FileOrigin {
     /// The node wrote the files itself.
     #[default]
@@ -54,7 +54,7 @@ const BLANK: &str = "blank";
 
 /// A dataset's replication history. Serialized as `START KEYS REPLID:END,REPLID:END? [blank]`, with `?` after
 /// provisional terms.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Lineage {
     /// The terms, oldest first.
     pub terms: Vec<LineageTerm>,

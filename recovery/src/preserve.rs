@@ -1,0 +1,149 @@
+//! Decides whether a node preserves its data files before its master's data replaces them.
+//!
+//! **Invariant:** a node that started as a master never discards the files that it loaded. Even if it was demoted by
+//! mistake, an operator can restore them.
+
+use crate::event::Facts;
+use crate::lineage::{FileOrigin, Lineage, LineageRelation};
+use crate::state::{Consent, FileClaim, Recovery};
+
+/// The facts that decide whether a node preserves its files before a sync.
+#[derive(Clone, Copy)]
+struct PreSyncState {
+    loaded: FileClaim,
+    start: FileOrigin,
+    master: DatasetComparison,
+    is_master_blank: bool,
+    /// This node is in a cluster, or monitored by Sentinels.
+    is_member: bool,
+    /// This node has keys that belong to the master's shard. False for a cluster replica that is moving to another
+    /// shard: its keys need not be preserved, because its former master still has them.
+    has_keys_of_shard: bool,
+}
+
+/// How the master's dataset relates to this node's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DatasetComparison {
+    /// The datasets cannot be compared, because one side's *lineage* (its sequence of replication IDs) is unknown.
+    Unknown,
+    HasAllWrites,
+    LacksWrites,
+}
+
+/// Why a node preserves its files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PreserveReason {
+    ReplacedFiles,
+    /// The files match no recorded replication history. An operator may have imported them, or the node crashed before
+    /// recording them.
+    UnrecordedData,
+    UniqueWrites,
+    Superseded,
+}
+
+impl PreSyncState {
+    fn reason_to_keep(self) -> Option<PreserveReason> {
+        let is_continued = self.master == DatasetComparison::HasAllWrites;
+        if is_continued && self.loaded.have_new_writes {
+            // Nothing to preserve: the master has the writes that this node made after loading its files, so it also
+            // has the data in those files.
+            None
+        } else if matches!(self.start, FileOrigin::Replaced | FileOrigin::Restored) {
+            Some(PreserveReason::ReplacedFiles)
+        } else if self.loaded.are_foreign && (self.is_member || self.is_master_blank) {
+            Some(PreserveReason::UnrecordedData)
+        } else if self.loaded.as_master {
+            Some(if is_continued { PreserveReason::Superseded } else { PreserveReason::UniqueWrites })
+        } else {
+            (self.is_member && self.has_keys_of_shard && self.master == DatasetComparison::LacksWrites)
+                .then_some(PreserveReason::UniqueWrites)
+        }
+    }
+}
+
+/// The decision to preserve the files before a sync.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PreservePlan {
+    pub reason: PreserveReason,
+    /// The master may lack writes that are only in memory here, so the files must be brought up to date first.
+    pub saves_first: bool,
+    /// An operator has accepted the master's dataset, so the sync continues even if the files cannot be preserved.
+    pub is_optional: bool,
+}
+
+impl Recovery {
+    /// Decides whether to preserve the files before the upcoming sync. `master` is empty if its lineage is unknown.
+    pub fn preserve_plan(&self, facts: &Facts, master: &Lineage, is_full_sync: bool) -> Option<PreservePlan> {
+        let replica = self.replica().filter(|replica| !replica.has_kept_files)?;
+        let own = self.lineage(facts);
+        let has_common_term = own.terms.iter().any(|term| master.find(&term.replid).is_some());
+        let state = PreSyncState {
+            loaded: self.loaded.claim,
+            start: own.start,
+            master: match own.compare(master) {
+                _ if !is_full_sync => DatasetComparison::HasAllWrites,
+                _ if master.terms.is_empty() => DatasetComparison::Unknown,
+                LineageRelation::Equal | LineageRelation::Behind if has_common_term => {
+                    DatasetComparison::HasAllWrites
+                }
+                // Without a replication ID in common, the comparison proves nothing: files that have no ID compare as
+                // behind every dataset, even an unrelated one.
+                LineageRelation::Equal | LineageRelation::Behind => DatasetComparison::Unknown,
+                _ => DatasetComparison::LacksWrites,
+            },
+            is_master_blank: master.is_blank,
+            is_member: self.is_member(facts) || self.last.rules.is_some(),
+            has_keys_of_shard: own.has_keys && (replica.has_history() || !self.is_cluster),
+        };
+        Some(PreservePlan {
+            reason: state.reason_to_keep()?,
+            saves_first: state.master != DatasetComparison::HasAllWrites,
+            is_optional: replica.consent == Consent::Given,
+        })
+    }
+
+    /// Whether the data files are still those that this node loaded as a master.
+    pub fn has_files_of_master(&self) -> bool {
+        self.loaded.claim.as_master
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PreserveReason::*;
+    use super::*;
+
+    #[test]
+    fn files_are_kept_if_they_were_loaded_as_a_master_or_have_unique_data() {
+        // The results are for a master that has all writes, lacks some, or does not tell.
+        for (facts, expected) in [
+            ("keys", [None; 3]),
+            ("member", [None; 3]),
+            ("member keys", [None, Some(UniqueWrites), None]),
+            ("as-master", [Some(Superseded), Some(UniqueWrites), Some(UniqueWrites)]),
+            ("as-master written", [None, Some(UniqueWrites), Some(UniqueWrites)]),
+            ("replaced", [Some(ReplacedFiles); 3]),
+            ("replaced written", [None, Some(ReplacedFiles), Some(ReplacedFiles)]),
+            ("foreign", [None; 3]),
+            ("foreign blank", [Some(UnrecordedData); 3]),
+            ("foreign member as-master", [Some(UnrecordedData); 3]),
+        ] {
+            let has = |fact| facts.contains(fact);
+            let before = |master| PreSyncState {
+                loaded: FileClaim {
+                    as_master: has("as-master"),
+                    are_foreign: has("foreign"),
+                    have_new_writes: has("written"),
+                },
+                start: if has("replaced") { FileOrigin::Replaced } else { FileOrigin::Own },
+                master,
+                is_master_blank: has("blank"),
+                is_member: has("member"),
+                has_keys_of_shard: has("keys"),
+            };
+            let masters =
+                [DatasetComparison::HasAllWrites, DatasetComparison::LacksWrites, DatasetComparison::Unknown];
+            assert_eq!(masters.map(|master| before(master).reason_to_keep()), expected, "{facts}");
+        }
+    }
+}

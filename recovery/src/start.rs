@@ -1,0 +1,232 @@
+//! Startup: compares the loaded files with the previous process's record.
+
+use crate::address::Address;
+use crate::event::{Cx, Decision, Facts, Startup};
+use crate::history::Position;
+use crate::lineage::{FileOrigin, LineageTerm};
+use crate::record::{RestartAssessment, StartupFiles};
+use crate::state::{FileClaim, LoadedFiles, Master, Override, Recovery, Replica, Role};
+
+impl Recovery {
+    /// Whether the RDB file with this size and modification time is a leftover from a full sync that would become the
+    /// shard's dataset if loaded. Such a file should be skipped, because it may be months old.
+    pub fn is_leftover_dump(&self, facts: &Facts, dump_id: Option<&str>) -> bool {
+        (!self.is_replica() || self.last.was_master) && !facts.persists() && self.last.is_sync_file(dump_id)
+    }
+
+    /// Whether an RDB file with data should replace the loaded AOF, because the shard has never had any.
+    pub fn awaits_first_import(&self, facts: &Facts) -> bool {
+        self.last.lineage.is_blank && self.is_blank(facts)
+    }
+
+    /// Returns the replicas whose files may have writes that this starting master lacks, or `None` if any may.
+    pub fn possible_successors(&self) -> Option<Vec<Address>> {
+        if self.last.is_cache || self.history.is_restored() {
+            return Some(Vec::new());
+        }
+        (self.last.has_final_replicas && self.loaded.is_complete).then(|| self.last.peers.replicas.clone())
+    }
+
+    pub(crate) fn begin_loading(&mut self, is_replica: bool) {
+        if is_replica {
+            // The offset is unknown until it is read from the data files.
+            self.history.position = Position::Unknown;
+        }
+        if is_replica && !self.is_replica() {
+            self.role = Role::Replica(Replica::default());
+        }
+    }
+
+    /// Continues the history in which the files were saved. A master keeps its new ID.
+    pub(crate) fn resume(&mut self, cx: &mut Cx<'_>, point: &LineageTerm) {
+        self.history.position = Position::Known;
+        if self.is_replica() {
+            self.history.change_ids().replid.clone_from(&point.replid);
+            self.share(cx);
+        } else {
+            let ids = self.history.change_ids();
+            ids.replid2.clone_from(&point.replid);
+            ids.second_offset = point.end as i64 + 1;
+        }
+    }
+
+    pub(crate) fn share(&mut self, cx: &mut Cx<'_>) {
+        self.history.is_shared = true;
+        cx.out.push(Decision::KeepBacklog);
+    }
+
+    pub(crate) fn finish_loading(&mut self, cx: &mut Cx<'_>, startup: &Startup) {
+        let (last, facts, files) = (&self.last, cx.facts, &startup.files);
+        let mut restart = if startup.is_other_shard {
+            last.restart_with_foreign_keys(files)
+        } else {
+            last.restart(files, facts.has_data)
+        };
+        let origin = restart.lineage.start;
+        let is_unrelated_dump =
+            origin == FileOrigin::Replaced && *files == StartupFiles::Dump { point: None };
+        let point = last.point_of(files).filter(|_| !is_unrelated_dump);
+        let is_known = point.as_ref().is_some_and(|point| last.lineage.find(&point.replid).is_some());
+        if startup.marker_ms.is_some() {
+            restart.lineage.start = FileOrigin::Restored;
+            restart.is_provisional = false;
+        } else if self.is_replica() && origin != FileOrigin::Restored {
+            restart.lineage.start = FileOrigin::Own;
+        }
+        let is_own = origin == FileOrigin::Own && !last.was_aof_changed(files);
+        self.loaded = LoadedFiles {
+            at_ms: Some(facts.now_ms),
+            changes: facts.changes,
+            is_complete: restart.is_complete,
+            is_intact: last.is_intact && restart.is_complete && is_own
+                || restart.lineage.start == FileOrigin::Restored && !self.is_replica(),
+            claim: FileClaim {
+                as_master: facts.has_data && (!self.is_replica() || last.was_master && facts.persists()),
+                are_foreign: facts.has_data && (!is_known || last.lineage.is_blank),
+                have_new_writes: false,
+            },
+        };
+        // Without a record, the files are the only evidence that the dataset is not blank.
+        let has_past = match files {
+            StartupFiles::Missing => false,
+            StartupFiles::Dump { point } => point.is_some() && !last.lineage.is_blank,
+            StartupFiles::Aof { .. } => startup.has_unloaded_dump,
+        };
+        self.blank_until.take_if(|_| facts.has_data || has_past);
+        self.last_override = startup.marker_ms.map_or(Override::None, Override::UnusedMarker);
+        if self.is_replica() {
+            self.start_as_replica(facts, startup, is_known);
+        } else {
+            self.start_as_master(cx, files, &mut restart);
+        }
+        self.begin_lineage(cx, restart);
+        if self.is_replica() {
+            self.yield_to_later_epoch(cx);
+        }
+        if let StartupFiles::Dump { .. } = files {
+            cx.out.push(Decision::DumpIsAt(point.unwrap_or_else(|| self.history.uncounted_point())));
+        }
+    }
+
+    fn start_as_master(&mut self, cx: &mut Cx<'_>, files: &StartupFiles, restart: &mut RestartAssessment) {
+        let last = &self.last;
+        // If the record says replica, this node crashed before recording its promotion. The AOF may then contain writes
+        // from an unrecorded term, so add a placeholder for that term.
+        let was_replica = last.source.is_some() && last.promoted_at == 0;
+        if was_replica && matches!(files, StartupFiles::Aof { quiet: None, .. }) {
+            restart.lineage.push(LineageTerm::new((cx.new_id)(), 0));
+        }
+        // The master that this node replaced may still have the lost data, unless the shard has no persistence.
+        let may_lack_data = restart.is_provisional && !restart.is_complete;
+        let predecessor = last.source.clone().filter(|_| may_lack_data && self.is_cluster && !last.is_cache);
+        cx.out.extend(predecessor.clone().map(Decision::AwaitPredecessor));
+        self.role =
+            Role::Master(Master { predecessor, predecessor_until_ms: 0, promoted_at: last.promoted_at });
+        self.served_ms = last.served_ms;
+        // If this node won an election but crashed before serving, keep it eligible for another election, in case its old
+        // master has been reelected.
+        let has_only_won = last.source.is_some() && last.served_ms.is_none() && !may_lack_data;
+        self.linked_ms = has_only_won.then_some(cx.facts.wall_ms);
+    }
+
+    /// `is_known` means that the files belong to a recorded term.
+    fn start_as_replica(&mut self, facts: &Facts, startup: &Startup, is_known: bool) {
+        let last = &self.last;
+        let is_current = facts.persists()
+            || last.is_last_dataset(&startup.files) && !last.is_sync_file(startup.dump_id.as_deref());
+        if let Role::Replica(replica) = &mut self.role
+            && is_known
+            && is_current
+        {
+            // Under Sentinel, prefer the configured master to the recorded one: a script may have updated the
+            // configuration after the Sentinels chose a new master.
+            replica.source = replica.master.clone().filter(|_| last.rules.is_some()).or(last.source.clone());
+            self.served_ms = last.served_ms;
+        }
+    }
+
+    fn begin_lineage(&mut self, cx: &mut Cx<'_>, restart: RestartAssessment) {
+        let RestartAssessment { mut lineage, is_provisional, .. } = restart;
+        let empty_at = self.last.empty_at.clone().filter(|point| lineage.terms.last() == Some(point));
+        self.empty = empty_at.map(|point| (point, cx.facts.changes));
+        let is_continued = lineage.terms.pop_if(|term| term.replid == self.history.ids.replid).is_some();
+        if !cx.facts.is_logging && !self.is_replica() {
+            // Writes do not advance the offset until the first replica connects, so add a term that stands for them.
+            lineage.push(LineageTerm { is_provisional, ..LineageTerm::new((cx.new_id)(), 0) });
+        }
+        self.history.past = lineage;
+        self.history.is_provisional = !is_continued && (is_provisional || self.is_replica());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::tests::{aof, dump, record};
+    use crate::{Event, History};
+
+    /// Starts a process, whose first replication ID is `n`, and describes its state.
+    fn start(lines: &str, files: StartupFiles, options: &str) -> String {
+        let has = |option| options.contains(option);
+        let mut recovery = Recovery::new(History::new("n".to_owned()), true, record(lines), None);
+        let mut facts = Facts {
+            has_data: files != StartupFiles::Missing,
+            has_save_points: !has("cache"),
+            is_logging: true,
+            ..Facts::default()
+        };
+        let mut step = |facts: &Facts, event| recovery.step(facts, event, &mut || "x".to_owned());
+        step(&facts, Event::Loading { is_replica: has("replica") });
+        let point = files.exact_point().cloned();
+        if let Some(point) = &point {
+            facts.offset = point.end;
+            step(&facts, Event::Resumed(point));
+        }
+        let marker_ms = has("marker").then_some(0);
+        let startup = Startup { files, marker_ms, is_other_shard: has("other-shard"), ..Startup::default() };
+        step(&facts, Event::Loaded(&startup));
+        let LoadedFiles { is_intact, claim, .. } = recovery.loaded;
+        let flags = [
+            (recovery.may_lack_data(), "; may lack data"),
+            (is_intact, "; intact"),
+            (claim.as_master, "; as master"),
+            (claim.are_foreign, "; foreign"),
+            (recovery.source().is_some(), "; source"),
+        ];
+        let flags = flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name));
+        recovery.lineage(&facts).to_string() + &String::from_iter(flags)
+    }
+
+    #[test]
+    fn the_record_and_the_files_decide_how_a_process_starts() {
+        let new = "lineage own 0 -";
+        let master = "lineage own 1 a:0; files-at a:3; was-master 1";
+        let stopped = "lineage own 1 a:0; intact 1; files-at a:3; stopped saved; was-master 1";
+        let promoted = "lineage own 1 a:5,b:0; source m; promoted-at 5; was-master 1";
+        let replica = "lineage own 1 a:0; source m; files-at a:3";
+        let restored = "lineage restored 1 a:3,b:0; files-at a:3; was-master 1";
+        for (lines, files, options, expected) in [
+            (new, StartupFiles::Missing, "", "own 0 n:0? blank; may lack data"),
+            (new, dump("a:3"), "", "unknown 1 a:3,n:3?; as master; foreign"),
+            (master, dump("a:3"), "", "own 1 a:3,n:3?; may lack data; as master"),
+            (master, StartupFiles::Missing, "", "own 0 n:0?; may lack data"),
+            (master, dump("z:9"), "", "replaced 1 z:9,n:9; as master; foreign"),
+            (master, dump("z:9"), "other-shard", "own 0 n:9?; may lack data; as master; foreign"),
+            (master, dump("a:1"), "marker", "restored 1 a:1,n:1; intact; as master"),
+            (master, dump("a:3"), "replica", "own 1 a:3; as master"),
+            (stopped, dump("a:3"), "", "own 1 a:3,n:3?; intact; as master"),
+            (stopped, dump("a:1"), "", "replaced 1 a:1,n:1; as master"),
+            (promoted, aof("b:7", true), "", "own 1 a:5,b:7,n:7?; as master"),
+            (promoted, aof("a:4", true), "", "own 1 a:4,n:4?; may lack data; as master; source"),
+            (replica, dump("a:3"), "replica", "own 1 a:3; source"),
+            (replica, dump("a:3"), "replica cache", "own 1 a:3"),
+            (replica, dump("z:9"), "replica", "own 1 z:9; foreign"),
+            (replica, dump("z:9"), "replica marker", "restored 1 z:9; foreign"),
+            (replica, aof("a:3", false), "", "own 1 a:3,x:0,n:0?; as master"),
+            (restored, dump("a:3"), "", "restored 1 a:3,n:3; intact; as master"),
+            (restored, dump("a:3"), "replica", "replaced 1 a:3; as master"),
+        ] {
+            assert_eq!(start(lines, files.clone(), options), expected, "{lines} with {files:?} {options}");
+        }
+    }
+}

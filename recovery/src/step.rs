@@ -1,0 +1,99 @@
+//! Handles one event, and checks the invariants.
+
+use crate::event::{Cx, Decision, Event, Facts};
+use crate::history::Position;
+use crate::state::{Consent, Override, Recovery};
+
+impl Recovery {
+    /// Handles an event. `new_id` returns a new replication ID.
+    pub fn step(
+        &mut self,
+        facts: &Facts,
+        event: Event<'_>,
+        new_id: &mut dyn FnMut() -> String,
+    ) -> Vec<Decision> {
+        let mut cx = Cx { facts, new_id, out: Vec::new() };
+        self.handle(&mut cx, event);
+        if cfg!(debug_assertions) {
+            self.assert_invariants(facts, event);
+        }
+        cx.out
+    }
+
+    fn handle(&mut self, cx: &mut Cx<'_>, event: Event<'_>) {
+        let facts = cx.facts;
+        match event {
+            Event::Loading { is_replica } => self.begin_loading(is_replica),
+            Event::Resumed(point) => self.resume(cx, point),
+            Event::Loaded(startup) => self.finish_loading(cx, startup),
+            Event::Tick => {
+                self.settle_if_due(cx);
+                if self.is_member(facts) {
+                    self.observe(facts);
+                }
+            }
+            Event::HistoryReset => self.history.begin((cx.new_id)()),
+            Event::Flushed { has_deleted } => self.flushed(facts, has_deleted),
+            Event::Serving => self.begin_serving(facts),
+            Event::ConfirmationChecked => self.use_marker(cx),
+            Event::Elected => self.history.settle(),
+            Event::HistoryAsked { replid } => self.history_asked(cx, replid),
+            Event::ReplicaConnected { address, may_persist } => {
+                self.share(cx);
+                *self.has_persistent_peer.get_or_insert(false) |= may_persist;
+                if !self.is_cluster {
+                    self.peers.remember_replica(address);
+                }
+            }
+            Event::BackupTaken => self.history.is_shared = true,
+            Event::Followed { master, is_successor, heard_ms } => {
+                self.follow(cx, master, is_successor, heard_ms)
+            }
+            Event::Promoted { heard_ms, timeout_ms } => self.promote(cx, heard_ms, timeout_ms),
+            Event::RolledBack => self.roll_back(facts),
+            Event::Recovered { replicas } => self.recover(facts, replicas),
+            Event::Forced => self.last_override = Override::Epoch(facts.now_ms),
+            Event::Accepted => self.accept(cx),
+            Event::RoleSet => self.forget_peers(),
+            Event::SharesPassword(is_shared) => self.shares_password = is_shared,
+            Event::Connected => self.drop_unused_term(cx),
+            Event::MasterReported(report) => self.read_report(cx, report),
+            Event::MasterChecked { lineage, replid } => self.check_master(cx, lineage, replid),
+            Event::Preserved => self.change_replica(|replica| replica.has_kept_files = true),
+            Event::ForeignKeysPreserved => self.loaded.claim.as_master = false,
+            Event::Discarding => self.discard(cx),
+            Event::Synced { master, replid, lineage, is_full, has_dump } => {
+                self.take_history(cx, replid, lineage, is_full);
+                // A diskless sync leaves the old RDB file behind. If the dataset counted as blank, the next startup would
+                // mistake that file for data to import.
+                self.become_copy(facts, master, lineage.is_blank && !has_dump);
+            }
+            Event::SyncFileWritten(id) => {
+                self.sync_file = id.filter(|_| !facts.persists()).map(str::to_owned)
+            }
+            Event::Linked => self.change_replica(|replica| {
+                replica.consent = Consent::Undecided;
+                replica.was_linked = true;
+            }),
+            Event::StreamFailed => self.history.position = Position::Unknown,
+        }
+    }
+
+    /// The numbers are those of the crate's front page.
+    fn assert_invariants(&self, facts: &Facts, event: Event<'_>) {
+        let check =
+            |number: u8, holds: bool| assert!(holds, "invariant {number} fails after {event:?}: {self:?}");
+        check(1, self.is_replica() || !self.history.is_unknown());
+        check(2, !self.is_replica() || !self.history.is_restored() || self.last_override != Override::None);
+        check(3, self.refused().is_none() || !self.history.is_discarded());
+        check(4, !self.may_lack_data() || !self.loaded.is_intact);
+        match event {
+            Event::Synced { .. } => check(5, !self.was_master && self.history.is_settled()),
+            Event::ConfirmationChecked => {
+                check(6, !self.has_unused_marker() || !self.is_confirmed_master(facts))
+            }
+            Event::Recovered { .. } | Event::Forced => check(6, !self.has_unused_marker()),
+            _ => {}
+        }
+    }
+}
