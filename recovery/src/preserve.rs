@@ -53,7 +53,8 @@ impl PreSyncState {
         } else if self.loaded.are_foreign && (self.is_member || self.is_master_blank) {
             Some(PreserveReason::UnrecordedData)
         } else if self.loaded.as_master {
-            Some(if is_continued { PreserveReason::Superseded } else { PreserveReason::UniqueWrites })
+            let is_superseded = is_continued && !self.loaded.are_open_ended;
+            Some(if is_superseded { PreserveReason::Superseded } else { PreserveReason::UniqueWrites })
         } else {
             (self.is_member && self.has_keys_of_shard && self.master == DatasetComparison::LacksWrites)
                 .then_some(PreserveReason::UniqueWrites)
@@ -121,6 +122,7 @@ mod tests {
             ("member", [None; 3]),
             ("member keys", [None, Some(UniqueWrites), None]),
             ("as-master", [Some(Superseded), Some(UniqueWrites), Some(UniqueWrites)]),
+            ("as-master open-ended", [Some(UniqueWrites); 3]),
             ("as-master written", [None, Some(UniqueWrites), Some(UniqueWrites)]),
             ("replaced", [Some(ReplacedFiles); 3]),
             ("replaced written", [None, Some(ReplacedFiles), Some(ReplacedFiles)]),
@@ -133,6 +135,7 @@ mod tests {
                 loaded: FileClaim {
                     as_master: has("as-master"),
                     are_foreign: has("foreign"),
+                    are_open_ended: has("open-ended"),
                     have_new_writes: has("written"),
                 },
                 start: if has("replaced") { FileOrigin::Replaced } else { FileOrigin::Own },

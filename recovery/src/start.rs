@@ -83,6 +83,7 @@ impl Recovery {
             claim: FileClaim {
                 as_master: facts.has_data && (!self.is_replica() || last.was_master && facts.persists()),
                 are_foreign: facts.has_data && (!is_known || last.lineage.is_blank),
+                are_open_ended: facts.has_data && matches!(files, StartupFiles::Aof { quiet: None, .. }),
                 have_new_writes: false,
             },
         };

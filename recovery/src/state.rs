@@ -114,6 +114,8 @@ pub(crate) struct FileClaim {
     pub as_master: bool,
     /// The files do not belong to a replication history that this node has recorded.
     pub are_foreign: bool,
+    /// The files are an AOF that continues after its last seal, so the lineage does not cover all of its writes.
+    pub are_open_ended: bool,
     /// Clients have written to this node since it loaded the files.
     pub have_new_writes: bool,
 }
