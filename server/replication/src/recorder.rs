@@ -88,11 +88,31 @@ impl Replication {
         if self.data.is_incomplete() {
             return;
         }
-        self.step(Event::Tick);
-        let files = self.file_facts(false);
-        let mut record =
-            self.ask(|recovery, facts| recovery.is_member(facts).then(|| recovery.record(facts, files)));
+        let record = self.current_record(self.in_sync.is_intact.load(Ordering::Relaxed));
         drop(no_exclusive);
+        self.store_record(record);
+    }
+
+    /// Saves this process's first record, before a command can write or save. Otherwise, the previous record would
+    /// describe the resulting files after an early crash.
+    ///
+    /// Requires: the dataset is loaded, and no command has used it.
+    pub fn record_start(&self, _: ExclusiveProof<'_>) {
+        // The cluster state machine does not know yet that the loaded files are intact.
+        let is_intact = self.ask(|recovery, _| recovery.last().is_intact && recovery.has_intact_files());
+        if let Some(record) = self.current_record(is_intact) {
+            self.store_record(Some(record));
+        }
+    }
+
+    /// Returns `None` if this node keeps no record.
+    fn current_record(&self, is_intact: bool) -> Option<RestartRecord> {
+        self.step(Event::Tick);
+        let files = self.file_facts(is_intact, false);
+        self.ask(|recovery, facts| recovery.is_member(facts).then(|| recovery.record(facts, files)))
+    }
+
+    fn store_record(&self, mut record: Option<RestartRecord>) {
         if let Some(file) = &mut *self.recorder.file.lock() {
             let settings = self.settings();
             let mark = &self.disk.aof().mark;
@@ -109,14 +129,14 @@ impl Replication {
         }
     }
 
-    /// `is_final` means that a shutdown has written everything to the data files.
-    fn file_facts(&self, is_final: bool) -> FileFacts {
+    /// `is_intact` means that the dataset has every acknowledged write, and `is_final` that a shutdown has saved it.
+    fn file_facts(&self, is_intact: bool, is_final: bool) -> FileFacts {
         let is_durable =
             is_final || self.syncs_without_exception() && self.disk.aof().durable_offset().is_some();
         FileFacts {
             dump_point: self.disk.saves().dump_point(),
             is_saved: self.data.changes() == self.disk.saves().changes_at_save(),
-            is_intact: self.in_sync.is_intact.load(Ordering::Relaxed) && is_durable,
+            is_intact: is_intact && is_durable,
         }
     }
 
@@ -128,8 +148,9 @@ impl Replication {
             return;
         }
         self.step(Event::Tick);
-        let (settings, files, replicas) =
-            (self.settings(), self.file_facts(is_saved), self.replica_addresses());
+        let settings = self.settings();
+        let files = self.file_facts(self.in_sync.is_intact.load(Ordering::Relaxed), is_saved);
+        let replicas = self.replica_addresses();
         let mut record = self.ask(|recovery, facts| recovery.final_record(facts, files, is_saved, replicas));
         if !settings.appendonly && record.files_at.as_ref().is_some_and(|point| point.end == 0) {
             record.dump_digest = RdbFingerprint::Content.read(&settings);

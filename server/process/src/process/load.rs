@@ -31,6 +31,7 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
     let exclusive = server.gate.enter_exclusive();
     server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
+    server.replication.record_start(exclusive.proof());
     server.data.loading().end_alone(exclusive.proof(), sole);
     if let Some(cluster) = &server.cluster {
         cluster.note_loaded();
