@@ -271,6 +271,7 @@ impl Replication {
             // Shut the socket down explicitly. Closing this handle is not enough, because the `snapshot` thread may
             // hold a duplicate.
             conn.socket().shutdown();
+            self.end_wait_of(conn);
             self.replica_gone(conn.session().id());
         }
         if conn.is_master() {

@@ -124,6 +124,15 @@ impl Replication {
         conn.become_replica(feed);
     }
 
+    /// Removes a disconnected replica from `waiting_replicas`, where its handshake has put it.
+    pub(crate) fn end_wait_of(&self, conn: &Conn) {
+        let address =
+            sentinel::Address::parse(&replica_label(conn.session().replica(), conn.session().peer()));
+        if let Some((watch, address)) = self.watched.as_ref().zip(address) {
+            watch.lock().replica_left(&address);
+        }
+    }
+
     /// Notifies fully caught-up replicas that this process is shutting down cleanly.
     pub(crate) fn announce_stop(&self, _: ExclusiveProof<'_>) {
         for feed in self.feeds.load().iter() {

@@ -243,6 +243,12 @@ impl SentinelWatch {
         self.waiting.len() < NOTICES_MAX && self.waiting.insert(address, now_ms).is_none()
     }
 
+    /// Records that the replica at `address` has disconnected. It has stopped waiting, so a Sentinel must not discover it
+    /// again unless it announces itself again.
+    pub fn replica_left(&mut self, address: &Address) {
+        self.waiting.remove(address);
+    }
+
     pub fn waiting(&self, now_ms: i64) -> impl Iterator<Item = &Address> {
         self.waiting.iter().filter(move |(_, at_ms)| now_ms - **at_ms < HOLD_MS).map(|(address, _)| address)
     }

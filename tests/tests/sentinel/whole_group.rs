@@ -143,6 +143,27 @@ fn only_a_server_of_the_same_history_is_shown_to_sentinels() {
 }
 
 #[test]
+fn a_replica_that_has_just_left_is_not_found_again_after_a_reset() {
+    let group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[]);
+    let (master, sentinel) = (&group.servers[0], &group.sentinels[0]);
+    master.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    for is_killed in [true, false] {
+        let mut replica = Server::start(Kind::Balas, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
+        replica.wait_until_in_sync(master);
+        if is_killed {
+            replica.kill();
+        } else {
+            replica.ok(&["REPLICAOF", "NO", "ONE"]);
+        }
+        wait_until("the master has lost it", SOON, || master.info("connected_slaves") == "1");
+        assert_eq!(sentinel.ask(&["SENTINEL", "RESET", MASTER]), "1");
+        let known = || sentinel.call(&["SENTINEL", "REPLICAS", MASTER]).items().len();
+        wait_until("the Sentinel has the master's INFO", SOON, || known() > 0);
+        assert_eq!(known(), 1);
+    }
+}
+
+#[test]
 fn a_sentinel_learns_of_a_new_replica_before_its_next_info() {
     let group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &[]);
     group.wait_for_fast_failover();

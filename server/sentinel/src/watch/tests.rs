@@ -139,6 +139,16 @@ fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
 }
 
 #[test]
+fn a_replica_that_has_left_is_listed_only_if_it_asks_again() {
+    let mut watch = confirmed_master();
+    let [gone, refused] = ["a", "b"].map(|host| Address::new(host, 1));
+    assert!(watch.server_waits(2000, gone.clone()) && watch.server_waits(2000, refused.clone()));
+    watch.replica_left(&gone);
+    assert_eq!(Vec::from_iter(watch.waiting(2100)), [&refused]);
+    assert!(watch.server_waits(2200, gone));
+}
+
+#[test]
 fn a_replica_does_not_wait_for_ever() {
     let mut watch = SentinelWatch::new(Some(RULES));
     watch.loaded(1000, StartRole::Replica);
