@@ -5,11 +5,13 @@ use config::{AppendFsync, Settings, strerror};
 use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::rdb::{RdbReadEvent, ReadOptions, Reader};
+use platform::server::ThreadCpuClock;
 use protocol::ReplyError;
 use recovery::LineageTerm;
 use session::reader;
 use std::fs::File;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 use store::ReplicationHistory;
 
 #[derive(Default)]
@@ -48,6 +50,17 @@ pub struct LoadProgress {
     pub(crate) loaded_bytes: AtomicU64,
     /// The memory usage of the server that wrote the file, or 0 if unknown.
     pub(crate) used_memory_bytes: AtomicU64,
+    /// The clock of the thread that is loading files.
+    loader: Mutex<Option<ThreadCpuClock>>,
+}
+
+/// Ends [`LoadProgress::watch_this_thread`] when dropped.
+struct LoaderGuard<'a>(&'a LoadProgress);
+
+impl Drop for LoaderGuard<'_> {
+    fn drop(&mut self) {
+        *self.0.loader.lock() = None;
+    }
 }
 
 impl LoadProgress {
@@ -55,6 +68,19 @@ impl LoadProgress {
     reader!(atomic total_bytes: u64);
     reader!(atomic loaded_bytes: u64);
     reader!(atomic used_memory_bytes: u64);
+
+    /// Marks the calling thread as the one that loads files, until the result is dropped.
+    #[must_use]
+    pub fn watch_this_thread(&self) -> impl Drop {
+        *self.loader.lock() = Some(ThreadCpuClock::of_this_thread());
+        LoaderGuard(self)
+    }
+
+    /// Returns the CPU time of the thread that is loading files, if there is one. It advances in every step of a load,
+    /// even inside one huge key or command, and stands still wherever the thread is blocked.
+    pub fn loader_cpu_time(&self) -> Option<Duration> {
+        self.loader.lock().and_then(ThreadCpuClock::read)
+    }
 
     pub fn begin(&self, now_ms: i64, total_bytes: u64) {
         self.began_ms.store(now_ms, Ordering::Relaxed);

@@ -83,6 +83,8 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     let pool = IoPool::start(&server)?;
     server.stats.startup_memory_bytes.store(memory::used_bytes(), Ordering::Relaxed);
     web::start_if_needed(&server)?;
+    // Look at the files before the bus starts. Once it answers, only the loader may wait for the disk.
+    let is_small = server.sentinel.is_none() && load::is_small(&settings);
     let (loading, is_loaded) = mpsc::channel::<()>();
     if let Some(sentinel) = &server.sentinel {
         // A Sentinel has no dataset to load.
@@ -96,7 +98,6 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     let cron = server.clone();
     spawn("cron", move || cron::run(&cron, pool))?;
     let acceptor = server.clone();
-    let is_small = server.sentinel.is_none() && load::is_small(&settings);
     spawn("acceptor", move || {
         // Nothing is ever sent. The channel is closed when the dataset has been loaded.
         let _ = is_loaded.recv_timeout(if is_small { Duration::MAX } else { ACCEPT_DELAY_WHILE_LOADING });

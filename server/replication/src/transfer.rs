@@ -216,7 +216,9 @@ impl MasterLinkAttempt<'_> {
         };
         self.free_dataset(&sole, !is_small);
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
+        let watch = replication.disk.saves().loading().watch_this_thread();
         let loaded = replication.disk.load_file(&sole, file.path());
+        drop(watch);
         let kept = loaded.is_ok().then(|| replication.keep_received_file(file));
         let mut exclusive = is_exclusive.unwrap_or_else(|| replication.gate.enter_exclusive());
         match &loaded {

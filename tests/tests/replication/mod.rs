@@ -4,6 +4,7 @@ mod acknowledgements;
 mod change_of_master;
 mod foreign_keys;
 mod full_sync;
+mod hung_loads;
 mod messages;
 mod newest_data;
 mod operators;

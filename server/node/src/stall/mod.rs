@@ -18,7 +18,7 @@ use disk::Disk;
 use os::work_memory::BUS;
 use os::{clock, log};
 use parking_lot::Mutex;
-use policy::{StallPolicy, StallSample};
+use policy::{LoadTimer, StallPolicy, StallSample};
 use session::{IoThreadGate, SharedHandles, SubscriptionKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -62,6 +62,7 @@ pub struct StallDetector {
 #[derive(Default)]
 struct StallDetectorState {
     policy: StallPolicy,
+    load: LoadTimer,
     logger: Option<JoinHandle<()>>,
 }
 
@@ -153,8 +154,9 @@ impl StallDetector {
     pub fn check(&self) -> Option<Stall> {
         let mut state = self.state.lock();
         let now_ms = clock::steady_ms();
-        let stall = self.longest();
-        let timeout_ms = stall.and_then(|_| self.timeout_ms());
+        let load_ms = state.load.stalls_at_ms(now_ms, self.disk.saves().loading().loader_cpu_time());
+        let stall = self.longest(load_ms);
+        let timeout_ms = stall.and_then(|stall| self.timeout_ms(stall.cause));
         let (service, stall) =
             state.policy.decide(&StallSample { now_ms, stall, progress: self.progress(), timeout_ms });
         self.checked_ms.store(now_ms, Relaxed);
@@ -166,12 +168,13 @@ impl StallDetector {
         stall
     }
 
-    fn longest(&self) -> Option<Stall> {
+    /// `load_ms` is the time from which the running load counts as stalled.
+    fn longest(&self, load_ms: Option<i64>) -> Option<Stall> {
         let of = |cause, since_ms: Option<i64>| since_ms.map(|since_ms| Stall { cause, since_ms });
         let aof = self.disk.aof();
         let cause = if aof.cannot_acknowledge() { StallCause::DiskFailed } else { StallCause::Disk };
         let disk = of(cause, aof.stalled_since_ms());
-        // Loading is not a stall, because Redis serves the bus while it loads.
+        // Waiting for a load is not a stall, because Redis serves the bus while its load makes progress.
         let work_ms = self.earliest_work_ms(None).filter(|_| !self.data.loading().is_alone());
         // With synchronous replication, an unresponsive node is replaced immediately, so count a slow command as a
         // stall only after the node timeout.
@@ -180,7 +183,8 @@ impl StallDetector {
             work_ms.map(|ms| ms.saturating_add(if is_synchronous { self.node_timeout_ms() } else { 0 }));
         let bus_ms = Some(self.bus_seen_ms.load(Relaxed)).filter(|&seen_ms| seen_ms > 0);
         let bus = of(StallCause::Bus, bus_ms.map(|seen_ms| seen_ms + BUS_LATE_MS));
-        [disk, of(StallCause::Command, work_ms), bus].into_iter().flatten().min_by_key(|stall| stall.since_ms)
+        let stalls = [disk, of(StallCause::Command, work_ms), bus, of(StallCause::Load, load_ms)];
+        stalls.into_iter().flatten().min_by_key(|stall| stall.since_ms)
     }
 
     /// Returns a counter that advances during slow scripts, loading and AOF file switches. These operations block
@@ -195,9 +199,9 @@ impl StallDetector {
     }
 
     /// Returns how long clients are still served during a stall, or `None` if no other node could take over.
-    fn timeout_ms(&self) -> Option<i64> {
+    fn timeout_ms(&self, cause: StallCause) -> Option<i64> {
         let Some(cluster) = &self.cluster else { return self.has_sentinels().then_some(MIN_TIMEOUT_MS) };
-        if !can_be_replaced(&cluster.routing()) {
+        if !can_be_replaced(&cluster.routing(), cause) {
             return None;
         }
         if self.service() != ServiceLevel::Normal && BUS.bytes() > UNSENT_MAX_BYTES {
@@ -219,9 +223,11 @@ impl StallDetector {
 
 /// Whether another node in the shard can take over. A master without a replica must keep responding: being marked as
 /// failed would gain nothing, and with `cluster-require-full-coverage`, would take the other shards down too.
-fn can_be_replaced(routing: &Routing) -> bool {
-    !routing.myself().is_master
-        || routing.nodes.iter().any(|node| node.master == Some(routing.me) && !node.failed)
+///
+/// During a load, failed replicas count too, because `routing` still has the flags from nodes.conf.
+fn can_be_replaced(routing: &Routing, cause: StallCause) -> bool {
+    let mut replicas = routing.nodes.iter().filter(|node| node.master == Some(routing.me));
+    !routing.myself().is_master || replicas.any(|node| !node.failed || cause == StallCause::Load)
 }
 
 impl Stall {
@@ -233,6 +239,7 @@ impl Stall {
             StallCause::Disk => format!("the AOF has been waiting for the disk for {seconds} seconds"),
             StallCause::DiskFailed => "the AOF cannot be written, and appendfsync is always".to_owned(),
             StallCause::Bus => format!("the cluster bus has been blocked for {seconds} seconds"),
+            StallCause::Load => format!("loading the dataset has made no progress for {seconds} seconds"),
         }
     }
 }

@@ -1,8 +1,12 @@
 //! Decides which requests a node still answers during a stall. This module performs no IO.
 
+use std::time::Duration;
+
 /// Stalls shorter than this are ignored. After any progress, the node answers the bus and Sentinels for at least this
 /// long.
 const GRACE_MS: i64 = 200;
+/// A load counts as stalled this long after its last progress, so that a slow disk does not delay any responses.
+const LOAD_LATE_MS: i64 = 500;
 
 /// Why a node cannot serve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,6 +19,8 @@ pub enum StallCause {
     DiskFailed,
     /// The bus thread is blocked, so the node would not notice that it has been replaced.
     Bus,
+    /// The thread that loads the data files is blocked. Other nodes wait without a limit for a node that is loading.
+    Load,
 }
 
 /// A period in which a node cannot serve requests.
@@ -50,6 +56,22 @@ pub(super) struct StallSample {
     pub progress: u64,
     /// How long clients are still served during a stall. `None` if no other node could take over.
     pub timeout_ms: Option<i64>,
+}
+
+/// Tracks when a load last made progress.
+#[derive(Default)]
+pub(super) struct LoadTimer {
+    /// The CPU time of the loading thread, and when it was first sampled with that value.
+    last: Option<(Duration, i64)>,
+}
+
+impl LoadTimer {
+    /// Returns the time from which the load counts as stalled. `cpu_time` is `None` if no files are being loaded.
+    pub(super) fn stalls_at_ms(&mut self, now_ms: i64, cpu_time: Option<Duration>) -> Option<i64> {
+        self.last =
+            cpu_time.map(|time| self.last.filter(|(last, _)| *last == time).unwrap_or((time, now_ms)));
+        self.last.map(|(_, since_ms)| since_ms + LOAD_LATE_MS)
+    }
 }
 
 #[derive(Default)]
@@ -142,6 +164,20 @@ mod tests {
         let samples = |cause| [1, 2, 2].map(|progress| StallSample { progress, ..sample(3000, cause, 0) });
         assert_eq!(services(samples(StallCause::Command)), [Normal; 3]);
         assert_eq!(services(samples(StallCause::DiskFailed)), [Gone; 3]);
+    }
+
+    #[test]
+    fn a_load_stalls_only_while_its_thread_does_no_work() {
+        let mut timer = LoadTimer::default();
+        let samples = [(0, Some(1)), (9000, Some(2)), (9600, Some(2)), (9800, Some(2)), (11_500, Some(2))];
+        let samples = samples.into_iter().chain([(12_000, Some(3)), (20_000, None)]);
+        let mut policy = StallPolicy::default();
+        let services = samples.map(|(now_ms, cpu_micros)| {
+            let since_ms = timer.stalls_at_ms(now_ms, cpu_micros.map(Duration::from_micros));
+            let stall = since_ms.map(|since_ms| Stall { cause: StallCause::Load, since_ms });
+            policy.decide(&StallSample { now_ms, stall, progress: 0, timeout_ms: Some(2000) }).0
+        });
+        assert_eq!(Vec::from_iter(services), [Normal, Normal, Normal, Silent, Withdrawn, Normal, Normal]);
     }
 
     #[test]

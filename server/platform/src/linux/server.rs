@@ -13,6 +13,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::FileExt;
 use std::os::unix::net::SocketAddr;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 /// A monotonic clock that keeps running while the machine is suspended.
 pub const STEADY_CLOCK: ClockId = ClockId::Boottime;
@@ -67,4 +68,21 @@ pub fn cork(socket: &impl AsFd) {
 /// Returns the address of an abstract Unix socket.
 pub fn abstract_address(name: &str) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
+}
+
+/// The CPU time of one thread, which the other threads of the process can read.
+#[derive(Clone, Copy)]
+pub struct ThreadCpuClock(nix::time::ClockId);
+
+impl ThreadCpuClock {
+    pub fn of_this_thread() -> ThreadCpuClock {
+        // This is the ID that `pthread_getcpuclockid` returns: the inverted thread ID, and the bits for "thread" and
+        // "scheduler time".
+        ThreadCpuClock(nix::time::ClockId::from_raw((!nix::unistd::gettid().as_raw() << 3) | 0b110))
+    }
+
+    /// Returns `None` if the thread has ended, or if the system has no such clock.
+    pub fn read(self) -> Option<Duration> {
+        self.0.now().ok().map(Duration::from)
+    }
 }

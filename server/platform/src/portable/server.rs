@@ -7,6 +7,7 @@ use rustix::time::ClockId;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
+use std::time::Duration;
 use sysinfo::{MemoryRefreshKind, System};
 
 /// The monotonic clock, which on macOS keeps running while the machine is suspended. See clock_gettime(3).
@@ -46,4 +47,18 @@ pub fn cork(_socket: &impl AsFd) {}
 
 pub fn abstract_address(_name: &str) -> io::Result<SocketAddr> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// A clock that cannot be read, because macOS has no `pthread_getcpuclockid`.
+#[derive(Clone, Copy)]
+pub struct ThreadCpuClock;
+
+impl ThreadCpuClock {
+    pub fn of_this_thread() -> ThreadCpuClock {
+        ThreadCpuClock
+    }
+
+    pub fn read(self) -> Option<Duration> {
+        None
+    }
 }

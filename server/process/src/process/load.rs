@@ -16,6 +16,7 @@ use threads::SoleAccessProof;
 /// Loads the dataset. Meanwhile, clients receive LOADING errors.
 pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), LoadError> {
     let settings = server.settings();
+    let _watch = server.disk.saves().loading().watch_this_thread();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let (files, marker) = server.disk.load_with_marker(marker, |marker| {
         if settings.appendonly {
