@@ -34,6 +34,7 @@ pub use mark::SyncMark;
 pub use rewrite::RewriteRequestOutcome;
 pub use seal::ParsedSeal;
 
+use crate::aof_names;
 use crate::saves::SaveState;
 use crate::snapshot::SnapshotService;
 use config::{Config, Settings};
@@ -97,14 +98,6 @@ pub struct Aof {
     pub base_bytes: AtomicU64,
     /// The current total size of the AOF.
     pub current_bytes: AtomicU64,
-}
-
-pub fn aof_names(settings: &Settings) -> AofFileNames {
-    AofFileNames {
-        dir: settings.appenddirname.clone(),
-        file: settings.appendfilename.clone(),
-        rdb_base: settings.aof_use_rdb_preamble,
-    }
 }
 
 /// Removes a temporary file of a rewrite, if it exists.

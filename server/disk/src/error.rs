@@ -40,6 +40,11 @@ pub enum LoadError {
          directives 'dbfilename' and 'appendonly'. To empty the shard on purpose, use FLUSHALL."
     )]
     EmptyRestore(&'static str),
+    #[error(
+        "Found this-backup-is-right, but {dump} was not saved together with the AOF, which would be loaded instead. To \
+         restore {dump}, move {aof_dir} elsewhere. To restore the AOF, move {dump} elsewhere."
+    )]
+    AmbiguousRestore { dump: String, aof_dir: String },
     #[error("there is no append only file")]
     NoAof,
     #[error(transparent)]

@@ -13,18 +13,22 @@
 mod write_back;
 mod dialect;
 mod error;
+mod file_names;
+mod own_dump;
 mod saves;
 mod snapshot;
 mod aof;
 mod old_files;
 
-pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark, aof_names};
+pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark};
 pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
+pub use file_names::aof_names;
 pub use old_files::{
     BACKUP_MARK, FileRetention, OldFileTotals, RestoreMarker, marked_old_files, require_data_files,
     take_marker,
 };
+pub use own_dump::{CopiedDump, dump_digest, note_dump_at_shutdown, note_dump_at_start};
 pub use saves::has_data;
 pub use snapshot::{
     DatasetLoader, KeyEncodingOptions, RdbMetadata, SlotSnapshotter, SnapshotFormat, SnapshotPurpose,

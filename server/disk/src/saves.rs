@@ -125,8 +125,9 @@ impl SaveState {
         self.save_scheduled.swap(false, Ordering::Relaxed)
     }
 
-    /// Records the replication ID and offset of the RDB file that this process has just written.
+    /// Records the identity and the replication position of the RDB file that this process has just written.
     pub fn note_own_dump(&self, settings: &Settings, history: &ReplicationHistory) {
+        crate::own_dump::note_new_dump(settings);
         let point = point_in(&settings.dbfilename);
         self.set_dump_point(point.unwrap_or_else(|| history.get().uncounted_point()));
     }

@@ -2,10 +2,7 @@
 //! record](recovery::RestartRecord) describes.
 
 use config::Settings;
-use std::fs::File;
-use std::os::unix::fs::{FileExt, MetadataExt};
-
-const TAIL_BYTES: u64 = 4096;
+use std::os::unix::fs::MetadataExt;
 
 /// The property that, together with the size, identifies an RDB file.
 #[derive(Clone, Copy)]
@@ -19,19 +16,12 @@ pub(crate) enum RdbFingerprint {
 impl RdbFingerprint {
     /// Returns the ID of the current RDB file, in the restart record's format.
     pub(crate) fn read(self, settings: &Settings) -> Option<String> {
-        let file = File::open(settings.dir.join(&settings.dbfilename)).ok()?;
-        let metadata = file.metadata().ok()?;
-        let len = metadata.len();
         match self {
-            RdbFingerprint::Modified => Some(format!("{len}:{}.{}", metadata.mtime(), metadata.mtime_nsec())),
-            RdbFingerprint::Content => {
-                let mut tail = vec![0; len.min(TAIL_BYTES) as usize];
-                file.read_exact_at(&mut tail, len.saturating_sub(TAIL_BYTES)).ok()?;
-                // Reverse the bytes first. An RDB file ends with its own CRC, and the CRC of any data followed by its
-                // CRC is 0, so every file of up to `TAIL_BYTES` would otherwise get the same checksum.
-                tail.reverse();
-                Some(format!("{len}:{:x}", persistence::crc64::crc64(0, &tail)))
+            RdbFingerprint::Modified => {
+                let file = settings.dir.join(&settings.dbfilename).metadata().ok()?;
+                Some(format!("{}:{}.{}", file.len(), file.mtime(), file.mtime_nsec()))
             }
+            RdbFingerprint::Content => disk::dump_digest(settings),
         }
     }
 }

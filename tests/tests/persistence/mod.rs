@@ -2,6 +2,7 @@
 
 mod aof;
 mod background;
+mod copied_dump;
 mod data_dirs;
 mod old_releases;
 mod replay;

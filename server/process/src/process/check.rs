@@ -113,7 +113,12 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
     if has_marker && marked.is_none() {
         disk::require_data_files(&settings)?;
     }
+    let copied = server.sentinel.is_none().then(|| load::copied_dump(&server)).flatten();
+    let warning = copied.map(|copied| copied.warning_or_refusal(has_marker)).transpose()?;
     say!("The configuration is valid.");
+    if let Some(warning) = warning {
+        say!("{warning}");
+    }
     if server.sentinel.is_some() {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use commands::DataDirLoader;
 use config::Settings;
-use disk::{LoadError, RestoreMarker};
+use disk::{CopiedDump, LoadError, RestoreMarker};
 use node::Server;
 use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
@@ -18,7 +18,11 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
     let settings = server.settings();
     let _watch = server.disk.saves().loading().watch_this_thread();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
+    let copied = copied_dump(server);
     let (files, marker) = server.disk.load_with_marker(marker, |marker| {
+        if let Some(copied) = &copied {
+            os::log::warning(&copied.warning_or_refusal(marker.is_some())?);
+        }
         if settings.appendonly {
             make_aof_dir(&settings)?;
         }
@@ -28,6 +32,7 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
         }
         Ok((files, marker))
     })?;
+    disk::note_dump_at_start(&settings, copied.as_ref());
     let is_other_shard = !server.replication.is_replica() && has_only_foreign_keys(server);
     let exclusive = server.gate.enter_exclusive();
     server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard);
@@ -42,6 +47,15 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
         server.replication.replace_dump_soon();
     }
     Ok(())
+}
+
+/// Returns the RDB file that was copied beside the AOF, unless this start imports it or reverts to other files.
+///
+/// Requires: nothing is loaded yet.
+pub(super) fn copied_dump(server: &Server) -> Option<CopiedDump> {
+    let settings = server.settings();
+    let is_revert = || !matches!(disk::marked_old_files(&settings), Ok(None));
+    CopiedDump::find(&settings).filter(|_| !server.replication.is_first_import() && !is_revert())
 }
 
 /// Loads the data files, at startup or for `check-config`. `is_chosen` means that an operator selected them, so they

@@ -91,6 +91,9 @@ impl ShutdownAttempt<'_> {
         self.log_lagging();
         match self.check_safety().and_then(|()| self.write_to_disk(exclusive.proof())) {
             Ok(is_saved) => {
+                if self.has_whole_dataset() {
+                    disk::note_dump_at_shutdown(&server.settings());
+                }
                 server.replication.note_shutdown(exclusive.proof(), is_saved);
                 self.finish();
                 // Leak the guard, so that the other threads stay stopped until the process exits.
