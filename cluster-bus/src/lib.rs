@@ -40,6 +40,7 @@ mod routing;
 mod transfer;
 mod nodes_conf;
 pub mod wire;
+mod open_slot_list;
 mod machine;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -50,6 +51,7 @@ pub use id::{Epoch, ID_LEN, MigrationId, NodeAddress, NodeId, NodeIp, ShardId};
 pub use in_sync::{InSyncSet, InSyncSetVersion, VotePledge};
 pub use machine::*;
 pub use nodes_conf::{ConfError, NodeLineFormat, NodeRecord, NodesConf, NodesConfErrorKind};
+pub use open_slot_list::{OpenSlotList, encode_open_slots, parse_open_slots};
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
 pub use roster::{DropReason, ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 pub use routing::{RouteNode, RoutingTable};

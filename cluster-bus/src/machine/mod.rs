@@ -81,6 +81,7 @@ pub use stats::{BusStats, ClusterSummary, FailoverStats, FailoverTiming};
 pub use views::{LinkView, NodeView, ShardView, SlotRangeView};
 
 use crate::id::{Epoch, NodeId, NodeIp};
+use crate::open_slot_list::OpenSlotList;
 use discovery::AddressDiscovery;
 use election::Election;
 use handover::ShutdownHandover;
@@ -89,7 +90,6 @@ use links::LinkTable;
 use manual::ManualFailover;
 use node::{Node, NodeIdx, NodeTable};
 use obligations::VoterObligations;
-use open_slots::MasterOpenSlots;
 use open_slots::PendingAnnouncements;
 use process_end::CaughtUpEvidence;
 use slot_table::SlotTable;
@@ -121,7 +121,10 @@ pub struct BusStateMachine {
     challenges: Vec<duplicates::DuplicateIdCheck>,
     /// Another process is running with this node's ID, so the local process stays out of the cluster.
     is_duplicate: bool,
-    master_open_slots: MasterOpenSlots,
+    /// The open slots of this replica's master.
+    master_open_slots: OpenSlotList,
+    /// This replica's master runs Valkey, or has not been heard from and may continue the migrations in `master_open_slots`.
+    master_may_be_valkey: bool,
     transfers: TransferTable,
     announcements: PendingAnnouncements,
     sync: CaughtUpEvidence,

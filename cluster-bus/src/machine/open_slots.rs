@@ -4,18 +4,18 @@
 //! its outgoing links to the replicas, so that a replica catches up after a disconnect. Using the bus for this keeps
 //! the replication stream compatible with Redis 7.
 //!
-//! Valkey sends CLUSTER SETSLOT in the replication stream instead.
+//! Valkey instead lists them in the snapshot of a full sync, and then sends CLUSTER SETSLOT in the replication stream.
+//! Nothing repeats them, so the replica of a Valkey master keeps them in nodes.conf and across failovers in its shard.
 
 use super::node::NodeIdx;
 use super::send::PongRecipients;
 use super::{BusStateMachine, Cx, LinkId, notice};
 use crate::id::NodeId;
+use crate::nodes_conf::NodeRecord;
+use crate::open_slot_list::OpenSlotList;
 use crate::wire::{HeartbeatKind, MigrationDirection, PingExtension};
 use protocol::Slot;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The open slots of this replica's master, each with its direction and the node at the other end of the migration.
-pub(crate) type MasterOpenSlots = BTreeMap<Slot, (MigrationDirection, NodeId)>;
 
 /// A CLUSTER SETSLOT action. The arguments are unparsed node IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,6 +85,94 @@ impl BusStateMachine {
         (kinds, replicas.len())
     }
 
+    pub fn has_valkey_replica(&self) -> bool {
+        self.me().replicas.iter().any(|idx| self.nodes[*idx].abilities.is_valkey)
+    }
+
+    /// Returns the open slots of this node or, on a replica, of its master.
+    pub fn open_slots(&self) -> OpenSlotList {
+        if self.me().is_replica() {
+            return self.master_open_slots.clone();
+        }
+        let slots = self.slots.importing.keys().chain(self.slots.migrating.keys());
+        slots.filter_map(|slot| Some((*slot, self.open_slot(*slot)?))).collect()
+    }
+
+    /// Returns the state of a slot that is open on this master.
+    pub fn open_slot(&self, slot: Slot) -> Option<(MigrationDirection, NodeId)> {
+        let migrating = self.slots.migrating.get(&slot).map(|target| (MigrationDirection::Migrating, target));
+        let importing = self.slots.importing.get(&slot).map(|source| (MigrationDirection::Importing, source));
+        migrating.or(importing).map(|(direction, other)| (direction, self.nodes[*other].id))
+    }
+
+    /// Replaces this replica's list with the one in a snapshot from `master`. Requires: that master does not run Balas,
+    /// whose heartbeats are newer than its snapshot.
+    pub fn adopt_open_slots(&mut self, cx: &mut Cx<'_>, master: NodeId, slots: OpenSlotList) {
+        if self.me().master.is_some_and(|idx| self.nodes[idx].id == master) {
+            let start = cx.out.len();
+            self.set_master_open_slots(slots);
+            self.finish_call(cx, start);
+        }
+    }
+
+    fn set_master_open_slots(&mut self, slots: OpenSlotList) {
+        if self.master_open_slots != slots {
+            self.master_open_slots = slots;
+            self.todo.save = true;
+            self.todo.routing |= self.config.shows_open_slots_of_master;
+        }
+    }
+
+    /// Decides which open slots this node knows once it replicates from `next`. A Valkey successor continues the shard's
+    /// migrations, and a partial resync does not list them.
+    ///
+    /// Requires: this node still has its previous role.
+    pub(super) fn carry_over_open_slots(&mut self, next: NodeIdx) {
+        let node = &self.nodes[next];
+        self.master_may_be_valkey = node.abilities.is_valkey || !node.seen_alive;
+        self.master_open_slots = if self.follows_successor && self.master_may_be_valkey {
+            self.open_slots()
+        } else {
+            OpenSlotList::new()
+        };
+    }
+
+    /// Notes which software this replica's master runs. Redis has forgotten any migrations of its predecessor.
+    fn note_master_software(&mut self, master: NodeIdx) {
+        let abilities = &self.nodes[master].abilities;
+        let (is_balas, is_valkey) = (abilities.is_balas, abilities.is_valkey);
+        if std::mem::replace(&mut self.master_may_be_valkey, is_valkey) != is_valkey {
+            self.todo.save |= !self.master_open_slots.is_empty();
+            if !is_balas && !is_valkey {
+                self.set_master_open_slots(OpenSlotList::new());
+            }
+        }
+    }
+
+    /// Adds the open slots of a Valkey master to this replica's own line of nodes.conf, where Valkey keeps them too.
+    pub(super) fn save_open_slots_of_valkey(&self, record: &mut NodeRecord) {
+        if self.me().is_replica() && self.master_may_be_valkey {
+            let of = |wanted| {
+                let open =
+                    self.master_open_slots.iter().filter(move |(_, (direction, _))| *direction == wanted);
+                open.map(|(slot, (_, node))| (*slot, *node)).collect()
+            };
+            record.migrating = of(MigrationDirection::Migrating);
+            record.importing = of(MigrationDirection::Importing);
+        }
+    }
+
+    /// Restores the open slots in this replica's own line of nodes.conf, which are its master's.
+    pub(super) fn restore_open_slots_of_valkey(&mut self, record: &NodeRecord) {
+        for (direction, slots) in [
+            (MigrationDirection::Migrating, &record.migrating),
+            (MigrationDirection::Importing, &record.importing),
+        ] {
+            self.master_open_slots.extend(slots.iter().map(|(slot, node)| (*slot, (direction, *node))));
+            self.master_may_be_valkey |= !slots.is_empty();
+        }
+    }
+
     /// Whether `link` is this master's outgoing link to a replica, or to a node that may become its replica on the next
     /// heartbeat.
     pub(super) fn leads_to_follower(&self, link: LinkId, peer: NodeIdx) -> bool {
@@ -140,6 +228,9 @@ impl BusStateMachine {
         sender: NodeIdx,
         extensions: &[PingExtension<'_>],
     ) {
+        if self.me().master == Some(sender) {
+            self.note_master_software(sender);
+        }
         if !link.is_incoming() {
             return self.confirm_foreign_slots(cx, sender, extensions);
         }

@@ -94,6 +94,7 @@ impl BusStateMachine {
             challenges: Vec::new(),
             is_duplicate: false,
             master_open_slots: Default::default(),
+            master_may_be_valkey: false,
             transfers: Default::default(),
             announcements: Default::default(),
             sync: Default::default(),
@@ -128,6 +129,9 @@ impl BusStateMachine {
         }
         for slot in record.slots.iter() {
             self.assign(slot, idx);
+        }
+        if idx == self.me && self.me().is_replica() {
+            return self.restore_open_slots_of_valkey(record);
         }
         for (slot, target) in &record.migrating {
             let target = self.find_or_add(cx, target);
@@ -208,8 +212,15 @@ impl BusStateMachine {
     /// Returns the content of nodes.conf.
     pub fn nodes_conf(&self) -> NodesConf {
         let settled = self.nodes.iter().filter(|(_, node)| !node.in_handshake());
+        let record = |idx| {
+            let mut record = self.record(idx);
+            if idx == self.me {
+                self.save_open_slots_of_valkey(&mut record);
+            }
+            record
+        };
         NodesConf {
-            nodes: settled.map(|(idx, _)| self.record(idx)).collect(),
+            nodes: settled.map(|(idx, _)| record(idx)).collect(),
             current_epoch: self.current_epoch,
             last_vote_epoch: self.obligations.last_vote_epoch(),
             open_votes: self

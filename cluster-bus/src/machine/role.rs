@@ -98,7 +98,7 @@ impl BusStateMachine {
         self.sync = CaughtUpEvidence::default();
         self.forget_watch(cx, next);
         self.handover.forget_master();
-        self.master_open_slots.clear();
+        self.carry_over_open_slots(next);
         if !self.follows_successor {
             self.transfers = Default::default();
         }

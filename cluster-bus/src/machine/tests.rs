@@ -2,6 +2,7 @@ mod elections;
 mod in_sync;
 mod lost_slots;
 mod lost_winner;
+mod open_slots;
 mod preferences;
 mod replica_migration;
 mod shard_id;

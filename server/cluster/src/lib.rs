@@ -24,6 +24,7 @@ mod foreign_keys;
 mod identity;
 mod in_sync;
 mod link_states;
+mod open_slots;
 mod queues;
 mod renewal;
 mod saves;
@@ -48,6 +49,7 @@ use conf_file::ConfFile;
 use config::{Config, Identity, NoFailoverMode, ReplicationMode, Settings};
 use identity::IdentityStore;
 use link_states::UnsentBytesByLink;
+use open_slots::StreamedOpenSlots;
 use os::work_memory::BUS;
 use os::{ReloadableTlsContext, clock, log};
 use parking_lot::Mutex;
@@ -96,6 +98,7 @@ pub struct Cluster {
     /// With synchronous replication, the Pub/Sub messages that are held back from other nodes until the replicas have
     /// acknowledged the preceding writes.
     held_messages: Mutex<VecDeque<(CommitTicket, PublishedMessage)>>,
+    streamed_open_slots: Mutex<StreamedOpenSlots>,
     /// The bus port, fixed at startup. `CONFIG SET port` does not change it.
     bus_port: u16,
     /// The server is still loading its files at startup.
@@ -173,6 +176,7 @@ impl Cluster {
             decisions: DeferredActionQueue::default(),
             conf,
             held_messages: Mutex::default(),
+            streamed_open_slots: Mutex::default(),
             bus_port,
             is_starting: AtomicBool::new(true),
             must_keep_files: AtomicBool::new(false),

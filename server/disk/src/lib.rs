@@ -31,8 +31,8 @@ pub use old_files::{
 pub use own_dump::{CopiedDump, dump_digest, note_dump_at_shutdown, note_dump_at_start};
 pub use saves::has_data;
 pub use snapshot::{
-    DatasetLoader, KeyEncodingOptions, RdbMetadata, SlotSnapshotter, SnapshotFormat, SnapshotPurpose,
-    SnapshotRecipient, StagedDataset,
+    DatasetLoader, KeyEncodingOptions, OpenSlotKeeper, RdbMetadata, SlotSnapshotter, SnapshotFormat,
+    SnapshotPurpose, SnapshotRecipient, StagedDataset,
 };
 
 use config::Config;

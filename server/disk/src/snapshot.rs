@@ -17,6 +17,7 @@ mod dump;
 mod format;
 mod inserter;
 mod load;
+mod open_slots;
 mod pace;
 mod progress;
 mod slots;
@@ -24,6 +25,7 @@ mod writer;
 
 pub use format::{KeyEncodingOptions, SnapshotFormat, SnapshotPurpose, SnapshotRecipient};
 pub use load::{DatasetLoader, RdbMetadata, StagedDataset};
+pub use open_slots::OpenSlotKeeper;
 pub(crate) use progress::SnapshotProgressTracker;
 pub use slots::SlotSnapshotter;
 
@@ -45,7 +47,7 @@ use stats::Stats;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
 use store::{BackgroundThrottle, Dataset};
 use threads::SoleAccessProof;
 use writer::SnapshotWriter;
@@ -77,6 +79,7 @@ pub struct SnapshotService {
     is_writing_alone: AtomicBool,
     /// The number of snapshots since startup.
     taken: AtomicU64,
+    open_slot_keeper: OnceLock<Weak<dyn OpenSlotKeeper>>,
     pub progress: Arc<SnapshotProgressTracker>,
 }
 
@@ -103,6 +106,7 @@ impl SnapshotService {
             busy: Default::default(),
             is_writing_alone: Default::default(),
             taken: Default::default(),
+            open_slot_keeper: OnceLock::new(),
             progress: Default::default(),
         }
     }
@@ -210,6 +214,8 @@ struct SnapshotContext {
     settings: Arc<Settings>,
     dialect: Dialect,
     head: SaveMetadata,
+    /// Empty unless the snapshot is for replicas.
+    open_slots: String,
     libraries: Arc<LibrarySet>,
     indexes: IndexCatalog,
     restore_note: Option<Vec<u8>>,
@@ -304,10 +310,12 @@ impl SnapshotService {
         let settings = self.config.settings_shared();
         let keys = self.data.keyspace().len();
         progress.begin(keys as u64);
+        let keeper = self.open_slot_keeper().filter(|_| format.purpose == SnapshotPurpose::Replicas);
         SnapshotContext {
             keys: (!self.data.loading().is_alone()).then_some(keys),
             collector: KeyCollector::new(format.encoder(encoding, &settings), progress),
             head: self.saved_by(sole, format),
+            open_slots: keeper.map(|keeper| keeper.encode()).unwrap_or_default(),
             libraries: self.scripts.libraries.current(),
             indexes: self.data.indexes().current().catalog.clone(),
             restore_note: self.data.restore().note(),
@@ -323,6 +331,7 @@ impl SnapshotService {
             settings,
             dialect,
             head,
+            open_slots,
             libraries,
             indexes,
             restore_note,
@@ -332,6 +341,11 @@ impl SnapshotService {
         } = moment;
         let mut writer = SnapshotWriter::new(collector.encoder, out, *dialect, settings.rdb_checksum)?;
         writer.head(head, settings.aof_timestamp_enabled)?;
+        if !open_slots.is_empty()
+            && let SnapshotWriter::Rdb(writer) = &mut writer
+        {
+            writer.aux(open_slots::FIELD, open_slots.as_bytes())?;
+        }
         if !indexes.is_empty() {
             writer.indexes(&indexes.encode())?;
         }

@@ -71,6 +71,7 @@ impl Server {
         let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = server;
         if settings.cluster_enabled {
             let cluster = Arc::new(Cluster::open(&shared, data.clone(), tls.clone(), replication.clone())?);
+            disk.snapshots().set_open_slot_keeper(Arc::<Cluster>::downgrade(&cluster));
             server.cluster = Some(cluster.clone());
             server.searches =
                 Arc::new(SearchService::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));

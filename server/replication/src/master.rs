@@ -5,6 +5,7 @@ use crate::replica::{ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip
 use crate::{Replication, SentinelWatchHandle};
 use disk::SnapshotRecipient;
 use os::{Socket, clock, log};
+use persistence::{Dialect, ServerFamily};
 use recovery::Event;
 use session::{Conn, DeferredConnAction, IoThreadMessage, ReplicaFeed, ReplicaFeedState, ReplicaHandshake};
 use std::sync::Arc;
@@ -133,6 +134,19 @@ impl Replication {
         }
     }
 
+    /// Returns the client IDs of the replicas that run Valkey 8 or later.
+    pub fn valkey_replicas(&self) -> Vec<u64> {
+        let is_valkey = |replica: &ConnectedReplica| {
+            !replica.snapshot_only && replica.dialect.and_then(Dialect::fork) == Some(ServerFamily::Valkey)
+        };
+        self.replicas
+            .lock()
+            .iter()
+            .filter(|(_, replica)| is_valkey(replica))
+            .map(|(client, _)| *client)
+            .collect()
+    }
+
     /// Notifies fully caught-up replicas that this process is shutting down cleanly.
     pub(crate) fn announce_stop(&self, _: ExclusiveProof<'_>) {
         for feed in self.feeds.load().iter() {
@@ -237,7 +251,7 @@ impl Replication {
 }
 
 fn recipient(said: &ReplicaHandshake) -> SnapshotRecipient {
-    if said.is_balas && said.dialect == Some(persistence::Dialect::Redis812) {
+    if said.is_balas && said.dialect == Some(Dialect::Redis812) {
         return SnapshotRecipient::Balas;
     }
     let unnamed =

@@ -371,6 +371,16 @@ impl MasterLinkAttempt<'_> {
         }
     }
 
+    /// Takes over the open slots in the snapshot of a Redis or Valkey master. A Balas master sends them over the bus.
+    fn adopt_open_slots(&self, sync: &AnnouncedFullSync, loaded: &RdbMetadata) {
+        if !sync.is_balas
+            && let Some(master) = &self.master.node_id
+            && let Some(keeper) = self.replication.disk.snapshots().open_slot_keeper()
+        {
+            keeper.adopt(master, &loaded.open_slots);
+        }
+    }
+
     /// Continues the master's replication history at the offset of the snapshot.
     fn take_over_history(
         &self,
@@ -387,6 +397,7 @@ impl MasterLinkAttempt<'_> {
         let position = ReplicationPosition { replid, offset, stream_db: loaded.replication.stream_db };
         replication.data.restart_log(exclusive.proof(), &position);
         self.note_synced(exclusive.proof(), &position.replid, &sync.verdict, true);
+        self.adopt_open_slots(sync, loaded);
         forget_offsets(exclusive, offset);
         if !replication.is_replica() {
             // This node was promoted while it loaded the snapshot.

@@ -17,6 +17,7 @@ mod member_expiry;
 mod newest_commands;
 mod newest_files;
 mod observation;
+mod open_slots;
 mod payloads;
 mod replicas;
 mod sample;

@@ -128,7 +128,7 @@ fn the_successor_of_a_redis_target_keeps_the_migrated_keys_through_a_restart() {
 
 #[test]
 fn a_replica_keeps_the_keys_that_its_stock_master_imported_before_the_sync() {
-    for (kind, restarts) in [(Kind::Stock, true), (Kind::Valkey9, false)] {
+    for (kind, restarts) in [(Kind::Stock, true), (Kind::Valkey9, false), (Kind::Valkey9, true)] {
         let timeout = format!("cluster-node-timeout {NO_TIMEOUT_MS}");
         let mut cluster = Cluster::start(&[kind, kind, Kind::Balas], &[&timeout, SAVES]);
         cluster.form(2);
@@ -149,7 +149,13 @@ fn a_replica_keeps_the_keys_that_its_stock_master_imported_before_the_sync() {
             replica.restart();
         }
         replica.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
-        assert_keeps_key_in_closed_slot(replica, 1);
+        if kind == Kind::Valkey9 {
+            // Its snapshot has listed the import.
+            assert!(replica.myself().slots.contains(&format!("[15495-<-{}]", source.id())));
+            assert_eq!(replica.ask_line("DBSIZE"), "1");
+        } else {
+            assert_keeps_key_in_closed_slot(replica, 1);
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Loads RDB data from a file or socket, either into the live dataset or into a staged dataset that replaces it later.
 
 use super::inserter::BatchInserter;
+use super::open_slots;
 use crate::{Disk, EntryError, LoadError};
 use config::VersionCheck;
 use keyspace::Keyspace;
@@ -41,6 +42,7 @@ pub struct DatasetLoader<'s> {
     indexes: IndexCatalog,
     graphs: Vec<Vec<u8>>,
     restore_note: Option<Vec<u8>>,
+    open_slots: Vec<u8>,
 }
 
 /// Where a [`DatasetLoader`] stores functions.
@@ -80,6 +82,7 @@ impl<'s> DatasetLoader<'s> {
             indexes: IndexCatalog::default(),
             graphs: Vec::new(),
             restore_note: None,
+            open_slots: Vec::new(),
         }
     }
 
@@ -144,6 +147,7 @@ impl<'s> DatasetLoader<'s> {
             indexes: self.indexes,
             graphs: self.graphs,
             restore_note: self.restore_note,
+            open_slots: self.open_slots,
         })
     }
 }
@@ -231,6 +235,7 @@ impl LoadSink for LoaderSink<'_, '_, '_, '_> {
             b"redis-ver" => log::notice(&format!("Loading RDB produced by version {text}")),
             b"valkey-ver" => log::notice(&format!("Loading RDB produced by Valkey version {text}")),
             b"cluster-asm-task" => self.loader.imports.note_redis_task(value),
+            open_slots::FIELD => self.loader.open_slots = value.to_vec(),
             index_catalog::AUX_FIELD => match IndexCatalog::decode(value) {
                 Some(catalog) => self.loader.indexes = catalog,
                 None => log::warning("Skipping the search indexes, whose definitions cannot be read"),
@@ -399,6 +404,8 @@ pub struct RdbMetadata {
     /// For a staged dataset: the metadata of the `balas restore` run that was in progress when the file was saved, if
     /// any.
     pub restore_note: Option<Vec<u8>>,
+    /// The open slots of the server that wrote the file, for an [`OpenSlotKeeper`](super::OpenSlotKeeper).
+    pub open_slots: Vec<u8>,
 }
 
 /// The replication position recorded in an RDB file.

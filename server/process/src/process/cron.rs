@@ -59,6 +59,9 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         server.replication.start_full_sync_if_due();
         server.disk.start_scheduled_save();
         server.disk.save_restored(&settings);
+        if let Some(cluster) = &server.cluster {
+            cluster.stream_open_slots();
+        }
         if let Some(migrations) = &server.migrations {
             migrations.cron();
         }

@@ -134,17 +134,17 @@ pub(super) fn setslot(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     // When identifying as Valkey, wait for replicas even without a TIMEOUT option, as Valkey does.
     let timeout_ms =
         timeout_ms.or((cx.settings.identity == Identity::Valkey).then_some(CONFIRMATION_TIMEOUT_MS));
-    let (kinds, known) = cluster.view(|machine| machine.replica_kinds());
-    let is_sent = match kinds {
-        ReplicaSoftware::OnlyBalas => timeout_ms.is_some() && known > 0,
-        ReplicaSoftware::WithValkey => true,
-        ReplicaSoftware::WithOthers => false,
-    };
+    let ((kinds, known), has_valkey) =
+        cluster.view(|machine| (machine.replica_kinds(), machine.has_valkey_replica()));
+    // A Redis replica logs an error for the command. Accept that only for the sake of a Valkey replica, which would
+    // otherwise delete the imported keys after its promotion.
+    let is_sent = has_valkey || kinds == ReplicaSoftware::OnlyBalas && timeout_ms.is_some() && known > 0;
     // Do not propagate the command if this node has become a replica by giving away its last slot. Do not propagate it
     // while writes are paused either, because a failover may be waiting for a replica to catch up with the current
     // replication offset.
     if is_sent && !cx.server.data.is_replica() && !cx.batch.writes_paused {
         send_to_replicas(cx, args.argv().head(if change == SetSlotAction::Stable { 4 } else { 5 }));
+        cluster.note_streamed_slot(slot);
         let online = cx.server.replication.acked_by(0).min(known);
         if let Some(timeout_ms) = timeout_ms.filter(|_| online > 0 && cx.may_wait()) {
             return wait_for_confirmation(cx, online, timeout_ms);
