@@ -292,6 +292,7 @@ impl Shard {
     fn start(&mut self, at: usize, is_replica: bool, dir: Dir) {
         let marker_ms = (dir == Dir::MarkedBackup).then(|| self.pass_time());
         let node = &mut self.nodes[at];
+        let had_backup = node.writes == self.backup.writes;
         match dir {
             Dir::Untouched | Dir::FirstConfig => {}
             Dir::FilesLost => node.file = None,
@@ -317,7 +318,7 @@ impl Shard {
             node.intended = node.writes;
         }
         // A replica that is restarted again before it syncs forgets that its files are a backup. The operator has a copy.
-        if is_replica && dir == Dir::Untouched && node.writes == self.backup.writes {
+        if is_replica && had_backup && node.writes == self.backup.writes {
             node.exempt |= node.writes;
         }
         let has_foreign_keys = node.file.as_ref().is_some_and(|file| file.is_other_shard);
