@@ -25,6 +25,7 @@ pub mod streaming_buffer;
 pub mod index_catalog;
 pub mod storage;
 pub mod aof;
+pub mod file_sets;
 pub mod rdb;
 pub mod json_writers;
 pub mod rebuild;

@@ -2,11 +2,12 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::{Storage, StorageFile};
+use super::{LinkStorage, Storage, StorageFile};
 
 static FINISHED_SYNCS: AtomicU64 = AtomicU64::new(0);
 
@@ -32,6 +33,21 @@ impl DiskStorage {
 
     pub fn path(&self, name: &str) -> PathBuf {
         if name.is_empty() { self.root.clone() } else { self.root.join(name) }
+    }
+
+    fn entries(&self, dir: &str, is_wanted: fn(&Path) -> bool) -> io::Result<Vec<String>> {
+        let entries = match fs::read_dir(self.path(dir)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut names = Vec::new();
+        for entry in entries {
+            let entry = entry?;
+            // Skip names that are not UTF-8: the server never creates such files.
+            names.extend(entry.file_name().into_string().ok().filter(|_| is_wanted(&entry.path())));
+        }
+        names.sort();
+        Ok(names)
     }
 }
 
@@ -73,22 +89,7 @@ impl Storage for DiskStorage {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let entries = match fs::read_dir(self.path(dir)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?,
-        };
-        let mut names = Vec::new();
-        for entry in entries {
-            let entry = entry?;
-            // Skip names that are not UTF-8: the server never creates such files.
-            if entry.file_type()?.is_file()
-                && let Ok(name) = entry.file_name().into_string()
-            {
-                names.push(name);
-            }
-        }
-        names.sort();
-        Ok(names)
+        self.entries(dir, Path::is_file)
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
@@ -100,6 +101,29 @@ impl Storage for DiskStorage {
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         sync_dir(&self.path(dir)).inspect(count_sync)
+    }
+}
+
+impl LinkStorage for DiskStorage {
+    fn link(&self, from: &str, to: &str) -> io::Result<()> {
+        let (from, to) = (fs::canonicalize(self.path(from))?, self.path(to));
+        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all()))
+    }
+
+    fn is_same_file(&self, one: &str, other: &str) -> bool {
+        let id = |name| fs::metadata(self.path(name)).ok().map(|file| (file.dev(), file.ino()));
+        id(one).is_some_and(|one| id(other) == Some(one))
+    }
+
+    fn list_dirs(&self, dir: &str) -> io::Result<Vec<String>> {
+        self.entries(dir, Path::is_dir)
+    }
+
+    fn remove_dir(&self, dir: &str) -> io::Result<()> {
+        match fs::remove_dir_all(self.path(dir)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => result,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
-//! A trait for the file operations that the AOF needs. [`DiskStorage`] uses the file system, [`OverlayStorage`] reads from the
-//! file system but keeps changes in memory, and `tests/support/memory.rs` simulates crashes.
+//! A trait for the file operations that the AOF and the preserved files need. [`DiskStorage`] uses the file system,
+//! [`OverlayStorage`] reads from the file system but keeps changes in memory, and `tests/support/memory.rs` simulates
+//! crashes.
 //!
-//! File names are relative to the data directory, with at most one subdirectory: `appendonlydir/x.aof`.
+//! File names are relative to the data directory: `appendonlydir/x.aof`.
 //!
 //! **Invariant:** any change that has not been synced can be lost in a crash. [`StorageFile::sync`] makes a file's
 //! contents durable, and [`Storage::sync_dir`] does the same for file creations, renames and removals.
@@ -51,6 +52,21 @@ pub trait Storage: Send + Sync {
     fn create_dir(&self, dir: &str) -> io::Result<()>;
 
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
+}
+
+/// A [`Storage`] with hard links and nested directories, in which [`Storage::rename`] also renames directories.
+pub trait LinkStorage: Storage {
+    /// Creates a hard link, or a synced copy if the file system does not support links.
+    fn link(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// Returns whether both names are links to one file.
+    fn is_same_file(&self, one: &str, other: &str) -> bool;
+
+    /// Like [`Storage::list`], but returns the subdirectories.
+    fn list_dirs(&self, dir: &str) -> io::Result<Vec<String>>;
+
+    /// Removes a directory and its contents, if it exists.
+    fn remove_dir(&self, dir: &str) -> io::Result<()>;
 }
 
 pub trait StorageFile: Write + Send + Sized {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use balas_persistence::storage::{Storage, StorageFile, dir_of};
+use balas_persistence::storage::{LinkStorage, Storage, StorageFile, dir_of};
 
 /// How much of the unsynced changes is lost in a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,13 +68,19 @@ impl NameChange {
         match self {
             NameChange::Set(name, file) => drop(names.insert(name.clone(), *file)),
             NameChange::Rename(from, to) => {
-                if let Some(file) = names.remove(from) {
-                    names.insert(to.clone(), file);
+                for name in names_under(names, from) {
+                    let file = names.remove(&name).expect("it was just listed");
+                    names.insert(name.replacen(from, to, 1), file);
                 }
             }
             NameChange::Remove(name) => drop(names.remove(name)),
         }
     }
+}
+
+/// Returns the file `path`, or all files below the directory `path`.
+fn names_under(names: &BTreeMap<String, usize>, path: &str) -> Vec<String> {
+    names.keys().filter(|name| *name == path || name.starts_with(&format!("{path}/"))).cloned().collect()
 }
 
 impl Memory {
@@ -211,7 +217,7 @@ impl Storage for Memory {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.begin_operation()?;
-        state.file(from)?;
+        names_under(&state.names, from).first().ok_or(ErrorKind::NotFound)?;
         state.change(NameChange::Rename(from.to_owned(), to.to_owned()));
         Ok(())
     }
@@ -242,6 +248,36 @@ impl Storage for Memory {
         let synced: Vec<_> = state.unsynced_changes.drain(..last.map_or(0, |last| last + 1)).collect();
         synced.iter().for_each(|change| change.apply(&mut state.durable_names));
         Ok(())
+    }
+}
+
+impl LinkStorage for Memory {
+    fn link(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut state = self.begin_operation()?;
+        assert!(state.file(to).is_err(), "{to} exists");
+        let file = state.file(from)?;
+        state.change(NameChange::Set(to.to_owned(), file));
+        Ok(())
+    }
+
+    fn is_same_file(&self, one: &str, other: &str) -> bool {
+        let state = self.state();
+        state.file(one).is_ok_and(|file| state.file(other).ok() == Some(file))
+    }
+
+    fn list_dirs(&self, dir: &str) -> io::Result<Vec<String>> {
+        let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
+        let state = self.begin_operation()?;
+        let parts = state.names.keys().filter_map(|name| name.strip_prefix(&prefix)?.split_once('/'));
+        let mut dirs = Vec::from_iter(parts.map(|(dir, _)| dir.to_owned()));
+        dirs.dedup();
+        Ok(dirs)
+    }
+
+    /// Removes one file per operation.
+    fn remove_dir(&self, dir: &str) -> io::Result<()> {
+        let names = names_under(&self.begin_operation()?.names, dir);
+        names.iter().try_for_each(|name| self.remove(name))
     }
 }
 
