@@ -464,7 +464,7 @@ fn preserved_files_note(info: &InfoReply) -> Option<String> {
     let size = bytes(info.number("preserved_bytes")?);
     let detail = match info.number("preserved_unique_sets")? {
         0 => "superseded by newer data".to_owned(),
-        unique => format!("of which {unique} may have the only copy of some data"),
+        unique => format!("of which {unique} will not expire. The node's log says what to do with each"),
     };
     Some(format!("{sets} of preserved files in replaced-data-* ({size}), {detail}"))
 }
