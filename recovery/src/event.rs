@@ -128,10 +128,6 @@ pub enum Event<'a> {
         lineage: &'a Lineage,
         replid: &'a str,
     },
-    /// The files were set aside for the upcoming sync.
-    Preserved,
-    /// The files were set aside before the deletion of keys in other masters' slots.
-    ForeignKeysPreserved,
     /// The dataset is about to be emptied for a full sync.
     Discarding,
     /// A sync has succeeded. `lineage` is empty if the master did not report one. `has_dump` is whether the RDB file has

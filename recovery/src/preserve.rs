@@ -37,6 +37,8 @@ pub enum PreserveReason {
     /// The files match no recorded replication history. An operator may have imported them, or the node crashed before
     /// recording them.
     UnrecordedData,
+    /// The same, on a replica whose master has data. This is normal for the files of a Redis or Valkey replica.
+    Unverified,
     UniqueWrites,
     Superseded,
 }
@@ -51,7 +53,8 @@ impl PreSyncState {
         } else if matches!(self.start, FileOrigin::Replaced | FileOrigin::Restored) {
             Some(PreserveReason::ReplacedFiles)
         } else if self.loaded.are_foreign && (self.is_member || self.is_master_blank) {
-            Some(PreserveReason::UnrecordedData)
+            let may_be_import = self.loaded.as_master || self.is_master_blank;
+            Some(if may_be_import { PreserveReason::UnrecordedData } else { PreserveReason::Unverified })
         } else if self.loaded.as_master {
             let is_superseded = is_continued && !self.loaded.are_open_ended;
             Some(if is_superseded { PreserveReason::Superseded } else { PreserveReason::UniqueWrites })
@@ -75,11 +78,15 @@ pub struct PreservePlan {
 impl Recovery {
     /// Decides whether to preserve the files before the upcoming sync. `master` is empty if its lineage is unknown.
     pub fn preserve_plan(&self, facts: &Facts, master: &Lineage, is_full_sync: bool) -> Option<PreservePlan> {
-        let replica = self.replica().filter(|replica| !replica.has_kept_files)?;
+        let replica = self.replica()?;
         let own = self.lineage(facts);
         let has_common_term = own.terms.iter().any(|term| master.find(&term.replid).is_some());
         let state = PreSyncState {
-            loaded: self.loaded.claim,
+            // A partial resync proves that the files belong to the master's history, even if no record says so.
+            loaded: FileClaim {
+                are_foreign: self.loaded.claim.are_foreign && is_full_sync,
+                ..self.loaded.claim
+            },
             start: own.start,
             master: match own.compare(master) {
                 _ if !is_full_sync => DatasetComparison::HasAllWrites,
@@ -102,11 +109,6 @@ impl Recovery {
             is_optional: replica.consent == Consent::Given,
         })
     }
-
-    /// Whether the data files are still those that this node loaded as a master.
-    pub fn has_files_of_master(&self) -> bool {
-        self.loaded.claim.as_master
-    }
 }
 
 #[cfg(test)]
@@ -128,6 +130,7 @@ mod tests {
             ("replaced written", [None, Some(ReplacedFiles), Some(ReplacedFiles)]),
             ("foreign", [None; 3]),
             ("foreign blank", [Some(UnrecordedData); 3]),
+            ("foreign member", [Some(Unverified); 3]),
             ("foreign member as-master", [Some(UnrecordedData); 3]),
         ] {
             let has = |fact| facts.contains(fact);

@@ -65,7 +65,6 @@ impl Recovery {
             // A cluster replica starts without a master, so only the saved source shows where its data came from.
             let has_history = old.has_history() || old.master.is_none() && old.source.is_some();
             replica.source = if is_successor && has_history { &replica.master } else { &old.source }.clone();
-            replica.has_kept_files = old.has_kept_files;
             self.linked_ms = old.was_linked.then_some(heard_ms).or(self.linked_ms);
         } else {
             replica.source = replica.master.clone().filter(|_| is_successor);
@@ -180,7 +179,6 @@ impl Recovery {
     /// Forgets what applied to the dataset before a sync.
     pub(crate) fn become_copy(&mut self, facts: &Facts, master: &str, is_blank: bool) {
         *self.source() = self.is_replica().then(|| master.to_owned());
-        self.change_replica(|replica| replica.has_kept_files = false);
         self.loaded.claim = FileClaim::default();
         self.blank_until = (is_blank && !facts.has_data).then_some(facts.changes);
         self.was_master = false;

@@ -70,8 +70,6 @@ pub(crate) struct Replica {
     pub consent: Consent,
     /// This process has synced with the current master, and has not discarded that dataset since.
     pub was_linked: bool,
-    /// The data files have been set aside for the upcoming sync.
-    pub has_kept_files: bool,
 }
 
 impl Replica {

@@ -59,8 +59,6 @@ impl Recovery {
             Event::Connected => self.drop_unused_term(cx),
             Event::MasterReported(report) => self.read_report(cx, report),
             Event::MasterChecked { lineage, replid } => self.check_master(cx, lineage, replid),
-            Event::Preserved => self.change_replica(|replica| replica.has_kept_files = true),
-            Event::ForeignKeysPreserved => self.loaded.claim.as_master = false,
             Event::Discarding => self.discard(cx),
             Event::Synced { master, replid, lineage, is_full, has_dump } => {
                 self.take_history(cx, replid, lineage, is_full);

@@ -206,11 +206,9 @@ pub enum BusAction {
     /// Delete the keys in these slots, which this node no longer owns.
     DeleteSlotKeys {
         slots: Vec<Slot>,
-        /// The deletion was deferred until this node was confirmed as a master.
-        ///
-        /// Before it deletes the keys, the server backs up the data files that it loaded at startup. It normally does
-        /// so only if no client has written since startup. This flag lifts that condition, because clients may have
-        /// written during the wait.
+        /// The deletion was deferred until this node was confirmed as a master. The keys may be the only copy, so the
+        /// server preserves them first. If that fails, it calls
+        /// [`BusStateMachine::retry_deletion`](super::BusStateMachine::retry_deletion).
         was_postponed: bool,
     },
     /// Get the new [`RoutingTable`](crate::RoutingTable) with [`BusStateMachine::routing`](super::BusStateMachine::routing).

@@ -67,7 +67,7 @@ impl BusStateMachine {
 
     /// Whether this node is a master that should have no keys in `slot`: it does not own the slot, is not migrating it
     /// in or out, and has not already scheduled its keys for deletion.
-    fn expects_no_keys(&self, slot: Slot) -> bool {
+    pub(super) fn expects_no_keys(&self, slot: Slot) -> bool {
         self.me().is_master()
             && self.slots.owner(slot) != Some(self.me)
             && !self.slots.importing.contains_key(&slot)

@@ -16,6 +16,8 @@ use protocol::slot_set::SlotSet;
 /// How long a master waits for further slot claims before deleting the keys. The wait is skipped if a quorum confirms
 /// its role by granting new leases (promises not to replace it), which Redis masters never do.
 const CLAIMS_MS: i64 = 2000;
+/// How long a master waits before it tries again to preserve and delete keys.
+const RETRY_MS: i64 = 5000;
 
 /// The slots that this master has lost, and whose keys it still has.
 #[derive(Default)]
@@ -27,6 +29,8 @@ pub(super) struct LostSlots {
     since_ms: i64,
     /// When, after that loss, a quorum began recognizing this node as a master.
     supported_ms: Option<i64>,
+    /// When a failed deletion may be retried, in monotonic time.
+    retry_ms: Option<i64>,
 }
 
 impl LostSlots {
@@ -52,6 +56,14 @@ impl BusStateMachine {
         self.lost.restart_wait(cx.steady_ms);
         // Announce the remaining slots. Any node that knows of a newer owner responds with an UPDATE.
         self.broadcast_pong(cx, PongRecipients::Everybody);
+    }
+
+    /// Requests a deletion again later, because the server could not preserve the keys. A slot that has been opened in
+    /// the meantime keeps its keys.
+    pub fn retry_deletion(&mut self, cx: &Cx<'_>, slots: &[Slot]) {
+        let closed = Vec::from_iter(slots.iter().copied().filter(|slot| self.expects_no_keys(*slot)));
+        self.lost.slots.extend(closed);
+        self.lost.retry_ms = Some(cx.steady_ms + RETRY_MS);
     }
 
     /// Reclaims slots lost to another node of this shard, if this node still has their keys.
@@ -83,7 +95,8 @@ impl BusStateMachine {
             // deleted if this node is promoted first.
             return self.transfers.discarded.extend(foreign.into_iter().filter(|_| self.follows_successor));
         }
-        let is_confirmed = self.has_kept_role(cx);
+        let is_confirmed =
+            self.has_kept_role(cx) && self.lost.retry_ms.is_none_or(|at_ms| at_ms <= cx.steady_ms);
         let is_due = |slot: &Slot| is_confirmed || self.slots.importing.contains_key(slot);
         let (due, kept): (Vec<Slot>, Vec<Slot>) = foreign.into_iter().partition(is_due);
         self.lost.slots.extend(kept);

@@ -20,9 +20,6 @@ pub(crate) enum DeferredAction {
     Action(BusAction),
     /// Tells the state machine that writes are paused, and at which replication offset.
     TellPaused,
-    /// Precedes the deletion of these slots' keys. If there are any, keeps a copy of the RDB or AOF files where
-    /// necessary, so that an operator can recover the keys.
-    KeepFiles { slots: Vec<Slot>, was_postponed: bool },
     /// On a replica, notifies the clients that watch, cache or wait for keys in these slots, which have moved to
     /// another shard.
     TellLeaving(Vec<Slot>),
@@ -77,6 +74,11 @@ impl DeferredActionQueue {
         self.queue.lock().iter().all(DeferredAction::is_in_background)
     }
 
+    /// Whether this node is leaving its shard, and about to delete all keys.
+    fn has_flush(&self) -> bool {
+        self.queue.lock().iter().any(|next| matches!(next, DeferredAction::Action(BusAction::FlushData)))
+    }
+
     /// Returns the slots whose keys will be deleted.
     pub(crate) fn slots_to_delete(&self) -> BTreeSet<Slot> {
         let mut slots = BTreeSet::new();
@@ -129,9 +131,8 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
     cluster.decisions.will_be_settled.store(false, Relaxed);
     let mut deferred = Vec::new();
     while let Some(decision) = cluster.decisions.take_if(|_| true) {
-        let is_deferred = in_transaction
-            && (matches!(decision, DeferredAction::TellPaused | DeferredAction::KeepFiles { .. })
-                || decision.is_in_background());
+        let is_deferred =
+            in_transaction && (matches!(decision, DeferredAction::TellPaused) || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }
     }
     for decision in deferred {
@@ -141,8 +142,8 @@ pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transac
 
 fn execute_in_background(cluster: &Cluster, decision: DeferredAction) {
     match decision {
-        DeferredAction::Action(BusAction::DeleteSlotKeys { slots, .. }) => {
-            slots.into_iter().for_each(|slot| cluster.data.delete_slot(slot))
+        DeferredAction::Action(BusAction::DeleteSlotKeys { slots, was_postponed }) => {
+            cluster.delete_slots(&slots, was_postponed)
         }
         DeferredAction::TellLeaving(slots) => {
             slots.into_iter().for_each(|slot| cluster.data.record_leaving(slot))
@@ -156,16 +157,7 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Def
         return execute_in_background(cluster, decision);
     }
     let proof = ExclusiveProof::of(&exclusive);
-    let action = match decision {
-        DeferredAction::Action(action) => action,
-        DeferredAction::KeepFiles { slots, was_postponed } => {
-            if slots.iter().any(|slot| cluster.data.keys_in_slot(*slot) > 0) {
-                cluster.keep_files(proof, was_postponed);
-            }
-            return;
-        }
-        _ => return tell_paused(proof, cluster),
-    };
+    let DeferredAction::Action(action) = decision else { return tell_paused(proof, cluster) };
     match action {
         BusAction::RoutingChanged => {
             let before = cluster.routing();
@@ -208,10 +200,13 @@ fn execute(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, decision: Def
                 cluster.replication.note(proof, recovery::Event::RolledBack);
             }
             finish_valkey_imports(cluster);
-            cluster.account_for_inherited_keys();
+            if !cluster.decisions.has_flush() {
+                cluster.account_for_inherited_keys();
+            }
         }
         BusAction::FlushData => {
             cluster.data.empty(&proof.into());
+            cluster.data.imports().replace(Default::default());
             // Write a FLUSHALL to the AOF. Without it, a restart would restore the keys, and the node would claim their
             // slots.
             cluster.data.log_own(&proof.into(), [(0, [&b"FLUSHALL"[..]])]);

@@ -169,6 +169,7 @@ impl<'s> BusEventLoop<'s> {
                     self.saves = 0;
                     self.save_conf();
                     self.renew_links();
+                    self.cluster.review_foreign_keys();
                     self.cluster.event(BusEvent::Replication(self.cluster.facts()));
                     self.cluster.event(BusEvent::Tick);
                 }

@@ -2,71 +2,159 @@
 //!
 //! Such keys come from loading data files that predate a slot migration, or from loading the wrong files. If they were
 //! kept, a cluster repair or a later migration would resurrect deleted keys. The state machine decides when to delete
-//! them. Before they are deleted, the RDB or AOF files are *preserved*: set aside, so that an operator can recover the
-//! keys.
+//! them. Until then, they do not count toward `maxmemory`: their slots are closed, so they cannot grow.
+//!
+//! **Invariant:** foreign keys are deleted only after they have been [preserved](disk::Disk::preserve) in an RDB file.
 
 use crate::Cluster;
 use crate::apply::DeferredAction;
 use cluster_bus::{BusAction, BusStateMachine, Cx};
+use config::strerror;
+use disk::{Discarded, DumpStamp, Preserved};
 use os::log;
 use protocol::Slot;
-use std::sync::atomic::Ordering::Relaxed;
-use threads::ExclusiveProof;
+use protocol::slot_set::SlotSet;
+use std::collections::BTreeMap;
+use std::io;
+
+/// The foreign keys of a master. They are deleted in stages, as each owner confirms its slots, but share one file.
+#[derive(Default)]
+pub(crate) struct ForeignKeys {
+    /// The memory that the keys of each slot use.
+    bytes: BTreeMap<Slot, u64>,
+    /// The RDB file from which all of the keys were loaded.
+    dump: Option<DumpStamp>,
+    /// Covers all of the keys.
+    preserved: Option<Preserved>,
+}
 
 impl Cluster {
     /// After loading the dataset: claims unassigned slots that contain keys, and arranges to delete the keys in other
-    /// masters' slots.
-    pub fn account_for_keys(&self) {
+    /// masters' slots. `is_dump` means that the keys came from the RDB file.
+    pub fn account_for_keys(&self, is_dump: bool) {
         let leftovers = if self.data.is_replica() { Vec::new() } else { self.abandon_imports() };
-        if !leftovers.is_empty() && !self.config.is_check {
-            self.replication.keep_files_with_foreign_keys(self.gate.enter_exclusive().proof());
-        }
-        leftovers.into_iter().for_each(|slot| self.data.delete_slot(slot));
-        self.report_keys("loaded", BusStateMachine::account_for_keys);
+        self.report_keys("loaded", &leftovers, BusStateMachine::account_for_keys);
+        self.foreign.lock().dump = self.disk.dump_stamp().filter(|_| is_dump);
+        self.delete_slots(&leftovers, true);
     }
 
     /// After a promotion: arranges to delete the keys in other masters' slots.
     pub(crate) fn account_for_inherited_keys(&self) {
         let slots = self.abandon_imports();
-        if !slots.is_empty() {
-            // Preserve the files first. If this node started as a master and has not synced with another node since,
-            // they are still the files that it loaded, and may hold the only copy of these keys.
-            self.decisions.add(DeferredAction::KeepFiles { slots: slots.clone(), was_postponed: true });
-            self.decisions
-                .add(DeferredAction::Action(BusAction::DeleteSlotKeys { slots, was_postponed: true }));
-        }
-        self.report_keys("replicated", BusStateMachine::account_for_inherited_keys);
+        self.report_keys("replicated", &slots, BusStateMachine::account_for_inherited_keys);
+        self.decisions.add(DeferredAction::Action(BusAction::DeleteSlotKeys { slots, was_postponed: true }));
     }
 
-    /// Passes the non-empty slots to `report`, which returns those that other masters own, and logs a warning if there
-    /// are any. `origin` describes the keys in that warning: "loaded" or "replicated".
-    fn report_keys(&self, origin: &str, report: fn(&mut BusStateMachine, &mut Cx<'_>, &[Slot]) -> Vec<Slot>) {
-        let mut held = Vec::from_iter(Slot::all().filter(|&slot| self.data.keys_in_slot(slot) > 0));
+    /// Passes the non-empty slots, except `leftovers`, to `report`, which returns those that other masters own, and logs
+    /// a warning if there are any. `origin` describes the keys in that warning: "loaded" or "replicated".
+    fn report_keys(
+        &self,
+        origin: &str,
+        leftovers: &[Slot],
+        report: fn(&mut BusStateMachine, &mut Cx<'_>, &[Slot]) -> Vec<Slot>,
+    ) {
+        let held = Vec::from_iter(Slot::all().filter(|&slot| self.data.keys_in_slot(slot) > 0));
         let foreign = self.with(|machine, cx| {
-            let lost = self.decisions.slots_to_delete();
-            held.retain(|slot| !lost.contains(slot));
-            report(machine, cx, &held)
+            let mut lost = self.decisions.slots_to_delete();
+            lost.extend(leftovers);
+            report(machine, cx, &Vec::from_iter(held.iter().copied().filter(|slot| !lost.contains(slot))))
         });
-        self.must_keep_files.store(!foreign.is_empty(), Relaxed);
+        let state = &mut *self.foreign.lock();
+        *state = ForeignKeys::default();
+        self.update_foreign_keys(state, &held);
         if !foreign.is_empty() {
             let keys: usize = foreign.iter().map(|&slot| self.data.keys_in_slot(slot)).sum();
             log::warning(&format!(
                 "WARNING: {keys} of the {origin} keys are in {} slots that other masters own. If those masters confirm \
-                 that the keys are stale, the node preserves its data files and deletes these keys.",
+                 that the keys are stale, the node preserves them in a file and deletes them.",
                 foreign.len()
             ));
         }
     }
 
-    /// Preserves the data files, if necessary, before deleting the keys in slots that this node no longer owns. One set
-    /// of files covers all foreign keys found at a startup or promotion, even though the keys are deleted in stages, as
-    /// each master confirms that it owns its slots.
-    pub(crate) fn keep_files(&self, proof: ExclusiveProof<'_>, was_postponed: bool) {
-        if self.must_keep_files.swap(false, Relaxed) {
-            self.replication.keep_files_with_foreign_keys(proof);
-        } else {
-            self.replication.keep_files_of_lost_slots(proof, was_postponed);
+    /// Lowers the memory limit again for foreign keys that are gone, or whose slots have been opened. Never waits.
+    pub(crate) fn review_foreign_keys(&self) {
+        if let Some(mut state) = self.foreign.try_lock().filter(|state| !state.bytes.is_empty()) {
+            self.update_foreign_keys(&mut state, &[]);
         }
+    }
+
+    /// Adds those of `slots` that have foreign keys to `state`, and removes the slots that no longer have any.
+    fn update_foreign_keys(&self, state: &mut ForeignKeys, slots: &[Slot]) {
+        let routing = self.view(BusStateMachine::routing);
+        let is_foreign = |slot: Slot| {
+            let is_open = routing.is_mine(slot) || routing.is_moving(slot) || routing.hidden.contains(slot);
+            routing.myself().is_master && !is_open && self.data.keys_in_slot(slot) > 0
+        };
+        state.bytes.retain(|&slot, _| is_foreign(slot));
+        for &slot in slots {
+            if is_foreign(slot) && !state.bytes.contains_key(&slot) {
+                state.bytes.insert(slot, self.data.slot_bytes(slot));
+                (state.dump, state.preserved) = (None, None);
+            }
+        }
+        self.data.limits().set_foreign_bytes(state.bytes.values().sum());
+    }
+
+    /// Deletes the keys in slots that this node does not own. If `must_preserve` is set and that fails, the keys stay,
+    /// and the state machine requests their deletion again.
+    pub(crate) fn delete_slots(&self, slots: &[Slot], must_preserve: bool) {
+        let slots = Vec::from_iter(slots.iter().copied().filter(|&slot| self.data.keys_in_slot(slot) > 0));
+        if slots.is_empty() {
+            return;
+        }
+        let proof = if must_preserve {
+            self.preserve_keys(&slots)
+        } else {
+            self.disk.preserve(Discarded::Expendable)
+        };
+        match proof {
+            Ok(proof) => self.delete_preserved(&slots, &proof),
+            Err(error) => {
+                log::warning(&format!(
+                    "Keeping the keys in {} slots of other masters until they can be preserved in a file: {}",
+                    slots.len(),
+                    strerror(&error)
+                ));
+                self.with(|machine, cx| machine.retry_deletion(cx, &slots));
+            }
+        }
+    }
+
+    fn delete_preserved(&self, slots: &[Slot], _: &Preserved) {
+        slots.iter().for_each(|&slot| self.data.delete_slot(slot));
+    }
+
+    /// Preserves the keys in `slots` and all other foreign keys, unless that has been done, and logs how to get them back.
+    fn preserve_keys(&self, slots: &[Slot]) -> io::Result<Preserved> {
+        let state = &mut *self.foreign.lock();
+        // A slot that has just been opened for an import is not in `state` afterward, but is covered if it was before.
+        let is_known = slots.iter().all(|slot| state.bytes.contains_key(slot));
+        self.update_foreign_keys(state, slots);
+        if let Some(preserved) = state.preserved.clone().filter(|_| is_known) {
+            return Ok(preserved);
+        }
+        let all = SlotSet::from_iter(state.bytes.keys().chain(slots).copied());
+        let preserved = self.disk.preserve(Discarded::Keys(&all, state.dump.filter(|_| is_known)))?;
+        if let Some(dir) = preserved.dir() {
+            let (settings, routing) = (self.config.settings_shared(), self.routing());
+            // Include the empty slots of other masters, which keeps the list of ranges short.
+            let is_listed = |slot: &Slot| {
+                all.contains(*slot) || !routing.is_mine(*slot) && self.data.keys_in_slot(*slot) == 0
+            };
+            let ip = Some(routing.myself().address.ip.as_str()).filter(|ip| !ip.is_empty());
+            log::warning(&format!(
+                "This node has keys of slots that belong to other masters, and deletes them. Its old files are kept in \
+                 {}. If those masters lack the keys, copy them there, which overwrites keys of the same name: \
+                 balas restore '{}' {}:{} --merge --slots {}",
+                dir.display(),
+                dir.join(&settings.dbfilename).display(),
+                ip.unwrap_or("127.0.0.1"),
+                settings.own_port(),
+                SlotSet::from_iter(Slot::all().filter(is_listed)).text(",")
+            ));
+        }
+        Ok(state.preserved.insert(preserved).clone())
     }
 
     /// Abandons the unfinished atomic slot imports that this node inherited from a Redis or Valkey master. Returns the
@@ -76,9 +164,8 @@ impl Cluster {
             let is_inherited =
                 |name: &[u8]| machine.transfers().any(|transfer| name == transfer.name.as_bytes());
             let mut slots = self.data.imports().take_slots(is_inherited);
-            // Add the slots that have moved to other masters, but may still have stale keys here. Skip them after a
-            // restore from a backup, when those keys may be the only copy: `report_keys` then handles them, and ensures
-            // that the files are preserved.
+            // Add the slots that have moved to other masters, but may still have stale keys here. After a restore from a
+            // backup, those keys may be the only copy, so `report_keys` asks their owners first.
             slots.extend(machine.discarded_slots().filter(|_| !self.data.history().get().is_restored()));
             slots.retain(|slot| !machine.transfers().any(|transfer| transfer.slots.contains(*slot)));
             slots

@@ -47,6 +47,8 @@ use cluster_bus::{
 };
 use conf_file::ConfFile;
 use config::{Config, Identity, NoFailoverMode, ReplicationMode, Settings};
+use disk::Disk;
+use foreign_keys::ForeignKeys;
 use identity::IdentityStore;
 use link_states::UnsentBytesByLink;
 use open_slots::StreamedOpenSlots;
@@ -78,6 +80,7 @@ const ZONE_CHARS_MAX: usize = 256;
 /// This node's cluster state, shared by all threads.
 pub struct Cluster {
     data: Arc<Dataset>,
+    disk: Arc<Disk>,
     config: Arc<Config>,
     stats: Arc<Stats>,
     gate: Arc<IoThreadGate>,
@@ -103,9 +106,7 @@ pub struct Cluster {
     bus_port: u16,
     /// The server is still loading its files at startup.
     is_starting: AtomicBool,
-    /// Set when keys in other masters' slots are found at startup or on promotion. The RDB or AOF files must then be
-    /// set aside before those keys are deleted, so that an operator can recover them.
-    must_keep_files: AtomicBool,
+    foreign: Mutex<ForeignKeys>,
     has_transfers: AtomicBool,
     is_synchronous: AtomicBool,
 }
@@ -126,6 +127,7 @@ impl Cluster {
     pub fn open(
         shared: &SharedHandles,
         data: Arc<Dataset>,
+        disk: Arc<Disk>,
         tls: Arc<ReloadableTlsContext>,
         replication: Arc<Replication>,
     ) -> io::Result<Cluster> {
@@ -158,6 +160,7 @@ impl Cluster {
         };
         let cluster = Cluster {
             data,
+            disk,
             config: shared.config.clone(),
             stats: shared.stats.clone(),
             gate: shared.gate.clone(),
@@ -179,7 +182,7 @@ impl Cluster {
             streamed_open_slots: Mutex::default(),
             bus_port,
             is_starting: AtomicBool::new(true),
-            must_keep_files: AtomicBool::new(false),
+            foreign: Mutex::default(),
         };
         cluster.data.keyspace().hide(cluster.routing().hidden.iter());
         cluster.refresh_routing(cluster.gate.enter_exclusive().proof());
@@ -349,10 +352,6 @@ impl Cluster {
             | BusAction::Resolve { .. }
             | BusAction::SaveConfig { .. } => {
                 let _ = self.to_bus.send(BusRequest::Other(Box::new(action)));
-            }
-            BusAction::DeleteSlotKeys { ref slots, was_postponed } => {
-                self.decisions.add(DeferredAction::KeepFiles { slots: slots.clone(), was_postponed });
-                self.decisions.add(DeferredAction::Action(action));
             }
             // `DeliverPublish` never reaches this arm, because `Bus::receive` removes it from the action list first.
             other => self.decisions.add(DeferredAction::Action(other)),

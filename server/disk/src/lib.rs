@@ -25,10 +25,11 @@ pub use dialect::warn_if_ambiguous;
 pub use error::LoadError;
 pub use file_names::aof_names;
 pub use old_files::{
-    BACKUP_MARK, FileRetention, OldFileTotals, RestoreMarker, marked_old_files, require_data_files,
+    Discarded, DumpStamp, OldFileTotals, Preserved, RestoreMarker, marked_old_files, require_data_files,
     take_marker,
 };
 pub use own_dump::{CopiedDump, dump_digest, note_dump_at_shutdown, note_dump_at_start};
+pub use persistence::file_sets::{BACKUP_MARK, FileRetention};
 pub use saves::has_data;
 pub use snapshot::{
     DatasetLoader, KeyEncodingOptions, OpenSlotKeeper, RdbMetadata, SlotSnapshotter, SnapshotFormat,

@@ -47,19 +47,20 @@ impl CopiedDump {
         })
     }
 
-    /// Returns the warning for a start without the restore marker. With the marker, fails, because the AOF would replace
-    /// the data of the whole shard.
-    pub fn warning_or_refusal(&self, has_marker: bool) -> Result<String, LoadError> {
+    /// Returns the error for a start with the restore marker, in which the AOF would replace the data of the whole shard.
+    pub fn refusal(&self) -> LoadError {
+        LoadError::AmbiguousRestore { dump: self.dump.clone(), aof_dir: self.aof_dir.clone() }
+    }
+
+    /// Returns the warning for a start without the restore marker.
+    pub fn warning(&self) -> String {
         let CopiedDump { dump, aof_dir } = self;
-        if has_marker {
-            return Err(LoadError::AmbiguousRestore { dump: dump.clone(), aof_dir: aof_dir.clone() });
-        }
-        Ok(format!(
+        format!(
             "WARNING: {dump} was not saved together with the AOF, but is ignored, because the AOF takes precedence. \
              The next save overwrites it. To load it instead, stop the server with SHUTDOWN NOSAVE, move {aof_dir} \
              elsewhere, copy {dump} again if it has been overwritten, and start the server. In a cluster or under \
              Sentinel, also create the file this-backup-is-right."
-        ))
+        )
     }
 }
 

@@ -70,7 +70,13 @@ impl Server {
         server.stats.track_times(settings.latency_tracking);
         let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = server;
         if settings.cluster_enabled {
-            let cluster = Arc::new(Cluster::open(&shared, data.clone(), tls.clone(), replication.clone())?);
+            let cluster = Arc::new(Cluster::open(
+                &shared,
+                data.clone(),
+                disk.clone(),
+                tls.clone(),
+                replication.clone(),
+            )?);
             disk.snapshots().set_open_slot_keeper(Arc::<Cluster>::downgrade(&cluster));
             server.cluster = Some(cluster.clone());
             server.searches =

@@ -160,8 +160,8 @@ impl MasterLinkAttempt<'_> {
         replication.catches_up_at.store(master_offset.unwrap_or(0), Ordering::Relaxed);
         let position = match self.psync(&mut wire)? {
             PsyncReply::Continue { replid } => {
-                self.keep_files(verdict.lineage(), false)?;
-                self.continue_history(replid, &verdict)?;
+                let preserved = self.preserve_files(verdict.lineage(), false)?;
+                self.continue_history(replid, &verdict, &preserved)?;
                 return self.hand_over(wire, Vec::new(), writer());
             }
             PsyncReply::Full { replid, offset } => {
@@ -182,7 +182,7 @@ impl MasterLinkAttempt<'_> {
                 None
             }
         };
-        keeping_alive(&mut wire, |_| self.keep_files(verdict.lineage(), true))?;
+        let preserved = keeping_alive(&mut wire, |_| self.preserve_files(verdict.lineage(), true))?;
         replication.link_state.store(LinkState::Sync);
         // A full sync discards the dataset, so it must not overlap with a failover election in which this replica is a
         // candidate. An election sets `must_keep_data` and then reads the link state, while this thread sets the link
@@ -194,7 +194,7 @@ impl MasterLinkAttempt<'_> {
         }
         let own_indexes = self.replication.data.indexes().current().catalog.clone();
         let sync = AnnouncedFullSync { position, verdict, is_balas, own_indexes };
-        let leftover = self.transfer(&mut wire, &sync);
+        let leftover = self.transfer(&mut wire, &sync, &preserved);
         self.report_lost_indexes(&sync);
         let leftover = leftover?;
         self.hand_over(wire, leftover, writer())
@@ -307,7 +307,12 @@ impl MasterLinkAttempt<'_> {
 
     /// Handles a partial resync. If the master has a new replication ID, disconnects this node's own replicas, so that
     /// they learn the ID before they receive new data.
-    fn continue_history(&self, replid: Option<String>, verdict: &MasterCheckResult) -> io::Result<()> {
+    fn continue_history(
+        &self,
+        replid: Option<String>,
+        verdict: &MasterCheckResult,
+        _: &disk::Preserved,
+    ) -> io::Result<()> {
         let master = self.master.name();
         log::event!(
             Notice,
@@ -345,7 +350,9 @@ impl MasterLinkAttempt<'_> {
         let has_dump = lineage.is_blank && disk::has_data(&replication.settings().dbfilename);
         replication
             .note(proof, Event::Synced { master: &self.master.name(), replid, lineage, is_full, has_dump });
-        replication.target.lock().failure = None;
+        let mut target = replication.target.lock();
+        (target.failure, target.preserved) = (None, None);
+        drop(target);
         replication.recorder.notify();
     }
 

@@ -65,6 +65,8 @@ pub(crate) struct ReplicationTarget {
     /// Commands that the master has rejected on the replication link. They are not sent again, because each rejection
     /// adds an entry to the master's ACL log.
     pub denied: Vec<&'static str>,
+    /// The files that were set aside since this node was last a master or completed a sync.
+    pub preserved: Option<disk::Preserved>,
 }
 
 impl ReplicationTarget {
@@ -95,7 +97,15 @@ impl ReplicationTarget {
         let failure = self.failure.take().filter(|_| master.is_some());
         let failures = (u32::from(failure.is_some()), self.failures.1);
         let generation = self.generation + 1;
-        *self = ReplicationTarget { generation, master, failure, failures, ..ReplicationTarget::default() };
+        let preserved = self.preserved.take().filter(|_| master.is_some());
+        *self = ReplicationTarget {
+            generation,
+            master,
+            failure,
+            failures,
+            preserved,
+            ..ReplicationTarget::default()
+        };
     }
 }
 

@@ -83,6 +83,7 @@ impl MasterLinkAttempt<'_> {
         &self,
         wire: &mut PeerConnection<'_>,
         sync: &AnnouncedFullSync,
+        _: &disk::Preserved,
     ) -> io::Result<Vec<u8>> {
         self.check_keys(sync, true)?;
         if sync.verdict != MasterCheckResult::Unknown {

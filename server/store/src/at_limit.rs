@@ -3,6 +3,7 @@
 use crate::Dataset;
 use config::Settings;
 use keyspace::evict::EvictionPolicy;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Whether `bytes` exceeds `limit_bytes`. As with `maxmemory`, a limit of 0 means no limit.
 #[inline]
@@ -41,11 +42,13 @@ impl MemoryLimitAction {
 
 impl Dataset {
     /// Returns the memory usage at which [`MemoryLimitAction`] applies, or 0 if there is no limit. The result exceeds
-    /// `maxmemory` while a backup is being restored.
+    /// `maxmemory` while a backup is being restored, or this master has keys in other masters' slots.
     pub(crate) fn limit_bytes(&self, settings: &Settings) -> u64 {
         match settings.maxmemory_bytes {
             0 => 0,
-            limit => limit.saturating_add(self.restore.spare_bytes()),
+            limit => {
+                limit.saturating_add(self.restore.spare_bytes() + self.limits.foreign_bytes.load(Relaxed))
+            }
         }
     }
 

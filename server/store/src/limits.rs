@@ -24,6 +24,8 @@ pub struct MemoryLimits {
     link_bytes: AtomicU64,
     resident_bytes: AtomicU64,
     is_outgrown: AtomicBool,
+    /// The memory of the keys in other masters' slots, which does not count toward `maxmemory`.
+    pub(crate) foreign_bytes: AtomicU64,
     /// The resident size above which commands ask for a new plan ahead of schedule.
     outdated_above_bytes: AtomicU64,
     outdated: WakeSignal,
@@ -46,6 +48,10 @@ impl MemoryLimits {
         if let Some(exceeds) = plan.exceeds_maxmemory {
             self.set_exceeds_maxmemory(exceeds);
         }
+    }
+
+    pub fn set_foreign_bytes(&self, bytes: u64) {
+        self.foreign_bytes.store(bytes, Relaxed);
     }
 
     pub(crate) fn set_exceeds_maxmemory(&self, exceeds: bool) {

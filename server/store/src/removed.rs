@@ -210,6 +210,12 @@ impl Dataset {
         self.keyspace.dbs().iter().map(|db| db.key_count(slot)).sum()
     }
 
+    /// Estimates the memory that a slot's keys use, in all databases. Adds a quarter, the most that the allocator rounds up.
+    pub fn slot_bytes(&self, slot: Slot) -> u64 {
+        let dbs = self.keyspace.dbs().iter().filter(|db| db.key_count(slot) > 0);
+        dbs.map(|db| db.lock(slot).memory_bytes() as u64).sum::<u64>() * 5 / 4
+    }
+
     /// Deletes all keys of a slot that belongs to another node now.
     pub fn delete_slot(&self, slot: Slot) {
         let mut deletion = SlotDeletionCursor::new(slot);

@@ -1,6 +1,7 @@
 //! The restore marker, and the sets of data files that a node preserves.
 
-use super::shard::{SAVES, kept_keys};
+use super::shard::{NO_TIMEOUT_MS, SAVES, Shard, follow_advice, kept_keys, wait_until_writable};
+use balas_tests::cluster::Cluster;
 use balas_tests::dir::TempDir;
 use balas_tests::operate::preload;
 use balas_tests::output::{assert_output, text};
@@ -125,14 +126,94 @@ fn a_revert_refuses_settings_that_would_leave_out_a_file() {
 }
 
 #[test]
-fn a_revert_that_fails_to_load_is_undone_and_keeps_the_set() {
+fn a_revert_that_fails_to_load_changes_no_files() {
     let mut node = node_with_marked_set(&[SAVES]);
     assert_refuses_to_start(&mut node, "databases 1", "more than 1 databases");
     node.restart();
     assert_eq!(node.call(&["KEYS", "*"]).texts(), ["new"]);
-    fs::write(set_path(&node, ".1").join(MARKER), "").unwrap();
+    assert_eq!(node.info("preserved_sets"), "1");
+    fs::write(set_path(&node, "").join(MARKER), "").unwrap();
     node.restart();
     assert_eq!(node.call(&["KEYS", "*"]).texts(), ["old"]);
+}
+
+#[test]
+fn the_advice_for_discarded_writes_brings_them_back() {
+    for directive in [SAVES, "appendonly yes"] {
+        let mut node = node_with_marked_set(&[directive]);
+        fs::remove_file(set_path(&node, "").join(MARKER)).unwrap();
+        assert!(node.log().contains("is discarding writes"));
+        follow_advice(&node, "restart this node: ", "");
+        node.restart();
+        assert_eq!(node.call(&["KEYS", "*"]).texts(), ["old"]);
+    }
+}
+
+#[test]
+fn the_advice_for_files_of_another_server_makes_them_the_shards_data() {
+    for (has_record, reason) in [(true, "were replaced"), (false, "cannot tell whether")] {
+        let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, SAVES);
+        shard.first.terminate();
+        shard.second.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        super::foreign_keys::insert_dump(&shard.first, &["{b}imported"]);
+        if !has_record {
+            fs::remove_file(shard.first.dir.join(format!("replication-{}.state", shard.first.port))).unwrap();
+        }
+        shard.first.restart();
+        shard.assert_keys(&["{b}old"]);
+        assert!(shard.first.log().contains(reason), "{}", shard.first.log());
+        follow_advice(&shard.first, "restart this node: ", "");
+        shard.first.restart();
+        wait_until("the other node copies it", SOON, || shard.second.is_linked());
+        shard.assert_keys(&["{b}imported"]);
+    }
+}
+
+#[test]
+fn replacing_a_stock_replica_raises_no_alarm() {
+    for (directive, sets) in [(SAVES, "0"), ("appendonly yes", "1")] {
+        let mut cluster = Cluster::start(&[Kind::Stock; 2], &[directive]);
+        cluster.form(1);
+        let [master, replica] = &mut cluster.nodes[..] else { unreachable!() };
+        master.ok(&["SET", "key", "1"]);
+        replica.wait_until_in_sync(master);
+        wait_until("the AOF is written", SOON, || {
+            replica.info("aof_rewrite_scheduled") == "0" && replica.info("aof_rewrite_in_progress") == "0"
+        });
+        replica.terminate();
+        replica.restart_as(Kind::Balas);
+        replica.wait_until_in_sync(master);
+        assert_eq!(replica.info("preserved_sets"), sets);
+        let check =
+            Command::new(Kind::Balas.program()).args(["cluster", "check", &master.address()]).output();
+        let (_, output) = text(check.unwrap());
+        assert!(!output.contains("only copy") && !replica.log().contains(MARKER), "{output}");
+        if sets == "1" {
+            follow_advice(replica, "delete them: ", "");
+            wait_until("the set is gone", SOON, || replica.info("preserved_sets") == "0");
+        }
+        assert_eq!(replica.ask_line("DBSIZE"), "1");
+    }
+}
+
+#[test]
+fn a_replaced_master_does_not_sync_until_its_unsaved_writes_are_preserved() {
+    let shard = Shard::in_cluster(NO_TIMEOUT_MS, "save 3600 1\nrepl-diskless-load swapdb");
+    // The replica misses the next write.
+    shard.second.ok(&["CONFIG", "SET", "masteruser", "unknown", "masterauth", "wrong"]);
+    shard.second.call(&["CLIENT", "KILL", "TYPE", "master"]);
+    shard.first.ok(&["SET", "{b}unsaved", "1"]);
+    // A directory with this name makes saves fail.
+    let dump = shard.first.dir.join("dump.rdb");
+    _ = fs::remove_file(&dump);
+    fs::create_dir(&dump).unwrap();
+    shard.second.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    wait_until_writable(&shard.second, "{b}old");
+    wait_until("it refuses", SOON, || shard.first.log().contains("until it can preserve its files"));
+    assert_eq!(shard.first.ask_line("DBSIZE"), "2");
+    fs::remove_dir(&dump).unwrap();
+    shard.assert_keys(&["{b}old"]);
+    assert_eq!(kept_keys(&shard.first, SAVES), ["{b}old", "{b}unsaved"]);
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! A master and its replica, in a cluster or under Sentinel.
 
 use balas_tests::cluster::Cluster;
+use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
+use std::process::Command;
 
 pub(super) const SAVES: &str = "save 3600 1";
 /// No test waits for so long.
@@ -107,4 +109,13 @@ pub(super) fn kept_keys(node: &Server, directive: &str) -> Vec<String> {
     let mut keys = reader.call(&["KEYS", "*"]).texts();
     keys.sort();
     keys
+}
+
+/// Runs the shell command that follows the last occurrence of `lead` in a node's log, with `options` appended.
+pub(super) fn follow_advice(node: &Server, lead: &str, options: &str) {
+    let log = node.log();
+    let command = log.lines().rev().find_map(|line| line.split_once(lead)).expect(&log).1;
+    let script = format!("balas() {{ \"$0\" \"$@\"; }}; {command}{options}");
+    let output = Command::new("sh").args(["-c", &script]).arg(Kind::Balas.program()).output();
+    assert_output(text(output.unwrap()), 0, "");
 }

@@ -128,6 +128,19 @@ fn loaded_keys_are_deleted_only_if_another_master_claims_their_slot_and_is_not_m
 }
 
 #[test]
+fn a_failed_deletion_is_retried_after_a_pause_unless_the_slot_was_opened() {
+    let mut cluster = Cluster::connected(3, 3);
+    let [closed, opened] = [16382, 16383].map(|n| Slot::new(n).unwrap());
+    let source = cluster.id(2);
+    cluster.call(0, |m, cx| m.set_slot_importing(cx, opened, source.as_bytes())).unwrap();
+    cluster.call(0, |m, cx| m.retry_deletion(cx, &[closed, opened]));
+    cluster.tick(30);
+    assert_eq!(cluster.deleted(), SlotSet::default());
+    cluster.tick(100);
+    assert_eq!(cluster.deleted(), SlotSet::from_iter([closed]));
+}
+
+#[test]
 fn inherited_keys_stay_while_the_owner_of_their_slot_is_absent() {
     let mut cluster = Cluster::connected(3, 3);
     let slot = Slot::new(16383).unwrap();

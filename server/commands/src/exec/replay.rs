@@ -8,7 +8,10 @@ use crate::exec::{
 };
 use command_table::{Command, Flags, table};
 use config::Settings;
-use disk::{BACKUP_MARK, DatasetLoader, FileRetention, LoadError, ParsedSeal, SyncMark, aof_names};
+use disk::{
+    BACKUP_MARK, DatasetLoader, Discarded, FileRetention, LoadError, ParsedSeal, Preserved, SyncMark,
+    aof_names,
+};
 use keyspace::Db;
 use node::Server;
 use os::{clock, log};
@@ -19,37 +22,45 @@ use persistence::rdb::{Reader, UnsupportedData, has_magic};
 use persistence::storage::{DiskStorage, Storage};
 use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
-use recovery::{Event, StartupFiles};
+use recovery::StartupFiles;
 use session::{CommandFailure, ExclusiveAccess, Session};
 use stats::ThreadStats;
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 use store::{ReplicationPosition, SlotImports};
 use threads::{ExclusiveProof, SoleAccessProof};
 
-/// Loads the dataset from the working directory. `check-config` passes a `Storage` implementation that leaves the files
+/// Loads the dataset from a directory. `check-config` passes a `Storage` implementation that leaves the files
 /// unchanged.
 pub struct DataDirLoader<'a, S> {
     server: &'a Arc<Server>,
     sole: &'a SoleAccessProof<'a>,
     settings: Arc<Settings>,
     storage: S,
+    dump: PathBuf,
     names: AofFileNames,
     json: RefCell<JsonReplay>,
 }
 
 impl<'a, S: Storage> DataDirLoader<'a, S> {
-    pub fn new(server: &'a Arc<Server>, sole: &'a SoleAccessProof<'a>, storage: S) -> DataDirLoader<'a, S> {
+    /// Creates a loader for the files in `dir`, which must be the root of `storage`. `""` is the working directory.
+    pub fn new(
+        server: &'a Arc<Server>,
+        sole: &'a SoleAccessProof<'a>,
+        storage: S,
+        dir: &str,
+    ) -> DataDirLoader<'a, S> {
         let settings = server.settings();
         DataDirLoader {
             server,
             sole,
             storage,
+            dump: Path::new(dir).join(&settings.dbfilename),
             names: aof_names(&settings),
             settings,
             json: RefCell::default(),
@@ -57,10 +68,11 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     }
 
     /// Loads the AOF and opens it for writing. If there is no AOF, loads the RDB file and starts a new AOF from it.
+    /// Calls `accept` between loading and opening, after which the files must be in the working directory.
     ///
     /// The returned replication position comes from the AOF's last seal. If a power failure truncated the AOF, up to
     /// one batch of writes may follow that seal, so the loaded data can be slightly ahead of the position.
-    pub fn open_aof(&self) -> Result<StartupFiles, LoadError> {
+    pub fn open_aof(&self, accept: &dyn Fn() -> Result<(), LoadError>) -> Result<StartupFiles, LoadError> {
         let found = plan(&self.storage, &self.names)?;
         self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
         for name in &found.leftovers {
@@ -77,6 +89,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         }
         if found.files.is_empty() {
             let files = self.load_dump_instead()?;
+            accept()?;
             return self.begin(found, None).map(|_| files).map_err(LoadError::AofStart);
         }
         let started = clock::monotonic();
@@ -89,8 +102,12 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         self.json.borrow().warning().inspect(|warning| log::warning(warning));
         // Redis and Valkey have different RDB formats (dialects), and the server infers which one to use from its
         // existing files. An AOF base in command format gives no hint, so inspect the RDB file too.
-        self.server.disk.note_dialect_of(Path::new(&self.settings.dbfilename));
+        self.server.disk.note_dialect_of(&self.dump);
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
+        if self.server.replication.is_first_import() {
+            return self.remove_blank_aof(found).and_then(|()| self.open_aof(accept));
+        }
+        accept()?;
         let last_seal = seal.as_ref().filter(|_| is_in_last_file);
         let (end, is_cut) = self.begin(found, last_seal).map_err(LoadError::AofStart)?;
         let seal = seal.filter(|_| end != AofEnding::Edited);
@@ -134,48 +151,36 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
                 "can't preserve its files: {error}. To start without that, set json-log-rules"
             ))
         };
-        if json.warning().is_some()
-            && let Some(path) =
-                self.server.disk.keep_old_files(proof, FileRetention::Unique).map_err(explain)?
-        {
+        let original =
+            json.warning().map_or(Discarded::Expendable, |_| Discarded::Files(proof, FileRetention::Unique));
+        let preserved = self.server.disk.preserve(original).map_err(explain)?;
+        if let Some(path) = preserved.dir() {
             log::warning(&format!(
                 "The original files are kept in {}. To load them again, create the file {BACKUP_MARK} there, and restart \
                  with json-log-rules set.",
                 path.display()
             ));
         }
-        // Start a new INCR file. The preserved files are hard links, so appending to the loaded file would change them
-        // too.
-        writer.rotate(None)?;
-        writer.write(note.as_bytes())?;
-        writer.sync()
+        append_note(writer, &note, &preserved)
     }
 
-    /// Replaces an empty AOF with a new one created from the RDB file.
-    ///
-    /// Requires: the AOF is open and has no data.
-    pub fn replace_blank_aof(&self) -> Result<StartupFiles, LoadError> {
-        let replication = &self.server.replication;
-        let exclusive = self.server.gate.enter_exclusive();
-        self.server.disk.aof().switch_off(exclusive.proof());
-        replication.note(exclusive.proof(), Event::HistoryReset);
-        replication.note_loading(exclusive.proof(), replication.is_replica());
-        drop(exclusive);
+    /// Removes an AOF that has no data, so that the RDB file is loaded instead.
+    fn remove_blank_aof(&self, found: LoadPlan) -> Result<(), LoadError> {
         log::warning(&format!(
             "The AOF has never contained a key, but {} has data: it replaces the AOF.",
             self.settings.dbfilename
         ));
-        let files = plan(&self.storage, &self.names)?.files.into_iter().map(|file| file.name);
+        let files = found.files.into_iter().map(|file| file.name);
         for name in [self.names.manifest()].into_iter().chain(files) {
             self.storage.remove(&self.names.path(&name)).map_err(LoadError::AofStart)?;
         }
-        self.open_aof()
+        Ok(())
     }
 
     /// Loads the RDB file when there is no AOF. This deliberately differs from Redis, which starts with an empty
     /// dataset and overwrites the RDB file on its next save.
     fn load_dump_instead(&self) -> Result<StartupFiles, LoadError> {
-        if !has_dump(Path::new(&self.settings.dbfilename))? {
+        if !has_dump(&self.dump)? {
             return Ok(StartupFiles::Missing);
         }
         log::warning(&format!(
@@ -433,7 +438,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
 
     /// Loads the RDB file, if it exists.
     pub fn load_dump(&self) -> Result<StartupFiles, LoadError> {
-        let path = Path::new(&self.settings.dbfilename);
+        let path = &self.dump;
         if !has_dump(path)? {
             return Ok(StartupFiles::Missing);
         }
@@ -447,6 +452,13 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         log::notice(&format!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64()));
         Ok(StartupFiles::Dump { point: position.map(|position| position.point()) })
     }
+}
+
+/// Makes a choice of JSON semantics permanent. Starts a new INCR file, because the preserved files are hard links.
+fn append_note(writer: &mut AofWriter<DiskStorage>, note: &str, _: &Preserved) -> io::Result<()> {
+    writer.rotate(None)?;
+    writer.write(note.as_bytes())?;
+    writer.sync()
 }
 
 /// Whether a command can change files or contact other processes, and so must not be replayed by `check-config`.
@@ -486,7 +498,7 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     let proof = ExclusiveProof::of(&exclusive);
     server.disk.aof().finish(proof)?;
     let sole = proof.into();
-    let loader = DataDirLoader::new(server, &sole, DiskStorage::new("."));
+    let loader = DataDirLoader::new(server, &sole, DiskStorage::new("."), "");
     let found = plan(&loader.storage, &loader.names)?;
     if found.files.is_empty() {
         return Err(LoadError::NoAof);

@@ -5,13 +5,13 @@
 //! snapshot. If the disk is merely expected to fill up, only a superseded set (one for which the master has newer data)
 //! is deleted.
 
-use super::{
-    BACKUP_MARK, FileRetention, OldFileSet, SUPERSEDED_MARK, file_id, old_sets, remove, remove_set, temporary,
-};
+use super::{Sets, metadata, sets_of};
 use crate::Disk;
 use crate::snapshot::{SnapshotFormat, SnapshotService};
 use config::Settings;
 use os::{clock, log};
+use persistence::file_sets::{FileRetention, FileSet, SUPERSEDED_MARK};
+use persistence::storage::LinkStorage;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -24,26 +24,26 @@ const SUPERSEDED_SECONDS: i64 = 7 * 24 * 3600;
 impl Disk {
     /// Deletes the sets that exceed the count, age or disk space limits.
     pub fn expire_old_files(&self) {
-        if self.preserved().sets == 0 && !temporary(&self.config.settings_shared()).exists() {
+        let settings = &self.config.settings_shared();
+        if self.preserved().sets == 0 && !settings.dir.join(sets_of(settings).temporary()).exists() {
             return;
         }
-        self.change_sets(|settings| {
-            // Remove any temporary directory left by a crash during the creation or deletion of a set.
-            let _ = remove(&temporary(settings));
-            let (mut superseded, unique): (Vec<_>, Vec<_>) = unmarked_sets(settings)
-                .into_iter()
-                .partition(|set| set.retention == FileRetention::Superseded);
+        self.change_sets(|sets| {
+            // Remove any temporary directory left by a failure during the creation or deletion of a set.
+            let _ = sets.storage.remove_dir(&sets.temporary());
+            let (mut superseded, unique): (Vec<_>, Vec<_>) =
+                unmarked_sets(sets).into_iter().partition(|set| set.retention == FileRetention::Superseded);
             for set in unique.iter().rev().skip(UNIQUE_SETS_MAX) {
-                delete(settings, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
+                delete(sets, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
             }
             let Some(newest) = superseded.pop() else { return };
             for set in &superseded {
-                delete(settings, set, "there is a newer superseded set");
+                delete(sets, set, "there is a newer superseded set");
             }
-            if age_seconds(&newest) > SUPERSEDED_SECONDS {
-                delete(settings, &newest, "it is more than a week old");
-            } else if self.is_nearly_full(settings) && freed_bytes([&newest]) > 0 {
-                delete(settings, &newest, "the disk is nearly full");
+            if age_seconds(sets, &newest) > SUPERSEDED_SECONDS {
+                delete(sets, &newest, "it is more than a week old");
+            } else if self.is_nearly_full(settings) && freed_bytes(sets, [&newest]) > 0 {
+                delete(sets, &newest, "the disk is nearly full");
             }
         });
     }
@@ -59,15 +59,17 @@ impl Disk {
     /// Deletes sets if that makes room for a snapshot in this format. Runs on the `snapshot` thread.
     fn make_room(&self, format: &SnapshotFormat) {
         let is_complete = || !self.data.is_incomplete();
-        if !is_complete() || freed_bytes(&unmarked_sets(&self.config.settings_shared())) == 0 {
+        let settings = &self.config.settings_shared();
+        let sets = &sets_of(settings);
+        if !is_complete() || freed_bytes(sets, &unmarked_sets(sets)) == 0 {
             return;
         }
         // The dataset may have grown since the last save, so take a trial snapshot that only counts bytes.
         let measured = self.snapshots.take(format, is_complete, |()| Ok(ByteCounter(0)), |_| Ok(()));
         let Ok(ByteCounter(needed_bytes)) = measured else { return };
-        self.change_sets(|settings| {
-            for set in sets_to_free(unmarked_sets(settings), missing_bytes(settings, needed_bytes)) {
-                delete(settings, &set, "the disk is full, and saving the dataset needs its space");
+        self.change_sets(|sets| {
+            for set in sets_to_free(sets, missing_bytes(settings, needed_bytes)) {
+                delete(sets, &set, "the disk is full, and saving the dataset needs its space");
             }
         });
     }
@@ -96,32 +98,31 @@ impl Write for ByteCounter {
 }
 
 /// Returns the sets that no operator has marked for restoring, the least valuable first.
-fn unmarked_sets(settings: &Settings) -> Vec<OldFileSet> {
-    old_sets(settings).into_iter().filter(|set| !set.path.join(BACKUP_MARK).exists()).collect()
+fn unmarked_sets(sets: &Sets) -> Vec<FileSet> {
+    sets.list().into_iter().flatten().filter(|set| !set.is_marked).collect()
 }
 
 /// Chooses sets to delete in order to free at least `bytes`. Returns no sets if even deleting all of them is not
 /// enough.
-///
-/// Requires: `sets` is sorted from least to most valuable.
-fn sets_to_free(mut sets: Vec<OldFileSet>, bytes: u64) -> Vec<OldFileSet> {
-    if freed_bytes(&sets) < bytes {
+fn sets_to_free(sets: &Sets, bytes: u64) -> Vec<FileSet> {
+    let mut chosen = unmarked_sets(sets);
+    if freed_bytes(sets, &chosen) < bytes {
         return Vec::new();
     }
-    for index in (0..sets.len()).rev() {
-        if freed_bytes(sets[..index].iter().chain(&sets[index + 1..])) >= bytes {
-            sets.remove(index);
+    for index in (0..chosen.len()).rev() {
+        if freed_bytes(sets, chosen[..index].iter().chain(&chosen[index + 1..])) >= bytes {
+            chosen.remove(index);
         }
     }
-    sets
+    chosen
 }
 
-/// Returns the disk space that deleting `sets` would free: the size of the files that have no hard links elsewhere.
-fn freed_bytes<'a>(sets: impl IntoIterator<Item = &'a OldFileSet>) -> u64 {
+/// Returns the disk space that deleting `chosen` would free: the size of the files that have no hard links elsewhere.
+fn freed_bytes<'a>(sets: &Sets, chosen: impl IntoIterator<Item = &'a FileSet>) -> u64 {
     let mut links = BTreeMap::new();
     let mut bytes = 0;
-    for file in sets.into_iter().flat_map(OldFileSet::metadata) {
-        let count = links.entry(file_id(&file)).or_insert(0);
+    for file in chosen.into_iter().flat_map(|set| metadata(sets, set)) {
+        let count = links.entry((file.dev(), file.ino())).or_insert(0);
         *count += 1;
         if *count == file.nlink() {
             bytes += file.len();
@@ -137,13 +138,14 @@ fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
     needed_bytes.saturating_sub(free_bytes.try_into().unwrap_or(u64::MAX))
 }
 
-fn age_seconds(superseded: &OldFileSet) -> i64 {
-    let since = fs::read_to_string(superseded.path.join(SUPERSEDED_MARK)).unwrap_or_default();
+fn age_seconds(sets: &Sets, superseded: &FileSet) -> i64 {
+    let since =
+        fs::read_to_string(sets.storage.path(&superseded.dir).join(SUPERSEDED_MARK)).unwrap_or_default();
     since.trim().parse().map_or(0, |since| (clock::now_ms() / 1000).saturating_sub(since))
 }
 
-fn delete(settings: &Settings, set: &OldFileSet, reason: &str) {
-    if remove_set(settings, &set.path).is_ok() {
-        log::warning(&format!("{} was removed, because {reason}", set.path.display()));
+fn delete(sets: &Sets, set: &FileSet, reason: &str) {
+    if sets.remove(&set.dir).is_ok() {
+        log::warning(&format!("{} was removed, because {reason}", sets.storage.path(&set.dir).display()));
     }
 }

@@ -1,12 +1,14 @@
 //! SAVE and BGSAVE, and the locking around creating or replacing this node's RDB file (`dbfilename`).
 
+use super::writer::SnapshotWriter;
 use super::{SnapshotFormat, SnapshotPurpose, SnapshotRecipient, SnapshotService};
 use crate::write_back::WriteBackFile;
 use config::{Settings, strerror};
 use os::{clock, log};
 use persistence::storage::{TemporaryFile, parent_dir};
+use protocol::slot_set::SlotSet;
 use session::ExclusiveGuard;
-use std::io;
+use std::io::{self, Write};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use threads::ExclusiveProof;
@@ -77,6 +79,27 @@ impl SnapshotService {
             Err(error) => self.note_failure(error),
         }
         result
+    }
+
+    /// Writes the keys in `slots` as an RDB file. Each slot is locked while it is written.
+    pub(crate) fn write_slots(&self, slots: &SlotSet, out: impl Write) -> io::Result<()> {
+        let settings = self.config.settings_shared();
+        let encoding = self.encoding_for(&DUMP);
+        let encoder = DUMP.encoder(encoding, &settings);
+        let out = io::BufWriter::with_capacity(256 * 1024, out);
+        let mut writer = SnapshotWriter::new(encoder, out, encoding.dialect, settings.rdb_checksum)?;
+        let mut encoded = Vec::new();
+        for db in self.data.keyspace().dbs().iter().filter(|db| !db.is_empty()) {
+            writer.select_db(db.index() as u64)?;
+            for slot in slots.iter().filter(|&slot| db.key_count(slot) > 0) {
+                for entry in db.lock(slot).iter() {
+                    encoded.clear();
+                    encoder.entries(&mut encoded, std::iter::once(entry));
+                    writer.entries(&encoded)?;
+                }
+            }
+        }
+        writer.finish()?.flush()
     }
 
     /// Starts a BGSAVE. Returns false if one is already running or queued.

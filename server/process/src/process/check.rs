@@ -18,6 +18,7 @@ use super::cli::{self, CliAction, StartupOptions};
 use super::config_file::{ConfigError, ConfigPurpose};
 use super::{load, prepare};
 use command_table::ProcessMode;
+use commands::DataDirLoader;
 use config::Settings;
 use disk::{LoadError, aof_names};
 use key_discarder::KeyDiscarder;
@@ -114,10 +115,12 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
         disk::require_data_files(&settings)?;
     }
     let copied = server.sentinel.is_none().then(|| load::copied_dump(&server)).flatten();
-    let warning = copied.map(|copied| copied.warning_or_refusal(has_marker)).transpose()?;
+    if let Some(copied) = copied.as_ref().filter(|_| has_marker) {
+        return Err(copied.refusal().into());
+    }
     say!("The configuration is valid.");
-    if let Some(warning) = warning {
-        say!("{warning}");
+    if let Some(copied) = copied {
+        say!("{}", copied.warning());
     }
     if server.sentinel.is_some() {
         return Ok(());
@@ -131,7 +134,7 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
         return Ok(());
     }
     if let Some(set) = &marked {
-        say!("A start brings back the files in {}.", set.display());
+        say!("A start brings back the files in {}.", settings.dir.join(set).display());
         std::env::set_current_dir(set)?;
     }
     let view =
@@ -200,7 +203,8 @@ fn load_data(
     let _watch = headroom::MemoryWatchdog::start(move || for_watch.switch_on(), give_up)?;
     load::take_role(server, &settings);
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
-    let files = load::load_files(server, &sole, view, is_marked)?;
+    let files =
+        load::load_files(server, &DataDirLoader::new(server, &sole, view, ""), is_marked, &|| Ok(()))?;
     let (freed_keys, freed_bytes) = key_discarder.freed();
     let needed_bytes = memory::used_bytes() + freed_bytes;
     if needed_bytes > headroom::usable_bytes() {

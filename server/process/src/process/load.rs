@@ -2,16 +2,15 @@
 
 use commands::DataDirLoader;
 use config::Settings;
-use disk::{CopiedDump, LoadError, RestoreMarker};
+use disk::{BACKUP_MARK, CopiedDump, LoadError, RestoreMarker};
 use node::Server;
 use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
 use recovery::StartupFiles;
 use replication::MasterEndpoint;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use threads::SoleAccessProof;
 
 /// Loads the dataset. Meanwhile, clients receive LOADING errors.
 pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), LoadError> {
@@ -19,19 +18,31 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
     let _watch = server.disk.saves().loading().watch_this_thread();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let copied = copied_dump(server);
-    let (files, marker) = server.disk.load_with_marker(marker, |marker| {
-        if let Some(copied) = &copied {
-            os::log::warning(&copied.warning_or_refusal(marker.is_some())?);
-        }
-        if settings.appendonly {
-            make_aof_dir(&settings)?;
-        }
-        let files = load_files(server, &sole, DiskStorage::new("."), marker.is_some())?;
-        if marker.is_some() {
+    let (marker, set) =
+        server.disk.begin_revert()?.map_or((marker, None), |(own, set)| (Some(own), Some(set)));
+    let dir = set.as_deref().unwrap_or_default();
+    let loader = DataDirLoader::new(server, &sole, DiskStorage::new(Path::new(".").join(dir)), dir);
+    let files = if marker.is_some() {
+        // Change no file until the dataset is accepted. Even a new AOF would hide the RDB file at the next startup.
+        let accept = || {
             require_restored_data(server)?;
-        }
-        Ok((files, marker))
-    })?;
+            set.iter().try_for_each(|set| server.disk.finish_revert(set))
+        };
+        let found = match &copied {
+            Some(copied) => Err(copied.refusal()),
+            None if set.is_some() => Ok(()),
+            None => disk::require_data_files(&settings),
+        };
+        found.and_then(|()| load_files(server, &loader, true, &accept)).inspect_err(|_| {
+            os::log::warning(&format!(
+                "The restore has failed, and {BACKUP_MARK} was removed. To try again, create it again."
+            ));
+        })?
+    } else {
+        copied.iter().for_each(|copied| os::log::warning(&copied.warning()));
+        settings.appendonly.then(|| make_aof_dir(&settings)).transpose()?;
+        load_files(server, &loader, false, &|| Ok(()))?
+    };
     disk::note_dump_at_start(&settings, copied.as_ref());
     let is_other_shard = !server.replication.is_replica() && has_only_foreign_keys(server);
     let exclusive = server.gate.enter_exclusive();
@@ -59,20 +70,16 @@ pub(super) fn copied_dump(server: &Server) -> Option<CopiedDump> {
 }
 
 /// Loads the data files, at startup or for `check-config`. `is_chosen` means that an operator selected them, so they
-/// are never skipped as leftovers from an old full sync.
+/// are never skipped as leftovers from an old full sync. `accept` is called after loading, before any file is created.
 pub(super) fn load_files(
-    server: &Arc<Server>,
-    sole: &SoleAccessProof<'_>,
-    storage: impl Storage,
+    server: &Server,
+    loader: &DataDirLoader<'_, impl Storage>,
     is_chosen: bool,
+    accept: &dyn Fn() -> Result<(), LoadError>,
 ) -> Result<StartupFiles, LoadError> {
     let settings = server.settings();
-    let loader = DataDirLoader::new(server, sole, storage);
     let files = if settings.appendonly {
-        match loader.open_aof()? {
-            StartupFiles::Aof { .. } if server.replication.is_first_import() => loader.replace_blank_aof()?,
-            files => files,
-        }
+        loader.open_aof(accept)?
     } else if !is_chosen && server.replication.has_leftover_dump() {
         os::log::warning(&format!(
             "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, \
@@ -81,11 +88,11 @@ pub(super) fn load_files(
         ));
         StartupFiles::Missing
     } else {
-        loader.load_dump()?
+        loader.load_dump().and_then(|files| accept().map(|()| files))?
     };
     server.data.finish_compressing_loaded(server.data.keyspace());
     if let Some(cluster) = &server.cluster {
-        cluster.account_for_keys();
+        cluster.account_for_keys(matches!(files, StartupFiles::Dump { .. }));
     }
     Ok(files)
 }
