@@ -12,9 +12,9 @@
 //!
 //! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
 
-use crate::blocks::allocated;
 use crate::defragmenter::Defragmenter;
 use arc_swap::ArcSwapOption;
+use blocks::allocated;
 use crossbeam_utils::CachePadded;
 use std::fmt;
 use std::ops::RangeInclusive;

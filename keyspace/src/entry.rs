@@ -24,6 +24,7 @@ use std::fmt;
 use std::mem;
 use std::ops::Range;
 
+use blocks::shrink::Buffer;
 use protocol::number::parse_i64;
 
 use crate::defragmenter::Defragmenter;
@@ -32,7 +33,7 @@ use crate::object::{Object, Packing, SharedObject, Type, TypedValue};
 use crate::prefetch::{CACHE_LINE, PrefetchAddress, prefetch};
 use crate::table::TableItem;
 use crate::types::string::{PatchedString, StringRef, StringValue, extend_with_zeros};
-use crate::types::{allocated, grow_for, usable};
+use crate::types::{allocated, usable};
 use block::{COMPRESSED, EntryAllocation, StoredValue, WORD_BYTES};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
@@ -101,13 +102,14 @@ impl<'a> NewValue<'a> {
             NewValue::Plain(bytes) => string(bytes, 0),
             NewValue::Raw(bytes) => string(bytes, RAW),
             NewValue::Int(n) => StoredValue::Int(n),
-            NewValue::Object(object) => {
+            NewValue::Object(mut object) => {
                 if let Some((packing, bytes)) = object.pack()
                     && bytes.len() <= INLINE_MAX
                 {
                     let tag = packing as u8 | if object.is_empty() { EMPTY } else { 0 };
                     return write(StoredValue::String { bytes: &bytes, tag });
                 }
+                object.shrink();
                 StoredValue::Object(SharedObject::new(object))
             }
             NewValue::Shared(object) => StoredValue::Object(object),
@@ -302,7 +304,9 @@ impl Entry {
                 let copy = T::take_object(unpack(packing, bytes, ROOM_BYTES))?;
                 Some(RefMut::copied(self, copy))
             }
-            None if T::from_object(self.object_arc()?)?.is_flat_hashtable() => {
+            // Check the type first, so that a shared value of another type is not copied.
+            None if self.object_arc()?.type_of() != T::TYPE => None,
+            None if T::CAN_PACK => {
                 let value = std::mem::replace(T::from_object_mut(self.object_mut()?)?, T::new());
                 Some(RefMut::copied(self, value))
             }
@@ -448,7 +452,7 @@ impl Entry {
             return self.edit_string(len..len + more.len(), |end| end.copy_from_slice(more));
         }
         self.string_mut(|bytes| {
-            grow_for(bytes, more.len());
+            bytes.grow_for(more.len());
             bytes.extend_from_slice(more);
         })
     }

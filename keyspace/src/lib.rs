@@ -22,7 +22,6 @@
 //! generator and the time, in milliseconds since the Unix epoch.
 
 pub mod access;
-mod blocks;
 pub mod hash;
 mod linear;
 mod defragmenter;

@@ -29,8 +29,8 @@
 //! The last word of a bucket points to its overflow bucket. That word could hold a seventh item when there is no
 //! overflow, but this would require unsafe code.
 
-use crate::blocks::allocated;
 use crate::linear::{bucket_of, depth_of};
+use blocks::shrink::Buffer;
 use std::mem;
 use std::ops::Range;
 
@@ -417,11 +417,6 @@ impl<T: TableItem> Table<T> {
     }
 }
 
-/// Rounds a capacity of `buckets` up to fill the allocator's size class.
-fn capacity_for<T>(buckets: usize) -> usize {
-    allocated(buckets * size_of::<Bucket<T>>()) / size_of::<Bucket<T>>()
-}
-
 /// Returns a one-byte fingerprint of the hash, which lets a lookup skip most key comparisons. It is never 0, because 0
 /// marks a free lane.
 #[inline]
@@ -499,9 +494,7 @@ impl<T> TableInner<T> {
     fn push_bucket(&mut self) {
         self.buckets += 1;
         if self.first.len() < FIRST {
-            if self.first.len() == self.first.capacity() {
-                self.first.reserve_exact(capacity_for::<T>(self.first.len() + 1) - self.first.len());
-            }
+            self.first.grow_for(1);
             return self.first.push(Bucket::default());
         }
         let rest = self.rest.get_or_insert_default();
@@ -510,6 +503,7 @@ impl<T> TableInner<T> {
             _ => {
                 let mut segment = Vec::with_capacity(SEGMENT);
                 segment.push(Bucket::default());
+                rest.grow_for(1);
                 rest.push(segment);
             }
         }
@@ -519,19 +513,14 @@ impl<T> TableInner<T> {
         self.buckets -= 1;
         let Some(rest) = &mut self.rest else {
             let popped = self.first.pop();
-            let wanted = capacity_for::<T>(self.first.len() + self.first.len() / 8 + 1);
-            if self.first.capacity() > wanted {
-                self.first.shrink_to(wanted);
-            }
+            self.first.shrink();
             return popped;
         };
         let last = rest.last_mut()?;
         let popped = last.pop();
         if last.is_empty() {
             rest.pop();
-            if rest.len() < rest.capacity() / 4 {
-                rest.shrink_to_fit();
-            }
+            rest.shrink();
         }
         if rest.is_empty() {
             self.rest = None;

@@ -2,12 +2,13 @@
 //! time.
 //!
 //! A leaf either holds `Value`s or is *packed*, meaning that it stores numbers of a single type as raw bytes. A change
-//! within one leaf is made in place, and a leaf that has grown keeps some spare capacity. Nodes are split when full and
-//! removed when empty.
+//! within one leaf is made in place, and a leaf that has grown keeps some spare capacity. Nodes are split when full,
+//! and removed when empty. Small leaves are merged with their neighbors.
 
 use super::block::{self, ContainerSize, SharedAllocation};
 use super::packed::PackedElementType;
 use super::{JsonValueView, Value, ValueRepr};
+use blocks::shrink::with_room;
 use std::ops::Range;
 use std::{iter, mem, slice};
 use triomphe::Arc;
@@ -185,7 +186,7 @@ impl Value {
         let mut misfit = None;
         let result = update(self, index, &mut misfit, change);
         // If the new value does not fit the packed leaf's number type, the leaf may have to be split. Splice the value
-        // in from the root, so that all leaves stay at the same depth.
+        // in from the root, so that the tree stays balanced.
         if let Some(element) = misfit {
             self.splice(index..index + 1, &[element]);
         }
@@ -255,10 +256,47 @@ fn splice_in_place(node: &mut Value, range: Range<usize>, new: &[Value]) -> bool
                 return false;
             }
             parts.iter_mut().for_each(|part| part.end = part.end + new_len - old_len);
+            if new_len < old_len {
+                merge_leaves(node, at);
+            }
         }
         _ => return false,
     }
     true
+}
+
+/// Merges the child at `at` with a neighbor, if their elements fit in one leaf. A branch that is left with one child is
+/// replaced by it.
+fn merge_leaves(node: &mut Value, at: usize) {
+    let ValueRepr::Branch(_, parts) = &mut node.0 else { return };
+    let fits = |&left: &usize| {
+        let start = left.checked_sub(1).map_or(0, |before| parts[before].end);
+        parts.get(left + 1).is_some_and(|right| with_room(right.end - start) <= MAX_ITEMS)
+    };
+    if let Some(left) = at.checked_sub(1).into_iter().chain([at]).find(fits) {
+        let mut parts = mem::take(Arc::make_mut(parts));
+        let right = parts.remove(left + 1);
+        let mut elements = into_elements(mem::take(&mut parts[left].array));
+        elements.extend(into_elements(right.array));
+        parts[left].array = Value::array(&mut elements);
+        *node = branch(parts);
+    }
+    if let ValueRepr::Branch(_, parts) = &node.0
+        && let [only] = &parts[..]
+    {
+        *node = only.array.clone();
+    }
+}
+
+/// Returns the elements of an array, without copying their strings.
+pub(super) fn into_elements(mut array: Value) -> Vec<Value> {
+    match &mut array.0 {
+        ValueRepr::Items(len, _, items) => block::take(items, *len),
+        ValueRepr::Branch(_, parts) => {
+            parts.iter().flat_map(|part| into_elements(part.array.clone())).collect()
+        }
+        _ => ArrayRef(&array).iter().map(JsonValueView::to_value).collect(),
+    }
 }
 
 #[inline]
@@ -354,7 +392,6 @@ fn join(mut nodes: Vec<Value>) -> Value {
 /// Replaces a range of elements in the subtree `node`. Returns zero or more replacement nodes, none taller than `node`.
 fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value> {
     let mut items = match &mut node.0 {
-        ValueRepr::Items(len, _, items) => block::take(items, *len),
         ValueRepr::Branch(_, parts) => {
             let (first, _) = locate(parts, range.start);
             let mut nodes = Vec::with_capacity(parts.len() + 1);
@@ -372,7 +409,7 @@ fn splice(mut node: Value, range: Range<usize>, mut new: &[Value]) -> Vec<Value>
             }
             return branches(nodes);
         }
-        _ => ArrayRef(&node).iter().map(JsonValueView::to_value).collect(),
+        _ => into_elements(node),
     };
     items.splice(range, new.iter().cloned());
     leaves(&mut items)

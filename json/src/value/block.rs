@@ -1,5 +1,6 @@
 //! `SharedAllocation`: a header and a slice in one allocation, with a reference count.
 
+use blocks::shrink::{larger_capacity, smaller_capacity};
 use std::mem;
 use std::ops::Range;
 use triomphe::{Arc, ThinArc};
@@ -64,8 +65,8 @@ pub(super) fn set_header<H: Clone, T: Clone>(block: &mut SharedAllocation<H, T>,
 
 /// Replaces `range` with `added` new items, which `fill` initializes. `len` is the number of items in use.
 ///
-/// Items after `len` are spare capacity. A block that is too small or more than half empty is reallocated with 25%
-/// spare capacity, up to `max_len` items.
+/// Items after `len` are spare capacity. The block grows and shrinks by [the rule](blocks::shrink), up to `max_len`
+/// items.
 pub(super) fn splice<H: Clone, T: Clone + Default>(
     block: &mut SharedAllocation<H, T>,
     len: usize,
@@ -75,9 +76,11 @@ pub(super) fn splice<H: Clone, T: Clone + Default>(
     fill: impl FnOnce(&mut [T]),
 ) {
     let new_len = len - range.len() + added;
-    let capacity = (new_len + new_len / 4).min(max_len);
+    let head_bytes = OVERHEAD_BYTES + size_of::<H>();
+    let bytes_of = |len: usize| head_bytes + len * size_of::<T>();
+    let items_in = |bytes: usize| ((bytes - head_bytes) / size_of::<T>()).min(max_len);
     if new_len > block.slice.len() {
-        resize(block, capacity);
+        resize(block, items_in(larger_capacity(bytes_of(new_len), 1)));
     }
     modify(block, |items| {
         if new_len > len {
@@ -88,8 +91,11 @@ pub(super) fn splice<H: Clone, T: Clone + Default>(
         }
         fill(&mut items[range.start..range.start + added]);
     });
-    if new_len < block.slice.len() / 2 {
-        resize(block, capacity);
+    if new_len < len
+        && let Some(bytes) = smaller_capacity(bytes_of(new_len + 1), bytes_of(block.slice.len()), 1)
+        && items_in(bytes) < block.slice.len()
+    {
+        resize(block, items_in(bytes));
     }
 }
 

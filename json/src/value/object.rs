@@ -6,6 +6,7 @@ use super::block::{self, ContainerSize, SharedAllocation};
 use super::shape::{self, NameIter, ObjectShape, ShapeBuilder};
 use super::wide::{self, WideObject};
 use super::{JsonValueView, Value, ValueRepr};
+use blocks::shrink::with_room;
 use std::{mem, slice};
 use triomphe::Arc;
 
@@ -190,7 +191,7 @@ impl Value {
                     change_wide(size, wide, |wide| wide.shift_remove(position));
                 }
             }
-            return;
+            return self.narrow_if_small();
         }
         let mut is_removed = vec![false; ObjectRef(self).len()];
         names.iter().filter_map(|name| position(self, name)).for_each(|position| is_removed[position] = true);
@@ -206,7 +207,8 @@ impl Value {
         let last = ObjectRef(self).len() - 1;
         match &mut self.0 {
             ValueRepr::WideObject(size, wide) if last > 0 => {
-                change_wide(size, wide, |wide| wide.swap_remove(position))
+                change_wide(size, wide, |wide| wide.swap_remove(position));
+                self.narrow_if_small();
             }
             ValueRepr::Record(len, size, record) if last > 0 => {
                 let before = own_bytes(record) + record.slice[position].memory_bytes();
@@ -219,6 +221,17 @@ impl Value {
             _ => *self = Value::EMPTY_OBJECT,
         }
         true
+    }
+
+    /// Turns a wide object into a record, if its members fit.
+    fn narrow_if_small(&mut self) {
+        let names = || ObjectRef(self).iter().map(|(name, _)| name);
+        if let ValueRepr::WideObject(_, wide) = &self.0
+            && with_room(wide.len()) <= shape::MAX_NAMES
+            && names().all(shape::is_short)
+        {
+            *self = Value::object(&list(names().collect()).0, &mut array::into_elements(wide.values.clone()));
+        }
     }
 }
 

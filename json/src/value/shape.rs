@@ -63,7 +63,11 @@ pub(super) fn shape(names: &[u8], count: usize) -> Option<ObjectShape> {
 
 /// Returns whether all names are short enough for a shape.
 pub(super) fn are_short(names: &[u8]) -> bool {
-    NameIter(names).all(|name| name.len() < usize::from(LONG))
+    NameIter(names).all(is_short)
+}
+
+pub(super) fn is_short(name: &[u8]) -> bool {
+    name.len() < usize::from(LONG)
 }
 
 /// Finds `name`, and returns its position and the copy stored in the shape.

@@ -3,6 +3,7 @@
 
 use super::array::ArrayRef;
 use super::{JsonValueView, Value};
+use blocks::shrink::with_room;
 use foldhash::fast::RandomState;
 use std::hash::BuildHasher;
 use triomphe::Arc;
@@ -29,8 +30,17 @@ pub(super) struct NameIndex {
 }
 
 impl NameIndex {
+    fn buckets_for(names: usize) -> usize {
+        (names + names / 3 + 1).next_power_of_two()
+    }
+
+    /// Whether `names` fit in a smaller table with room to spare.
+    fn is_too_large_for(&self, names: usize) -> bool {
+        NameIndex::buckets_for(with_room(names) + 1) <= self.mask
+    }
+
     fn new(names: usize) -> NameIndex {
-        let buckets = (names + names / 3 + 1).next_power_of_two();
+        let buckets = NameIndex::buckets_for(names);
         let segment = |_| Arc::new(vec![FREE; buckets.min(SEGMENT_LEN)]);
         let segments = (0..buckets.div_ceil(SEGMENT_LEN)).map(segment).collect();
         NameIndex { segments, mask: buckets - 1, hasher: RandomState::default() }
@@ -155,7 +165,7 @@ impl WideObject {
             array.splice(last..last + 1, &[]);
             array.update_element(position, |element| *element = moved);
         }
-        if last < self.table.mask / 8 {
+        if self.table.is_too_large_for(last) {
             self.rebuild_table();
         }
     }
@@ -168,7 +178,7 @@ impl WideObject {
         }
         let len = self.len();
         let mask = self.table.mask;
-        if len < mask / 8 {
+        if self.table.is_too_large_for(len) {
             self.rebuild_table();
         } else if position < len {
             let mask = mask as u32;

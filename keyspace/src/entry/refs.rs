@@ -57,8 +57,8 @@ impl<T: fmt::Debug> fmt::Debug for Ref<'_, T> {
     }
 }
 
-/// A mutable reference to a collection. If the collection is stored in its entry, this is a copy, which
-/// is written back when the reference is dropped.
+/// A mutable reference to a collection. A collection that can be stored in its entry is copied or moved out of the entry,
+/// and is written back in its smallest form when the reference is dropped.
 pub struct RefMut<'a, T: TypedValue>(RefMutInner<'a, T>);
 
 enum RefMutInner<'a, T: TypedValue> {
@@ -113,10 +113,12 @@ impl<T: TypedValue> Drop for WorkingCopy<'_, T> {
     #[inline]
     fn drop(&mut self) {
         let mut must_store = self.is_changed;
-        // A flat `hashtable` is moved out of its separate object while it is edited, because removing one long value can
-        // make it small enough for the entry. If it is still too large, it returns to that object.
+        // A value that was moved out of its object returns there, unless it has become small enough for the entry.
         if let Some(outside) = self.entry.object_mut().and_then(T::from_object_mut) {
-            must_store &= self.value.pack().is_some_and(|(_, bytes)| bytes.len() <= INLINE_MAX);
+            if must_store {
+                self.value.shrink();
+                must_store = self.value.pack().is_some_and(|(_, bytes)| bytes.len() <= INLINE_MAX);
+            }
             if !must_store {
                 mem::swap(outside, &mut self.value);
             }

@@ -3,8 +3,9 @@
 //! A small collection is stored inline in its entry (see `entry.rs`). Commands operate on a temporary copy, using the
 //! same Rust types as for larger collections.
 
-use super::{grow_for, smaller_block, usable};
+use super::usable;
 use crate::defragmenter::Defragmenter;
+use blocks::shrink::Buffer;
 use std::borrow::Cow;
 use std::ops::Deref;
 
@@ -30,30 +31,15 @@ impl PackedBytes {
             self.0 = Cow::Owned(copy);
         }
         let bytes = self.0.to_mut();
-        grow_for(bytes, extra_bytes);
+        bytes.grow_for(extra_bytes);
         bytes
     }
 
-    /// Moves the bytes to a [smaller allocation](smaller_block) if enough capacity is unused.
-    pub(crate) fn shrink_if_sparse(&mut self, elements: usize) {
-        if let Some(capacity) = smaller_block(self.len(), elements, self.capacity()) {
-            self.reallocate(capacity);
+    #[inline]
+    pub(crate) fn shrink(&mut self) {
+        if let Cow::Owned(bytes) = &mut self.0 {
+            bytes.shrink();
         }
-    }
-
-    /// Moves the bytes to the smallest block that holds them.
-    pub(crate) fn shrink_to_fit(&mut self) {
-        let capacity = usable(self.len());
-        if capacity < self.capacity() {
-            self.reallocate(capacity);
-        }
-    }
-
-    fn reallocate(&mut self, capacity: usize) {
-        // With `Vec::shrink_to`, the allocator would keep a block that is at least half full.
-        let mut copy = Vec::with_capacity(capacity);
-        copy.extend_from_slice(self);
-        self.0 = Cow::Owned(copy);
     }
 
     /// Returns the allocated capacity, which is 0 for borrowed bytes.

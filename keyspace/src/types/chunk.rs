@@ -14,8 +14,9 @@
 //! without moving the rest, and pushed likewise as long as that end has free space.
 
 use super::listpack::Element;
-use super::{allocated, copy_text, smaller_block, varint};
+use super::{allocated, copy_text, varint};
 use crate::defragmenter::Defragmenter;
+use blocks::shrink::smaller_capacity;
 use std::ops::Range;
 
 /// The header value of an empty string. Smaller values denote integers.
@@ -246,7 +247,7 @@ impl ElementChunk {
         &mut self.bytes[indices(&(self.data.start + pos.data..self.data.end))]
     }
 
-    /// Frees unused memory.
+    /// Frees all unused memory, for a chunk that is not expected to grow.
     pub(super) fn shrink_to_fit(&mut self) {
         let capacity = capacity_of(self.byte_len());
         if capacity < self.capacity() {
@@ -254,10 +255,10 @@ impl ElementChunk {
         }
     }
 
-    /// Moves the elements to a [smaller allocation](smaller_block) if enough capacity is unused.
+    /// Moves the elements to a smaller block if [the rule](smaller_capacity) says so.
     #[inline]
-    pub(super) fn shrink_if_sparse(&mut self, elements: usize) {
-        if let Some(capacity) = smaller_block(self.byte_len(), elements, self.capacity()) {
+    pub(super) fn shrink(&mut self) {
+        if let Some(capacity) = smaller_capacity(self.byte_len(), self.capacity(), 1) {
             self.arrange(capacity, EncodedSize::default());
         }
     }

@@ -10,7 +10,8 @@
 //! because sets and hashes are never read backward.
 //!
 //! In Redis, one long element turns a listpack into a `hashtable` for good. Here, it only changes how the records are
-//! [reported](FlatRecords::reports_hashtable) and saved, until they [need a table](FlatRecords::needs_table).
+//! [reported](FlatRecords::reports_hashtable) and saved, until they [need a table](FlatRecords::needs_table). A table
+//! that has shrunk [turns back](FlatRecords::can_replace_table) into such records.
 //!
 //! **Invariant:** the canonical text of an `i64` is stored as an integer, so equal keys have equal bytes.
 
@@ -19,15 +20,26 @@ use super::chunk::{data_len, decode, element_len, header_of, write_data};
 use super::listpack::{self, Element, Listpack, MAX_SAFE_BYTES};
 use super::{allocated, varint};
 use crate::defragmenter::Defragmenter;
+use blocks::shrink::with_room;
 use std::array;
 use std::ops::Range;
 
 /// The maximum number of bytes by which an element grows when converted to the listpack encoding.
 const LISTPACK_EXTRA_BYTES: usize = 6;
 /// The maximum number of records that are reported as `hashtable`. With twice as many, a lookup is slower than in Redis.
-pub(super) const HASHTABLE_MAX_RECORDS: usize = 32;
+const HASHTABLE_MAX_RECORDS: usize = 32;
 /// Their maximum size. Larger ones would save less than a tenth of a table's memory, and be slower to change.
 const HASHTABLE_MAX_BYTES: usize = 2048;
+/// The maximum number of such records if they fit in their entry. They are so short that a table would add half to their
+/// memory.
+const HASHTABLE_MAX_INLINE_RECORDS: usize = 128;
+
+/// Whether records that are reported as `hashtable` can do without a table.
+#[inline]
+fn is_small_hashtable(len: usize, bytes: usize) -> bool {
+    len <= HASHTABLE_MAX_RECORDS && bytes <= HASHTABLE_MAX_BYTES
+        || len <= HASHTABLE_MAX_INLINE_RECORDS && bytes <= INLINE_MAX
+}
 
 /// A sequence of records with `PARTS` elements each. A record's first element is its key.
 #[derive(Clone, Debug)]
@@ -101,8 +113,8 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         listpack::EMPTY_BYTES + self.bytes.len() + self.len() * PARTS * LISTPACK_EXTRA_BYTES
     }
 
-    /// Whether the records have ever had an element that is too long for a listpack. If so, OBJECT ENCODING reports
-    /// `hashtable`, and they are saved like a table.
+    /// Whether the records have ever exceeded a limit for listpacks. If so, OBJECT ENCODING reports `hashtable`, and they
+    /// are saved like a table.
     #[inline]
     pub(super) fn reports_hashtable(&self) -> bool {
         self.bytes[0] & 1 == 1
@@ -129,10 +141,30 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Whether the caller must convert to a table after an insertion. `max_entries` is the configured limit for listpacks.
     #[inline]
     pub(super) fn needs_table(&self, max_entries: usize) -> bool {
-        let len = self.len();
-        len > max_entries
-            || self.reports_hashtable()
-                && (len > HASHTABLE_MAX_RECORDS || self.bytes.len() > HASHTABLE_MAX_BYTES)
+        if self.reports_hashtable() {
+            !is_small_hashtable(self.len(), self.bytes.len())
+        } else {
+            self.len() > max_entries
+        }
+    }
+
+    /// Whether the caller must convert to a table before it adds `count` records, as Redis does.
+    #[inline]
+    pub(super) fn needs_table_for(&self, count: usize, max_entries: usize) -> bool {
+        count > max_entries && !self.reports_hashtable()
+    }
+
+    /// Whether a table that has shrunk to `len` records of `bytes` in total should turn into flat records.
+    pub(super) fn can_replace_table(len: usize, bytes: usize) -> bool {
+        is_small_hashtable(with_room(len), with_room(bytes))
+    }
+
+    /// Copies the records of a table. The result is still reported as `hashtable`.
+    pub(super) fn of_table<'a>(records: impl Iterator<Item = [&'a [u8]; PARTS]>) -> Self {
+        let mut flat = FlatRecords::default();
+        flat.mark_as_hashtable();
+        records.for_each(|record| flat.push(record.map(Element::of)));
+        flat
     }
 }
 
@@ -263,13 +295,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Requires: the key stays the same, and integers are passed as [`Element::Int`].
     #[inline]
     pub(super) fn replace(&mut self, place: RecordPosition, record: [Element<'_>; PARTS]) {
-        let old_len = place.bytes.len();
-        let len = record_len(record);
-        write_record(self.resize(place.bytes, len), record);
-        // A long value can take most of the block.
-        if len < old_len && self.reports_hashtable() {
-            self.shrink();
-        }
+        write_record(self.resize(place.bytes, record_len(record)), record);
     }
 
     /// Appends a record.
@@ -292,7 +318,6 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     pub(super) fn remove_at(&mut self, place: RecordPosition) {
         self.resize(place.bytes, 0);
         self.set_len(self.len() - 1);
-        self.shrink();
     }
 
     /// Keeps only the records for which `keep` returns true.
@@ -312,17 +337,11 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         kept.extend_from_slice(&self.bytes[from..]);
         self.bytes = kept.into();
         self.set_len(len);
-        self.shrink();
     }
 
-    fn shrink(&mut self) {
-        // A `hashtable` keeps no spare room, so that it takes the same memory as after loading. Smaller buffers are
-        // about to be copied into their entry.
-        if self.reports_hashtable() && self.bytes.capacity() > INLINE_MAX {
-            self.bytes.shrink_to_fit();
-        } else {
-            self.bytes.shrink_if_sparse(self.len());
-        }
+    #[inline]
+    pub(super) fn shrink(&mut self) {
+        self.bytes.shrink();
     }
 
     fn set_len(&mut self, len: usize) {

@@ -12,6 +12,8 @@ use crate::types::CorruptEncoding;
 use crate::types::bytes::PackedBytes;
 
 const HEADER_LEN: usize = 8;
+/// The offset of the [mark](Intset::mark), which is an unused byte of the width.
+const MARK: usize = 1;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Intset {
@@ -176,16 +178,31 @@ impl Intset {
         let start = HEADER_LEN + index * self.width();
         let width = self.width();
         self.bytes.edit(0).drain(start..start + width);
-        self.bytes.shrink_if_sparse(self.len());
         self.write_count();
         Some(value)
+    }
+
+    #[inline]
+    pub(super) fn shrink(&mut self) {
+        self.bytes.shrink();
+    }
+
+    /// Sets a flag that takes no memory, and whose meaning is up to the owner. A marked intset has an invalid header, so
+    /// it must never be saved as it is.
+    pub(super) fn mark(&mut self) {
+        self.bytes.edit(0)[MARK] = 1;
+    }
+
+    #[inline]
+    pub(super) fn is_marked(&self) -> bool {
+        self.bytes[MARK] != 0
     }
 
     /// Increases the width of all integers.
     fn widen(&mut self, width: usize) {
         let mut bytes = Vec::with_capacity(HEADER_LEN + (self.len() + 1) * width);
-        bytes.extend_from_slice(&(width as u32).to_le_bytes());
-        bytes.extend_from_slice(&self.bytes[4..HEADER_LEN]);
+        bytes.push(width as u8);
+        bytes.extend_from_slice(&self.bytes[1..HEADER_LEN]);
         for value in self.iter() {
             bytes.extend_from_slice(&value.to_le_bytes()[..width]);
         }

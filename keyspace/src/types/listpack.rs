@@ -28,6 +28,8 @@ use std::ops::Range;
 
 const HEADER_LEN: usize = 6;
 const END: u8 = 0xFF;
+/// The last byte of a [marked](Listpack::mark) listpack.
+const MARKED_END: u8 = 0xFE;
 const EMPTY: [u8; HEADER_LEN + 1] = [HEADER_LEN as u8 + 1, 0, 0, 0, 0, 0, END];
 pub const EMPTY_BYTES: usize = EMPTY.len();
 /// The maximum size of an entry in bytes, excluding string data and the backlen.
@@ -208,7 +210,7 @@ impl Listpack {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.bytes[HEADER_LEN] == END
+        self.bytes.len() == EMPTY_BYTES
     }
 
     /// Whether the listpack can grow by `extra_bytes` without exceeding [`MAX_SAFE_BYTES`].
@@ -436,7 +438,6 @@ impl Listpack {
         bytes.copy_within(stop.., start);
         bytes.truncate(bytes.len() - (stop - start));
         self.write_header(-(removed as i64));
-        self.bytes.shrink_if_sparse(header_count(&self.bytes) as usize);
         self.pos(start)
     }
 
@@ -468,10 +469,25 @@ impl Listpack {
             from += len;
             index += 1;
         }
-        bytes.truncate(to);
-        bytes.push(END);
+        bytes.drain(to..end);
         self.write_header(-removed);
-        self.bytes.shrink_if_sparse(header_count(&self.bytes) as usize);
+    }
+
+    #[inline]
+    pub(super) fn shrink(&mut self) {
+        self.bytes.shrink();
+    }
+
+    /// Sets a flag that takes no memory, and whose meaning is up to the owner. A marked listpack has an invalid last
+    /// byte, so it must never be saved as it is.
+    pub(super) fn mark(&mut self) {
+        let end = self.end();
+        self.bytes.edit(0)[end] = MARKED_END;
+    }
+
+    #[inline]
+    pub(super) fn is_marked(&self) -> bool {
+        self.bytes[self.end()] == MARKED_END
     }
 
     /// Replaces `removed_len` bytes at `at` (nothing or one entry) with an entry for `element`.

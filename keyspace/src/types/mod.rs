@@ -34,9 +34,7 @@ mod value_type;
 mod varint;
 pub mod zset;
 
-pub use crate::blocks::{
-    LARGE_BYTES, LARGE_OFFSET, MAPPED_BYTES, allocated, counted, growing, is_mapped, usable,
-};
+pub use blocks::{LARGE_BYTES, LARGE_OFFSET, MAPPED_BYTES, allocated, counted, growing, is_mapped, usable};
 pub use limits::EncodingLimits;
 pub use timed::ExpiringFields;
 
@@ -56,25 +54,6 @@ impl fmt::Display for CorruptEncoding {
 }
 
 impl std::error::Error for CorruptEncoding {}
-
-/// Reserves capacity for `extra_bytes` more bytes, rounding up to fill the allocator's size class.
-pub(crate) fn grow_for(bytes: &mut Vec<u8>, extra_bytes: usize) {
-    let needed = bytes.len() + extra_bytes;
-    if needed > bytes.capacity() {
-        bytes.reserve_exact(growing(usable(needed)) - bytes.len());
-    }
-}
-
-/// Returns a smaller capacity for a buffer holding `len` bytes, if shrinking is worth a copy. Leaves room for about one
-/// more element, so that alternating removals and insertions do not reallocate every time.
-#[inline]
-fn smaller_block(len: usize, elements: usize, capacity: usize) -> Option<usize> {
-    const WORTH_BYTES: usize = 256;
-    if capacity <= len + WORTH_BYTES.min(len + 32) {
-        return None;
-    }
-    Some(growing(usable(len + len.div_ceil(elements.clamp(1, 64))))).filter(|&smaller| smaller < capacity)
-}
 
 /// Locates the element at `rank` in a sequence that is split into parts. Returns the part's index and the element's
 /// rank within that part. `lens` yields the length of each part, and `total` is their sum. Searches from the nearer

@@ -77,6 +77,10 @@ impl Object {
         with_value!(self, value => value.defragment(defragmenter))
     }
 
+    pub(crate) fn shrink(&mut self) {
+        with_value!(self, value => value.shrink())
+    }
+
     pub(crate) fn pack(&self) -> Option<(Packing, Cow<'_, [u8]>)> {
         with_value!(self, value => value.pack())
     }

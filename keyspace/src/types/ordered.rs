@@ -11,14 +11,13 @@
 
 use crate::defragmenter::Defragmenter;
 use crate::types::counted;
+use blocks::shrink::Buffer;
 use std::ops::RangeInclusive;
 use std::{mem, slice};
 use triomphe::Arc;
 
 /// The maximum number of items in a leaf, and of children in a branch.
 const WIDTH: usize = 64;
-/// Minimum number of items by which a non-empty node's capacity grows.
-const MIN_GROWTH: usize = 2;
 
 /// **Invariant:** all leaves have the same depth, and only the root can be empty.
 #[derive(Clone, Debug)]
@@ -253,7 +252,7 @@ impl<K: Ord + Copy, V: Copy> OrderedMap<K, V> {
                 // A split at the end preallocates a full-size right node. If the root was a leaf, the map now has only
                 // two leaves, and that spare capacity would be about half of its memory, so free it.
                 if let Node::Leaf(items) = &mut right {
-                    items.shrink_to_fit();
+                    items.shrink();
                 }
                 let left = mem::take(&mut self.root);
                 self.root = Node::Branch(vec![BranchChild::of(left), BranchChild::of(right)]);
@@ -358,7 +357,7 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
                 child.update_last();
                 if child.len == 0 {
                     remove_and_shrink(children, index);
-                } else if child.node.width() < WIDTH / 4 {
+                } else if child.node.width() < WIDTH / 2 {
                     merge_with_neighbor(children, index);
                 }
                 Some(value)
@@ -370,9 +369,7 @@ impl<K: Ord + Copy, V: Copy> Node<K, V> {
 /// Inserts into a node. If the node is full, splits it and returns the new right sibling.
 fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>> {
     if node.len() < WIDTH {
-        if node.len() == node.capacity() {
-            node.reserve_exact((node.len() / 4).max(MIN_GROWTH.min(node.len() + 1)).min(WIDTH - node.len()));
-        }
+        node.grow_for(1);
         node.insert(place, new);
         return None;
     }
@@ -385,7 +382,7 @@ fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>>
         return Some(right);
     }
     let mut right = node.split_off(WIDTH / 2);
-    node.shrink_to_fit();
+    node.shrink();
     match place.checked_sub(WIDTH / 2) {
         None => insert_or_split(node, place, new),
         Some(place) => insert_or_split(&mut right, place, new),
@@ -395,9 +392,7 @@ fn insert_or_split<T>(node: &mut Vec<T>, place: usize, new: T) -> Option<Vec<T>>
 
 fn remove_and_shrink<T>(node: &mut Vec<T>, place: usize) -> T {
     let removed = node.remove(place);
-    if node.capacity() > 2 * node.len() + 4 * MIN_GROWTH {
-        node.shrink_to(node.len() + MIN_GROWTH);
-    }
+    node.shrink();
     removed
 }
 
@@ -413,14 +408,14 @@ fn merge_with_neighbor<K: Ord + Copy, V: Copy>(children: &mut Vec<BranchChild<K,
     let left = &mut children[left];
     (left.last, left.len) = (right.last, left.len + right.len);
     match (Arc::make_mut(&mut left.node), Arc::unwrap_or_clone(right.node)) {
-        (Node::Leaf(items), Node::Leaf(more)) => append_exactly(items, more),
-        (Node::Branch(children), Node::Branch(more)) => append_exactly(children, more),
+        (Node::Leaf(items), Node::Leaf(more)) => append(items, more),
+        (Node::Branch(children), Node::Branch(more)) => append(children, more),
         _ => unreachable!("all leaves have the same depth"),
     }
 }
 
-fn append_exactly<T>(node: &mut Vec<T>, more: Vec<T>) {
-    node.reserve_exact(more.len());
+fn append<T>(node: &mut Vec<T>, more: Vec<T>) {
+    node.grow_for(more.len());
     node.extend(more);
 }
 

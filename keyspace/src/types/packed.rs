@@ -26,6 +26,7 @@ use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::thin::{SharedBytes, ThinBytes};
 use crate::types::segments::SegmentedVec;
 use crate::types::{allocated, counted, varint};
+use blocks::shrink::Freed;
 
 /// A bucket is split when the mean number of records per bucket exceeds this limit.
 const MAX_RECORDS: usize = 16;
@@ -54,6 +55,9 @@ pub(super) struct PackedTable<const PARTS: usize> {
     bytes: usize,
     /// The size of all blocks, including the allocator's rounding.
     allocated_bytes: usize,
+    freed_bytes: Freed,
+    /// Whether the records must stay in a table, however few they are, because a search index shares their blocks.
+    pub(super) is_pinned: bool,
 }
 
 /// A view of a bucket's block, split into tags and records.
@@ -268,6 +272,22 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         self.len == 0
     }
 
+    /// Returns the size of the records in bytes, including their tags.
+    pub(super) fn record_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns whether enough has been removed for the owner to check if a compact encoding can replace the table.
+    #[inline]
+    pub(super) fn take_has_shrunk(&mut self) -> bool {
+        self.freed_bytes.take_if_due(self.bytes) && !self.is_pinned
+    }
+
+    /// Makes the next [`PackedTable::take_has_shrunk`] return true.
+    pub(super) fn mark_as_shrunk(&mut self) {
+        self.freed_bytes.add(self.bytes + 1);
+    }
+
     /// Returns the size of the table and its records in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.allocated_bytes + self.buckets.memory_bytes()
@@ -339,7 +359,9 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         // limit when updating a record that is alone in its bucket: splitting would not make its next update any
         // faster.
         let is_alone = found.is_some() && block.tags.len() == 1;
+        let old_bytes = self.bytes;
         self.put(index, Some(changed));
+        self.freed_bytes.add(old_bytes.saturating_sub(self.bytes));
         self.len += usize::from(found.is_none());
         for _ in 0..STEPS {
             let buckets = self.bucket_count();
@@ -347,7 +369,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
                 self.split();
             }
         }
-        self.shrink();
+        self.merge_while_sparse();
         found.is_none()
     }
 
@@ -388,18 +410,19 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         let Some((found, _)) = block.find::<PARTS>(tag_of(hash), key) else { return false };
         let rest = block.without(found);
         self.put(index, rest);
+        self.freed_bytes.add(found.end - found.start + 1);
         self.len -= 1;
         if self.len == 0 {
-            *self = PackedTable::default();
+            self.buckets = SegmentedVec::default();
             return true;
         }
-        self.shrink();
+        self.merge_while_sparse();
         true
     }
 
     /// Merges buckets while the table is sparse. The loop needs no limit: the table was not sparse before the last
     /// change, so the number of merges is proportional to the bytes that the change freed.
-    fn shrink(&mut self) {
+    fn merge_while_sparse(&mut self) {
         while let buckets @ 2.. = self.bucket_count()
             && self.len < buckets * MAX_RECORDS / MIN_SHARE
             && self.bytes < buckets * MAX_BYTES / MIN_SHARE

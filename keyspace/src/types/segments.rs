@@ -14,8 +14,12 @@
 //! write is checking a reference count stored next to the segment's data pointer.
 
 use crate::defragmenter::Defragmenter;
+use blocks::shrink::Buffer;
 use std::ops::Index;
 use triomphe::Arc;
+
+/// Once `rest` has this many segments, the last one has its full capacity. Before that, it is sized to fit its items.
+const MANY_SEGMENTS: usize = 8;
 
 #[derive(Clone, Debug)]
 pub(super) struct SegmentedVec<T, const SIZE: usize> {
@@ -26,23 +30,9 @@ pub(super) struct SegmentedVec<T, const SIZE: usize> {
     len: usize,
 }
 
-/// Any segment after the first. It is allocated at full capacity.
-#[derive(Debug)]
+/// Any segment after the first.
+#[derive(Clone, Debug)]
 struct Segment<T, const SIZE: usize>(Vec<T>);
-
-impl<T, const SIZE: usize> Segment<T, SIZE> {
-    fn of(items: impl IntoIterator<Item = T>) -> Self {
-        let mut segment = Vec::with_capacity(SIZE);
-        segment.extend(items);
-        Segment(segment)
-    }
-}
-
-impl<T: Clone, const SIZE: usize> Clone for Segment<T, SIZE> {
-    fn clone(&self) -> Self {
-        Segment::of(self.0.iter().cloned())
-    }
-}
 
 impl<T, const SIZE: usize> Default for SegmentedVec<T, SIZE> {
     fn default() -> Self {
@@ -81,7 +71,8 @@ impl<T, const SIZE: usize> SegmentedVec<T, SIZE> {
     /// Returns the size of the array in bytes, excluding allocations owned by its items.
     pub(super) fn memory_bytes(&self) -> usize {
         const HEAD: usize = size_of::<usize>() + size_of::<Vec<u8>>();
-        (self.first.capacity() + self.rest.len() * SIZE) * size_of::<T>()
+        let later = self.rest.last().map_or(0, |last| (self.rest.len() - 1) * SIZE + last.0.capacity());
+        (self.first.capacity() + later) * size_of::<T>()
             + self.rest.capacity() * size_of::<usize>()
             + self.rest.len() * HEAD
     }
@@ -106,33 +97,31 @@ impl<T: Clone, const SIZE: usize> SegmentedVec<T, SIZE> {
     }
 
     pub(super) fn push(&mut self, item: T) {
-        if self.len < SIZE {
-            if self.len == self.first.capacity() {
-                self.first.reserve_exact((self.len / 8).clamp(1, SIZE - self.len));
-            }
-            self.first.push(item);
-        } else if self.len.is_multiple_of(SIZE) {
-            self.rest.push(Arc::new(Segment::of([item])));
-        } else if let Some(last) = self.rest.last_mut() {
-            Arc::make_mut(last).0.push(item);
+        if self.len >= SIZE && self.len.is_multiple_of(SIZE) {
+            let capacity = if self.rest.len() + 1 < MANY_SEGMENTS { 1 } else { SIZE };
+            self.rest.grow_for(1);
+            self.rest.push(Arc::new(Segment(Vec::with_capacity(capacity))));
         }
+        let last = self.last_segment();
+        last.grow_for(1);
+        last.push(item);
         self.len += 1;
     }
 
     pub(super) fn pop(&mut self) -> Option<T> {
-        let popped = match self.rest.last_mut() {
-            None => self.first.pop()?,
-            Some(last) => Arc::make_mut(last).0.pop()?,
-        };
+        let popped = self.last_segment().pop()?;
         self.len -= 1;
-        if self.len >= SIZE {
-            if self.len.is_multiple_of(SIZE) {
-                self.rest.pop();
-            }
-        } else if self.first.capacity() > self.len + self.len / 4 + 1 {
-            self.first.shrink_to(self.len + self.len / 8);
+        if self.len >= SIZE && self.len.is_multiple_of(SIZE) {
+            self.rest.pop();
+            self.rest.shrink();
+        } else if self.rest.len() < MANY_SEGMENTS {
+            self.last_segment().shrink();
         }
         Some(popped)
+    }
+
+    fn last_segment(&mut self) -> &mut Vec<T> {
+        self.rest.last_mut().map_or(&mut self.first, |last| &mut Arc::make_mut(last).0)
     }
 }
 

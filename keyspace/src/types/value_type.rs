@@ -16,6 +16,8 @@ pub trait ValueType: Clone + Debug + Default {
     const NAME: &'static str;
     /// The module that Redis or Valkey needs for this type. Keys of this type are not sent to peers that lack it.
     const MODULE: Option<Module> = None;
+    /// Whether [`ValueType::pack`] can return `Some`. If so, an empty value must not allocate.
+    const CAN_PACK: bool = false;
 
     /// Returns the name in the reply to OBJECT ENCODING.
     fn encoding_name(&self) -> &'static str;
@@ -39,6 +41,12 @@ pub trait ValueType: Clone + Debug + Default {
 
     /// Moves the value's allocations out of sparsely used memory pages.
     fn defragment(&mut self, defragmenter: &mut Defragmenter);
+
+    /// Applies [the rule for shrinking](blocks::shrink) to a value that [can be packed](ValueType::CAN_PACK): moves it to
+    /// a smaller block or a compact encoding, without changing [`ValueType::encoding_name`]. The entry calls this once
+    /// after each change. The parts of a large value shrink as they are changed.
+    #[inline]
+    fn shrink(&mut self) {}
 
     /// Returns the encoding and bytes of a small value, for inline storage in its entry. A type that can return `Some`
     /// must also implement [`FromPack`].

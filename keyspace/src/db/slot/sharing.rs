@@ -29,7 +29,7 @@ impl Entry {
                 && names.any(|name| hash.get(name).is_some_and(|value| value.text_len() >= MIN_SHARED_BYTES))
         });
         if needs_table && let Some(mut hash) = self.collection_mut::<HashValue>() {
-            hash.convert_to_table();
+            hash.pin_as_table();
         }
     }
 }

@@ -150,6 +150,7 @@ impl HashValue {
 
 impl ValueType for HashValue {
     const NAME: &'static str = "hash";
+    const CAN_PACK: bool = true;
 
     #[inline]
     fn is_flat_hashtable(&self) -> bool {
@@ -197,6 +198,14 @@ impl ValueType for HashValue {
         match &mut self.repr {
             Repr::Plain(plain) => plain.defragment(defragmenter),
             Repr::Timed(timed) => defragmenter.boxed(timed).defragment(defragmenter),
+        }
+    }
+
+    #[inline]
+    fn shrink(&mut self) {
+        match &mut self.repr {
+            Repr::Plain(plain) => plain.shrink(),
+            Repr::Timed(timed) => timed.shrink(),
         }
     }
 
@@ -376,10 +385,18 @@ impl HashValue {
         names.retain(|name| self.remove(name));
     }
 
-    pub(crate) fn convert_to_table(&mut self) {
+    /// Converts the hash to a table, which stays one when it shrinks.
+    pub(crate) fn pin_as_table(&mut self) {
         match &mut self.repr {
             Repr::Plain(plain) => plain.convert_if(|_| true),
             Repr::Timed(timed) => timed.convert_if(|_| true),
+        }
+        if let Repr::Plain(PlainHash::Table(table)) = &mut self.repr {
+            table.is_pinned = true;
+        } else if let Repr::Timed(timed) = &mut self.repr
+            && let ExpiringHash::Table(table) = &mut **timed
+        {
+            table.pin();
         }
     }
 

@@ -124,7 +124,21 @@ impl PlainHash {
 
     /// Prepares to set `count` fields, converting to a table up front if `count` exceeds the listpack limit.
     fn expect(&mut self, count: usize, limits: &EncodingLimits) {
-        self.convert_if(|_| count > limits.hash_max_listpack_entries);
+        self.convert_if(|flat| flat.needs_table_for(count, limits.hash_max_listpack_entries));
+    }
+
+    #[inline]
+    pub(super) fn shrink(&mut self) {
+        match self {
+            PlainHash::FlatRecords(flat) => flat.shrink(),
+            PlainHash::Table(table) => {
+                if table.take_has_shrunk()
+                    && FlatRecords::<2>::can_replace_table(table.len(), table.record_bytes())
+                {
+                    *self = PlainHash::FlatRecords(FlatRecords::of_table(table.iter()));
+                }
+            }
+        }
     }
 }
 

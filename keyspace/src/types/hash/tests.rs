@@ -56,6 +56,9 @@ proptest! {
                 }
                 Op::Remove(name) => prop_assert_eq!(hash.remove(&name), model.remove(&name).is_some()),
             }
+            let encoding = hash.encoding_name();
+            hash.shrink();
+            prop_assert_eq!(hash.encoding_name(), encoding);
             prop_assert_eq!(hash.len(), model.len());
             prop_assert_eq!(hash.is_empty(), model.is_empty());
             prop_assert_eq!(&contents(&hash), &model);
@@ -119,10 +122,11 @@ fn a_small_hashtable_stays_flat_up_to_its_limits() {
         // A replaced value does not count toward the limit, and its memory is released.
         for len in [1900, 1901, 100, 1] {
             hash.set(&[0], &vec![b'v'; len], &limits);
+            hash.shrink();
             assert_eq!((hash.encoding_name(), hash.free_effort()), ("hashtable", 1));
             assert!(hash.memory_bytes() < len + 400);
         }
-        for (name, len) in [(32, 1), (0, 2000), (0, 3000)] {
+        for (name, len) in [(32, 1000), (0, 2000), (0, 3000)] {
             let mut grown = hash.clone();
             grown.set(&[name], &vec![b'v'; len], &limits);
             assert!(grown.free_effort() > 1);
@@ -220,8 +224,10 @@ proptest! {
         let limits = tight();
         let (mut hash, mut model) = (HashValue::new(), Model::<Vec<u8>, (Vec<u8>, Option<i64>)>::new());
         for op in ops {
+            let encoding = hash.encoding_name();
+            hash.shrink();
+            prop_assert_eq!(hash.encoding_name(), encoding);
             if let Some((packing, bytes)) = hash.pack().map(|(packing, bytes)| (packing, bytes.into_owned())) {
-                let encoding = hash.encoding_name();
                 hash = HashValue::from_pack(packing, bytes.into());
                 prop_assert_eq!(hash.encoding_name(), encoding);
             }
@@ -350,5 +356,25 @@ fn the_memory_of_an_expiry_does_not_depend_on_its_field() {
     for name_len in [8, 60] {
         let per_field = large_timed(2_000, name_len).memory_bytes() / 2_000;
         assert!(per_field <= name_len * 5 / 4 + 12 + 42, "{per_field} bytes with names of {name_len}");
+    }
+}
+
+#[test]
+fn a_hash_that_alternates_between_two_lengths_keeps_its_structure() {
+    let limits = EncodingLimits { hash_max_listpack_entries: 0, ..EncodingLimits::default() };
+    for value in [&[][..], &[b'v'; 20], &[b'v'; 70]] {
+        let mut hash = HashValue::new();
+        (0..200).for_each(|name| assert!(hash.set(&[name], value, &limits)));
+        for name in (1..200).rev() {
+            let mut is_flat = Vec::new();
+            for _ in 0..40 {
+                assert!(hash.remove(&[name]) || hash.set(&[name], value, &limits));
+                hash.shrink();
+                is_flat.push(hash.is_flat_hashtable());
+            }
+            assert!(is_flat.is_sorted(), "{name} fields");
+            hash.remove(&[name]);
+        }
+        assert!(hash.is_flat_hashtable());
     }
 }

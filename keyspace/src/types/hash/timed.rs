@@ -7,8 +7,7 @@ use super::timed_flat::ExpiringFlatHash;
 use super::timed_table::ExpiringHashTable;
 use crate::defragmenter::Defragmenter;
 use crate::types::EncodingLimits;
-use crate::types::bytes::INLINE_MAX;
-use crate::types::flat::{FlatRecords, HASHTABLE_MAX_RECORDS};
+use crate::types::flat::FlatRecords;
 
 #[derive(Clone, Debug)]
 pub(super) enum ExpiringHash {
@@ -26,17 +25,6 @@ impl ExpiringHash {
     pub(super) fn of(plain: PlainHash) -> ExpiringHash {
         match plain {
             PlainHash::FlatRecords(flat) => ExpiringHash::FlatRecords(ExpiringFlatHash::of(flat)),
-            // For a table that has shrunk this far, a second table and an expiry index would double the memory.
-            PlainHash::Table(table)
-                if table.len() <= HASHTABLE_MAX_RECORDS && table.memory_bytes() <= INLINE_MAX =>
-            {
-                let mut flat = FlatRecords::default();
-                flat.mark_as_hashtable();
-                for record in table.iter() {
-                    flat.insert(record);
-                }
-                ExpiringHash::FlatRecords(ExpiringFlatHash::of(flat))
-            }
             PlainHash::Table(table) => ExpiringHash::Table(Box::new(ExpiringHashTable::of(*table))),
         }
     }
@@ -168,7 +156,20 @@ impl ExpiringHash {
     /// Prepares to set `count` fields, switching to the `hashtable` encoding up front if `count` exceeds the listpack
     /// limit.
     pub(super) fn expect(&mut self, count: usize, limits: &EncodingLimits) {
-        self.convert_if(|_| count > limits.hash_max_listpack_entries);
+        self.convert_if(|flat| flat.needs_table_for(count, limits.hash_max_listpack_entries));
+    }
+
+    pub(super) fn shrink(&mut self) {
+        match self {
+            ExpiringHash::FlatRecords(flat) => flat.shrink(),
+            ExpiringHash::Table(table) => {
+                if table.take_has_shrunk()
+                    && FlatRecords::<2>::can_replace_table(table.len(), table.record_bytes())
+                {
+                    *self = ExpiringHash::FlatRecords(ExpiringFlatHash::of_table(table.live(i64::MIN)));
+                }
+            }
+        }
     }
 
     /// Sets a field's value and expiry. Returns `true` if the field is new.

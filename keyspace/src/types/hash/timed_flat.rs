@@ -15,7 +15,7 @@ use crate::defragmenter::Defragmenter;
 use crate::types::bytes::{INLINE_MAX, PackedBytes};
 use crate::types::flat::FlatRecords;
 use crate::types::listpack::Element;
-use crate::types::usable;
+use blocks::shrink::Buffer;
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct ExpiringFlatHash {
@@ -79,6 +79,22 @@ impl ExpiringFlatHash {
 
     pub(super) fn of(records: FlatRecords<2>) -> ExpiringFlatHash {
         ExpiringFlatHash { records, ..ExpiringFlatHash::default() }
+    }
+
+    /// Copies the fields of a table. The result is still reported as `hashtable`.
+    pub(super) fn of_table<'a>(fields: impl Iterator<Item = HashField<'a>>) -> ExpiringFlatHash {
+        let mut flat = ExpiringFlatHash::default();
+        flat.records.mark_as_hashtable();
+        for HashField { name, value, expires_at_ms } in fields {
+            flat.replace_expiry(flat.len(), expires_at_ms);
+            flat.records.push([name, value].map(|part| part.as_i64().map_or(part, Element::Int)));
+        }
+        flat
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.records.shrink();
+        self.expiries.shrink();
     }
 
     pub(super) fn take_records(&mut self) -> FlatRecords<2> {
@@ -151,16 +167,9 @@ impl ExpiringFlatHash {
         let expiries = &mut self.expiries;
         match (found, at_ms) {
             (Ok(at), Some(at_ms)) => expiries[at].at_ms = at_ms,
-            (Ok(at), None) => {
-                expiries.remove(at);
-                if expiries.len() < expiries.capacity() / 2 {
-                    expiries.shrink_to_fit();
-                }
-            }
+            (Ok(at), None) => _ = expiries.remove(at),
             (Err(at), Some(at_ms)) => {
-                let capacity =
-                    usable((expiries.len() + 1) * size_of::<RecordExpiry>()) / size_of::<RecordExpiry>();
-                expiries.reserve_exact(capacity - expiries.len());
+                expiries.grow_for(1);
                 expiries.insert(at, RecordExpiry { record: record as u32, at_ms });
             }
             (Err(_), None) => {}

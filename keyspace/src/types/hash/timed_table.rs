@@ -42,11 +42,26 @@ impl ExpiringHashTable {
 
     /// Removes and returns the fields without an expiry.
     pub(super) fn take_lasting(&mut self) -> PackedTable<2> {
+        self.lasting.mark_as_shrunk();
         std::mem::take(&mut self.lasting)
     }
 
     pub(super) fn len(&self) -> usize {
         self.lasting.len() + self.expiring.len()
+    }
+
+    pub(super) fn record_bytes(&self) -> usize {
+        self.lasting.record_bytes() + self.expiring.record_bytes()
+    }
+
+    /// See [`PackedTable::take_has_shrunk`].
+    pub(super) fn take_has_shrunk(&mut self) -> bool {
+        (self.lasting.take_has_shrunk() || self.expiring.take_has_shrunk()) && !self.lasting.is_pinned
+    }
+
+    /// Keeps the fields in tables, however few they are. The flag is in `lasting`, which outlives the last expiry.
+    pub(super) fn pin(&mut self) {
+        self.lasting.is_pinned = true;
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

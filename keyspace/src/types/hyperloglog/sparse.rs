@@ -14,7 +14,7 @@
 //! last register (see CVE-2025-32023).
 
 use super::{CorruptEncoding, HEADER_BYTES, REGISTERS};
-use crate::types::grow_for;
+use blocks::shrink::Buffer;
 
 /// The largest register value that the sparse encoding can represent.
 const RANK_MAX: u8 = 32;
@@ -189,7 +189,7 @@ pub(super) fn raise(
 fn replace(hll: &mut Vec<u8>, at: usize, old_len: usize, new: &[u8]) {
     let len = hll.len();
     if new.len() > old_len {
-        grow_for(hll, new.len() - old_len);
+        hll.grow_for(new.len() - old_len);
         hll.resize(len + new.len() - old_len, 0);
     }
     hll.copy_within(at + old_len..len, at + new.len());

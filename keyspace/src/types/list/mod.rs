@@ -96,6 +96,7 @@ impl ListValue {
 
 impl ValueType for ListValue {
     const NAME: &'static str = "list";
+    const CAN_PACK: bool = true;
 
     fn encoding_name(&self) -> &'static str {
         match self.repr {
@@ -133,6 +134,13 @@ impl ValueType for ListValue {
         match &mut self.repr {
             Repr::Listpack(pack) => pack.defragment(defragmenter),
             Repr::Quicklist(list) => defragmenter.boxed(list).defragment(defragmenter),
+        }
+    }
+
+    #[inline]
+    fn shrink(&mut self) {
+        if let Repr::Listpack(pack) = &mut self.repr {
+            pack.shrink();
         }
     }
 

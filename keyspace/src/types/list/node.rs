@@ -131,6 +131,13 @@ impl Node {
         }
     }
 
+    /// See [`PackedNode::shrink`]. Plain and compressed nodes have no unused capacity.
+    pub(super) fn shrink(&mut self) {
+        if let Repr::Packed(packed) = &mut self.0 {
+            packed.shrink();
+        }
+    }
+
     /// Returns `None` for a plain or compressed node.
     pub(super) fn as_packed(&self) -> Option<&PackedNode> {
         match &self.0 {
@@ -308,9 +315,6 @@ impl PackedNode {
             visit(element);
         }
         chunk.remove(positions);
-        if chunk.capacity() > 2 * chunk.byte_len() + 256 {
-            chunk.shrink_to_fit();
-        }
     }
 
     pub fn remove(&mut self, indices: Range<usize>) {
@@ -334,12 +338,10 @@ impl PackedNode {
         tail
     }
 
-    /// Moves the elements to a smaller allocation if enough capacity is unused, unless the chunk is shared with a
-    /// snapshot.
-    pub fn shrink_if_sparse(&mut self) {
-        let elements = self.len();
+    /// Moves the elements to a smaller block if they fit, unless the chunk is shared with a snapshot.
+    pub fn shrink(&mut self) {
         if let Some(chunk) = Arc::get_mut(&mut self.chunk) {
-            chunk.shrink_if_sparse(elements);
+            chunk.shrink();
         }
     }
 

@@ -10,6 +10,7 @@ use super::{InsertSide, ListEnd};
 use crate::defragmenter::Defragmenter;
 use crate::types::listpack::{self, Element, Listpack};
 use crate::types::{EncodingLimits, chunk, part_with_rank};
+use blocks::shrink::Buffer;
 use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 
@@ -70,8 +71,8 @@ impl NodeLimit {
 }
 
 /// Once a list has this many nodes, each new node is preallocated with the size of the previous one. Growing every node
-/// gradually would leave free blocks of all sizes behind.
-const LONG_NODES: usize = 8;
+/// gradually would leave free blocks of all sizes behind. The unused capacity at both ends is then about 3% of the list.
+const LONG_NODES: usize = 32;
 /// The maximum size to preallocate for a new node.
 const MOST_ROOM_BYTES: usize = 16 * 1024;
 
@@ -197,13 +198,15 @@ impl Quicklist {
 // ---- Compression -----------------------------------------------------------------------------------------
 
 impl Quicklist {
-    /// Restores the compression invariant after a change. Checks the nodes in `changed`, and any nodes that moved into
+    /// Frees unused capacity, and restores the compression invariant after a change. Checks the nodes in `changed`, and any nodes that moved into
     /// or out of the uncompressed region at either end. `old_count` is the number of nodes before the change.
     fn finish_change(&mut self, changed: Range<usize>, old_count: usize) {
         let depth = self.compress_depth;
         let count = self.nodes.len();
-        if self.nodes.capacity() > 4 * count + LONG_NODES {
-            self.nodes.shrink_to(2 * count);
+        if count != old_count {
+            self.nodes.shrink();
+            self.fit_outermost(ListEnd::Head);
+            self.fit_outermost(ListEnd::Tail);
         }
         if depth == 0 {
             return;
@@ -240,6 +243,7 @@ impl Quicklist {
             return;
         }
         self.len += node.len();
+        self.nodes.grow_for(1);
         match end {
             ListEnd::Head => self.nodes.push_front(node),
             ListEnd::Tail => self.nodes.push_back(node),
@@ -266,9 +270,9 @@ impl Quicklist {
     #[inline]
     fn fit_outermost(&mut self, end: ListEnd) {
         if self.nodes.len() < LONG_NODES
-            && let Some(packed) = self.outermost(end).and_then(Node::packed_mut)
+            && let Some(node) = self.outermost(end)
         {
-            packed.shrink_if_sparse();
+            node.shrink();
         }
     }
 
@@ -337,7 +341,10 @@ impl Quicklist {
 impl Quicklist {
     fn delete_at(&mut self, at: ElementPosition) {
         match self.nodes[at.node].packed_mut().filter(|packed| packed.len() > 1) {
-            Some(packed) => packed.remove(at.offset..at.offset + 1),
+            Some(packed) => {
+                packed.remove(at.offset..at.offset + 1);
+                packed.shrink();
+            }
             None => drop(self.nodes.remove(at.node)),
         }
         self.len -= 1;
@@ -352,6 +359,7 @@ impl Quicklist {
             Some(packed) if !large && packed.listpack_bytes() + element.len() <= listpack::MAX_SAFE_BYTES => {
                 packed.remove(at.offset..at.offset + 1);
                 packed.insert(at.offset, Element::of(element));
+                packed.shrink();
                 return self.settle(at.node);
             }
             Some(_) => self.replace_by_node(at, node_of(element, limits, 0), limits),
@@ -503,6 +511,7 @@ impl Quicklist {
                 && let Some(packed) = self.nodes[index].packed_mut()
             {
                 packed.remove_each(&found);
+                packed.shrink();
                 self.settle(index);
             }
             self.nodes.swap(index_of(kept), index);

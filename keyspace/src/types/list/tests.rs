@@ -244,6 +244,7 @@ fn a_capped_list_gives_back_the_memory_of_removed_elements() {
         } else {
             list.trim(0, 99, &limits);
         }
+        list.shrink();
         let (used, held) = match list.encoding() {
             ListEncodingView::Listpack(pack) => (pack.byte_len(), pack.capacity()),
             ListEncodingView::Quicklist(quick) => {
@@ -256,14 +257,18 @@ fn a_capped_list_gives_back_the_memory_of_removed_elements() {
 }
 
 #[test]
-fn a_short_queue_keeps_its_block() {
+fn a_capped_list_keeps_its_block() {
     let (limits, mut list) = (EncodingLimits::default(), ListValue::new());
     let capacity = |list: &ListValue| match list.encoding() {
         ListEncodingView::Listpack(pack) => pack.capacity(),
         ListEncodingView::Quicklist(_) => panic!("the list is short"),
     };
-    (0..4).for_each(|_| list.push(ListEnd::Head, &[b'x'; 500], &limits));
-    let before = capacity(&list);
-    list.pop(ListEnd::Tail, &limits);
-    assert_eq!(capacity(&list), before);
+    for len in 1..150 {
+        list.push(ListEnd::Head, &[b'x'; 40], &limits);
+        let before = capacity(&list);
+        list.pop(ListEnd::Tail, &limits);
+        list.shrink();
+        assert!(len <= 64 || capacity(&list) == before, "{len} elements");
+        list.push(ListEnd::Head, &[b'x'; 40], &limits);
+    }
 }

@@ -122,7 +122,7 @@ impl SetValue {
         let kept: Vec<_> = self.random_distinct(remaining, rng).iter().map(Element::to_vec).collect();
         let mut rest = SetValue {
             repr: match &self.repr {
-                Repr::Intset(_) => Repr::Intset(Intset::new()),
+                Repr::Intset(ints) if !ints.is_marked() => Repr::Intset(Intset::new()),
                 _ => Repr::FlatRecords(FlatRecords::default()),
             },
         };

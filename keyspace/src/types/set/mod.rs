@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `intset` | sorted integers | for integers, up to set-max-intset-entries |
 //! | `listpack` | member, member … ([`FlatRecords`]) | within the set-max-listpack limits |
-//! | `hashtable` | a table of members, or flat records while there are few | otherwise |
+//! | `hashtable` | a table of members. While there are few: flat records, or a [marked](Intset::mark) intset | otherwise |
 //! | as for a hash | a [hash with empty values](timed) | once any member has been given an expiry |
 //!
 //! The first member determines the encoding of an empty set.
@@ -26,7 +26,11 @@ use crate::types::intset::Intset;
 use crate::types::listpack::{Element, Listpack, int_entry_len};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
+use blocks::shrink::with_room;
 use std::borrow::Cow;
+
+/// The maximum number of members in an intset that has replaced a table, and is reported as `hashtable`.
+const MARKED_INTSET_MAX: usize = 512;
 
 #[derive(Clone, Debug)]
 pub struct SetValue {
@@ -63,9 +67,9 @@ impl SetValue {
 
     pub fn encoding(&self) -> SetEncodingView<'_> {
         match &self.repr {
-            Repr::Intset(ints) => SetEncodingView::Intset(ints),
+            Repr::Intset(ints) if !ints.is_marked() => SetEncodingView::Intset(ints),
             Repr::FlatRecords(flat) if !flat.reports_hashtable() => SetEncodingView::Listpack(flat),
-            Repr::FlatRecords(_) | Repr::Table(_) | Repr::Fields(_) => SetEncodingView::Table,
+            _ => SetEncodingView::Table,
         }
     }
 
@@ -90,6 +94,7 @@ impl SetValue {
 
 impl ValueType for SetValue {
     const NAME: &'static str = "set";
+    const CAN_PACK: bool = true;
 
     #[inline]
     fn is_flat_hashtable(&self) -> bool {
@@ -98,9 +103,9 @@ impl ValueType for SetValue {
 
     fn encoding_name(&self) -> &'static str {
         match &self.repr {
-            Repr::Intset(_) => "intset",
+            Repr::Intset(ints) if !ints.is_marked() => "intset",
             Repr::FlatRecords(flat) if !flat.reports_hashtable() => "listpack",
-            Repr::FlatRecords(_) | Repr::Table(_) => "hashtable",
+            Repr::Intset(_) | Repr::FlatRecords(_) | Repr::Table(_) => "hashtable",
             Repr::Fields(fields) => fields.encoding_name(),
         }
     }
@@ -140,6 +145,22 @@ impl ValueType for SetValue {
             Repr::FlatRecords(flat) => flat.defragment(defragmenter),
             Repr::Table(table) => defragmenter.boxed(table).defragment(defragmenter),
             Repr::Fields(fields) => defragmenter.boxed(fields).defragment(defragmenter),
+        }
+    }
+
+    #[inline]
+    fn shrink(&mut self) {
+        match &mut self.repr {
+            Repr::Intset(ints) => ints.shrink(),
+            Repr::FlatRecords(flat) => flat.shrink(),
+            Repr::Table(table) => {
+                if table.take_has_shrunk()
+                    && let Some(compact) = compact_form(table)
+                {
+                    self.repr = compact;
+                }
+            }
+            Repr::Fields(fields) => fields.shrink(),
         }
     }
 
@@ -232,6 +253,22 @@ fn max_intset_entries(limits: &EncodingLimits) -> usize {
     limits.set_max_intset_entries.min(1 << 30)
 }
 
+/// Returns the members of a table in a compact encoding that is still reported as `hashtable`, if they fit.
+#[cold]
+fn compact_form(table: &PackedTable<1>) -> Option<Repr> {
+    if with_room(table.len()) <= MARKED_INTSET_MAX
+        && let Some(mut values) = table.iter().map(|[member]| parse_i64(member)).collect::<Option<Vec<_>>>()
+    {
+        values.sort_unstable();
+        let mut ints = Intset::new();
+        ints.mark();
+        values.into_iter().for_each(|value| _ = ints.insert(value));
+        return Some(Repr::Intset(ints));
+    }
+    FlatRecords::<1>::can_replace_table(table.len(), table.record_bytes())
+        .then(|| Repr::FlatRecords(FlatRecords::of_table(table.iter())))
+}
+
 impl SetValue {
     fn convert_to_table(&mut self) {
         let mut table = Builder::default();
@@ -253,8 +290,8 @@ impl SetValue {
     /// Prepares to add `count` members: converts to a table if that many would not fit the current encoding.
     fn expect(&mut self, count: usize, limits: &EncodingLimits) {
         let is_too_large = match &self.repr {
-            Repr::Intset(_) => count > limits.set_max_intset_entries,
-            Repr::FlatRecords(_) => count > limits.set_max_listpack_entries,
+            Repr::Intset(ints) => count > limits.set_max_intset_entries && !ints.is_marked(),
+            Repr::FlatRecords(flat) => flat.needs_table_for(count, limits.set_max_listpack_entries),
             Repr::Table(_) | Repr::Fields(_) => false,
         };
         if is_too_large {
@@ -271,6 +308,9 @@ impl SetValue {
         let longest = ends.clone().map(|&end| i64_text_len(end)).max().unwrap_or(0).max(member.len());
         let entry_bytes = ends.map(|&end| int_entry_len(end)).max().unwrap_or(0);
         let mut flat = FlatRecords::default();
+        if ints.is_marked() {
+            flat.mark_as_hashtable();
+        }
         let fits = ints.len() < limits.set_max_listpack_entries
             && flat.prepare_for(
                 entry_bytes * ints.len() + member.len(),
@@ -310,7 +350,8 @@ impl SetValue {
         if let Repr::Intset(ints) = &mut self.repr {
             if let Some(value) = parse_i64(member) {
                 let is_new = ints.insert(value);
-                if ints.len() > max_intset_entries(limits) {
+                if ints.len() > if ints.is_marked() { MARKED_INTSET_MAX } else { max_intset_entries(limits) }
+                {
                     self.convert_to_table();
                 }
                 return is_new;

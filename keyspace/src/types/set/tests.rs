@@ -79,6 +79,9 @@ proptest! {
                 Op::Pop => take_popped(&mut model, set.pop(0, &mut rng).into_iter().collect(), 1),
                 Op::PopMany(count) => take_popped(&mut model, set.pop_many(count, 0, &mut rng, &limits), count),
             }
+            let encoding = set.encoding_name();
+            set.shrink();
+            prop_assert_eq!(set.encoding_name(), encoding);
             prop_assert_eq!(set.len(), model.len());
             prop_assert_eq!(set.is_empty(), model.is_empty());
             let members: Vec<_> = set.iter().map(|member| member.to_vec()).collect();
@@ -191,4 +194,20 @@ fn loaded_sets_are_checked() {
 
 fn sorted(set: &SetValue) -> Model<Vec<u8>> {
     set.iter().map(|member| member.to_vec()).collect()
+}
+
+#[test]
+fn a_table_of_integers_shrinks_to_an_intset_that_is_still_a_hashtable() {
+    let (limits, mut set) = (EncodingLimits::default(), SetValue::new());
+    let text = |number: i64| number.to_string().into_bytes();
+    (0..600).for_each(|number| assert!(set.insert(&text(number), &limits)));
+    (20..600).for_each(|number| assert!(set.remove(&text(number))));
+    set.shrink();
+    assert!(set.memory_bytes() < 64);
+    // The intset gets wider, and then turns into flat records.
+    for member in [text(i64::MAX), b"text".to_vec()] {
+        assert!(set.insert(&member, &limits));
+        assert!(matches!(set.encoding(), SetEncodingView::Table) && set.pack().is_some());
+        assert_eq!((set.encoding_name(), set.contains(b"19")), ("hashtable", true));
+    }
 }

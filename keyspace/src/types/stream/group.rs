@@ -6,7 +6,8 @@ use super::queue::ClaimQueue;
 use super::{MAX_COUNT, StreamId};
 use crate::defragmenter::Defragmenter;
 use crate::types::ordered::OrderedMap;
-use std::collections::BTreeMap;
+use blocks::shrink::Buffer;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 /// The index of a consumer in its group.
@@ -15,6 +16,8 @@ pub type ConsumerId = u32;
 /// The placeholder owner of a pending entry that XNACK has released.
 const NO_OWNER: ConsumerId = ConsumerId::MAX;
 const UNKNOWN: i64 = -1;
+/// The maximum number of consumers and pending entries that are renumbered when a consumer is removed.
+const MAX_RENUMBERED: usize = 1024;
 
 /// A consumer group.
 ///
@@ -30,7 +33,7 @@ pub struct ConsumerGroup {
     /// The consumers, indexed by `ConsumerId`. A removed consumer leaves `None`.
     consumers: Vec<Option<Consumer>>,
     /// The indices of removed consumers, available for reuse.
-    free_ids: Vec<ConsumerId>,
+    free_ids: BTreeSet<ConsumerId>,
     queue: Option<Box<ClaimQueue>>,
 }
 
@@ -135,11 +138,10 @@ impl ConsumerGroup {
             active_time_ms: None,
             pending: OrderedMap::default(),
         };
-        let id = match self.free_ids.pop() {
+        let id = match self.free_ids.pop_first() {
             Some(free) => free as usize,
             None => {
-                // Many groups have only one consumer, so do not overallocate for the first.
-                self.consumers.reserve_exact(usize::from(self.consumers.is_empty()));
+                self.consumers.grow_for(1);
                 self.consumers.push(None);
                 self.consumers.len() - 1
             }
@@ -165,11 +167,39 @@ impl ConsumerGroup {
     pub fn remove_consumer(&mut self, name: &[u8]) -> Option<usize> {
         let id = self.names.remove(name)?;
         let consumer = self.consumers[id as usize].take()?;
-        self.free_ids.push(id);
+        self.free_ids.insert(id);
         for entry in consumer.pending_ids() {
             self.acknowledge(entry);
         }
+        self.close_gaps();
         Some(consumer.pending.len())
+    }
+
+    /// Moves the last consumers to the places of removed ones, so that `consumers` can shrink.
+    fn close_gaps(&mut self) {
+        let mut allowed = MAX_RENUMBERED;
+        while !self.free_ids.is_empty()
+            && let Some(last) = self.consumers.last()
+            && let Some(rest) = allowed.checked_sub(1 + last.as_ref().map_or(0, Consumer::pending_len))
+        {
+            allowed = rest;
+            let Some(moved) = self.consumers.pop().flatten() else {
+                self.free_ids.pop_last();
+                continue;
+            };
+            let owner = self.free_ids.pop_first().expect("there is a gap");
+            for id in moved.pending_ids() {
+                let pending = *self.pending.get(id).expect("the group has each consumer's entries");
+                self.pending.insert(id, PendingEntry { owner, ..pending });
+            }
+            *self.names.get_mut(&moved.name).expect("each consumer has a name") = owner;
+            self.consumers[owner as usize] = Some(moved);
+        }
+        if self.free_ids.is_empty() {
+            // An emptied `BTreeSet` keeps its root node allocated, so replace it.
+            self.free_ids = BTreeSet::new();
+        }
+        self.consumers.shrink();
     }
 }
 
@@ -401,7 +431,6 @@ impl ConsumerGroup {
         if (index, rank) == (0, 0) {
             self.names.defragment(defragmenter);
             defragmenter.vec(&mut self.consumers);
-            defragmenter.vec(&mut self.free_ids);
         }
         let next_rank = match index {
             0 => self.pending.defragment_leaf(defragmenter, rank),

@@ -6,6 +6,7 @@
 //! from when this node created or loaded the record. Each node expires records by its own clock.
 
 use super::{MAX_COUNT, StreamId};
+use blocks::shrink::{Buffer, larger_capacity, smaller_capacity};
 use foldhash::HashMap;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
@@ -19,6 +20,7 @@ use twox_hash::XxHash3_128;
 /// time. The loader has no clock, so it uses this value, which sorts first. The next call to `IdmpState::expire` then
 /// visits the producer and caps its times.
 const JUST_LOADED: u64 = 0;
+const BY_AGE_ITEM_BYTES: usize = size_of::<(u64, Arc<[u8]>)>();
 
 /// The options of XCFGSET.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,6 +91,14 @@ impl IdmpProducer {
         let Some((name, _)) = self.order.pop_front() else { return 0 };
         self.entries.remove(&name);
         name.len()
+    }
+
+    fn shrink(&mut self) {
+        let capacity = self.order.capacity();
+        self.order.shrink();
+        if self.order.capacity() < capacity {
+            self.entries.shrink_to(self.order.capacity());
+        }
     }
 }
 
@@ -164,6 +174,8 @@ impl IdmpState {
             None => {
                 let name = Arc::<[u8]>::from(message.producer);
                 self.text_bytes += name.len();
+                let capacity = larger_capacity(self.by_age.len() + 1, BY_AGE_ITEM_BYTES);
+                self.by_age.reserve_exact(capacity - self.by_age.len());
                 self.by_age.push(Reverse((producer_ms, name.clone())));
                 self.producers.entry(name).or_default()
             }
@@ -177,6 +189,7 @@ impl IdmpState {
             self.text_bytes += name.len();
             self.records += 1;
         }
+        producer.order.grow_for(1);
         producer.order.push_back((name, since_ms));
         self.counters.added = (self.counters.added + 1).min(MAX_COUNT);
     }
@@ -210,14 +223,18 @@ impl IdmpState {
                 effort = effort.saturating_sub(1);
             }
             if let Some(oldest_ms) = producer.oldest_ms() {
+                if let Some(producer) = Arc::get_mut(producer) {
+                    producer.shrink();
+                }
                 self.by_age.push(Reverse((oldest_ms, name)));
             } else {
                 self.text_bytes -= name.len();
                 self.producers.remove(&name);
             }
         }
-        if self.by_age.len() < self.by_age.capacity() / 4 {
-            self.by_age.shrink_to_fit();
+        if let Some(capacity) = smaller_capacity(self.by_age.len(), self.by_age.capacity(), BY_AGE_ITEM_BYTES)
+        {
+            self.by_age.shrink_to(capacity);
         }
     }
 

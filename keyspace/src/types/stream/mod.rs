@@ -43,6 +43,8 @@ const MAX_ENTRY_BYTES: usize = 1 << 30;
 const MAX_COUNT: u64 = i64::MAX as u64;
 /// The maximum number of bytes preallocated for a new node.
 const MAX_RESERVED_BYTES: usize = 4096;
+/// The last node is preallocated only in a stream with more nodes than this, where it is a small share of the memory.
+const FEW_NODES: usize = 4;
 
 #[derive(Clone, Default, Debug)]
 pub struct StreamValue {
@@ -169,6 +171,11 @@ impl StreamInner {
     fn remove_node(&mut self, master: StreamId) {
         self.nodes.remove(&master);
         self.radix_nodes -= radix::nodes_for(&self.nodes, master);
+        if self.nodes.len() <= FEW_NODES
+            && let Some(last) = self.nodes.last_mut().and_then(|(_, last)| Arc::get_mut(last))
+        {
+            last.shrink();
+        }
     }
 }
 
@@ -303,6 +310,7 @@ impl StreamValue {
         if bytes > MAX_ENTRY_BYTES {
             return Err(AppendError::TooLarge);
         }
+        let node_count = self.inner.nodes.len();
         match self.inner.nodes.last_mut() {
             Some((master, node)) if !node.is_full_for(bytes, limits) => {
                 Arc::make_mut(node).append(master, id, fields);
@@ -315,7 +323,9 @@ impl StreamValue {
                     if let Some(node) = Arc::get_mut(full) {
                         node.shrink_to_fit();
                     }
-                    capacity_bytes = full.memory_bytes().min(MAX_RESERVED_BYTES);
+                    if node_count >= FEW_NODES {
+                        capacity_bytes = full.memory_bytes().min(MAX_RESERVED_BYTES);
+                    }
                 }
                 let mut node = StreamNode::new(fields, capacity_bytes);
                 node.append(id, id, fields);

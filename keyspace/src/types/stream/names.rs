@@ -3,6 +3,7 @@
 
 use crate::defragmenter::{Defragmenter, is_name_sparse};
 use NameMap::{Few, Many};
+use blocks::shrink::{Buffer, with_room};
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 
@@ -54,7 +55,7 @@ impl<V> NameMap<V> {
         match self {
             Few(few) => {
                 let Err(at) = place(few, name) else { return false };
-                few.reserve_exact(1);
+                few.grow_for(1);
                 few.insert(at, (name.into(), value));
                 if few.len() > MAX_FEW {
                     *self = Many(few.drain(..).collect());
@@ -67,8 +68,18 @@ impl<V> NameMap<V> {
 
     pub(super) fn remove(&mut self, name: &[u8]) -> Option<V> {
         match self {
-            Few(few) => place(few, name).ok().map(|at| few.remove(at).1),
-            Many(many) => many.remove(name),
+            Few(few) => {
+                let (_, value) = few.remove(place(few, name).ok()?);
+                few.shrink();
+                Some(value)
+            }
+            Many(many) => {
+                let value = many.remove(name)?;
+                if with_room(many.len()) <= MAX_FEW {
+                    *self = Few(std::mem::take(many).into_iter().collect());
+                }
+                Some(value)
+            }
         }
     }
 

@@ -331,6 +331,11 @@ impl StreamNode {
         true
     }
 
+    /// Moves the entries to a smaller block if they fit.
+    pub fn shrink(&mut self) {
+        self.chunk.shrink();
+    }
+
     /// Frees spare capacity. Called once the node is not expected to grow.
     pub fn shrink_to_fit(&mut self) {
         self.chunk.shrink_to_fit();

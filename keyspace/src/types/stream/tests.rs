@@ -432,3 +432,21 @@ fn a_new_entry_does_not_copy_the_full_node_of_a_snapshot() {
     stream.append(XaddIdSpec::Exact(id(2, 0)), &[(b"f", b"1")], 0, &EncodingLimits::default()).unwrap();
     assert!(snapshot.unshared_bytes() < 10_000, "{}", snapshot.unshared_bytes());
 }
+
+#[test]
+fn consumers_keep_their_entries_when_others_are_removed() {
+    let mut group = ConsumerGroup::new(StreamId::MIN, None);
+    let (name, id) = (|n: u64| n.to_string().into_bytes(), |n: u64| StreamId::new(n, 0));
+    for n in 0..500 {
+        group.create_consumer(&name(n), 0);
+        group.assign(id(n), group.id_of(&name(n)).unwrap(), 0, 1);
+    }
+    let full_bytes = group.memory_bytes();
+    (0..500).filter(|n| n % 50 != 49).for_each(|n| assert_eq!(group.remove_consumer(&name(n)), Some(1)));
+    assert!(group.memory_bytes() < full_bytes / 25, "{} of {full_bytes}", group.memory_bytes());
+    for n in (49..500).step_by(50) {
+        assert_eq!(group.owner(group.pending(id(n)).unwrap()), name(n));
+        assert!(group.acknowledge(id(n)));
+        assert_eq!(group.consumer(&name(n)).map(Consumer::pending_len), Some(0));
+    }
+}

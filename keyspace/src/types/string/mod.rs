@@ -7,9 +7,10 @@ pub use patched::PatchedString;
 pub use view::StringRef;
 
 use super::object::{Object, ValueType};
-use super::{counted, grow_for, growing};
+use super::{counted, growing};
 use crate::defragmenter::Defragmenter;
 use crate::dictionary::CompressedString;
+use blocks::shrink::Buffer;
 use std::borrow::Cow;
 
 #[derive(Clone, Debug)]
@@ -124,7 +125,7 @@ pub fn extend_with_zeros(string: &mut Vec<u8>, len: usize) {
     if string.is_empty() {
         *string = zeros(len);
     } else if string.len() < len {
-        grow_for(string, len - string.len());
+        string.grow_for(len - string.len());
         string.resize(len, 0);
     }
 }
@@ -135,11 +136,11 @@ mod tests {
 
     #[test]
     fn growing_strings_have_little_spare_memory() {
-        let mut string = Vec::new();
+        let mut string = Vec::<u8>::new();
         let mut blocks = 0;
         while string.len() < 20 << 20 {
             let before = string.capacity();
-            grow_for(&mut string, 5000);
+            string.grow_for(5000);
             string.extend_from_slice(&[7; 5000]);
             blocks += usize::from(string.capacity() != before);
             assert!(string.capacity() <= string.len() / 4 * 5 + 5000);

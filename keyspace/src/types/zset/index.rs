@@ -20,8 +20,8 @@ pub(super) type LeafId = u32;
 const BUCKET_CAPACITY: usize = 7;
 /// A bucket is split when the mean number of entries per bucket would exceed this limit.
 const MAX_LOAD: usize = 5;
-/// Two buckets are merged when the mean number of entries per bucket falls below this limit.
-const MIN_LOAD: usize = 3;
+/// Two buckets are merged when the mean number of entries per bucket would stay within this limit.
+const MIN_LOAD: usize = 4;
 /// Number of buckets per segment, the unit of copy-on-write during a snapshot. A segment fills one page.
 const SEGMENT: usize = 64;
 /// The width in bits of a scan position, which is a hash with its bits reversed.
@@ -193,7 +193,7 @@ impl MemberIndex {
         self.len -= 1;
         if self.len == 0 {
             self.buckets = SegmentedVec::default();
-        } else if self.bucket_count() > 1 && self.len < self.bucket_count() * MIN_LOAD {
+        } else if self.len <= (self.bucket_count() - 1) * MIN_LOAD {
             self.merge();
         }
     }

@@ -3,19 +3,23 @@
 use crate::defragmenter::Defragmenter;
 use crate::prefetch::{prefetch, prefetch_all};
 use crate::thin::ThinBytes;
-use crate::types::{allocated, counted, grow_for};
+use crate::types::{allocated, counted};
+use blocks::shrink::{Buffer, larger_capacity, smaller_capacity};
 
 /// A leaf is split when its member count exceeds this limit.
 pub(super) const MAX_MEMBERS: usize = 64;
 /// A leaf is split when the total size of its short members exceeds this limit.
 pub(super) const MAX_BYTES: usize = 16 * 1024;
 /// The maximum length of a *short* member, which is stored inline. *Long* members are allocated separately, and shared
-/// between copies of the leaf.
-const MAX_SHORT_BYTES: usize = 4096;
-/// Maximum number of long members per leaf, which keeps moving or freeing a leaf fast.
-const MAX_LONG: usize = 4;
-/// The number of members by which the arrays grow.
-const STEP: usize = 8;
+/// between copies of the leaf. Above this length, the unused capacity of a leaf would cost more than a separate block.
+const MAX_SHORT_BYTES: usize = 512;
+/// A leaf is split when its long members exceed both this size and [`FEW_LONG`]. This keeps moving a leaf fast.
+const MAX_LONG_BYTES: usize = 128 * 1024;
+const FEW_LONG: usize = 4;
+/// The size of a member in the arrays `scores`, `hashes` and `ends`, which grow and shrink like one buffer.
+const ARRAY_BYTES: usize = size_of::<f64>() + 2 * size_of::<u32>();
+/// These arrays have room for a multiple of this many members, so that a small leaf rarely moves three blocks.
+const STEP: usize = 4;
 /// The maximum number of member bytes that a lookup prefetches. This covers the whole leaf if its members are small.
 const PREFETCHED_BYTES: usize = 1024;
 
@@ -33,9 +37,20 @@ pub(super) struct Leaf {
     hashes: Vec<u32>,
     ends: Vec<u32>,
     bytes: Vec<u8>,
-    /// The separate allocation of each long member, at the member's index. `None` if all members are short.
-    #[expect(clippy::box_collection, reason = "most leaves have no long member")]
-    long: Option<Box<Vec<Option<ThinBytes>>>>,
+    /// `None` if all members are short.
+    long: Option<Box<LongMembers>>,
+}
+
+#[derive(Clone, Default, Debug)]
+struct LongMembers {
+    /// The separate allocation of each long member, at the member's index.
+    blocks: Vec<Option<ThinBytes>>,
+    /// The total length of the blocks.
+    bytes: usize,
+}
+
+fn total_len(blocks: &[Option<ThinBytes>]) -> usize {
+    blocks.iter().flatten().map(|block| block.len()).sum()
 }
 
 /// A member that is about to be inserted.
@@ -92,26 +107,34 @@ impl Leaf {
 
     #[inline]
     pub(super) fn long_member(&self, index: usize) -> Option<&ThinBytes> {
-        self.long.as_ref()?[index].as_ref()
+        self.long.as_ref()?.blocks[index].as_ref()
     }
 
     fn long_members(&self) -> impl Iterator<Item = &ThinBytes> {
-        self.long.iter().flat_map(|long| long.iter().flatten())
+        self.long.iter().flat_map(|long| long.blocks.iter().flatten())
     }
 
-    fn long_mut(&mut self) -> &mut Vec<Option<ThinBytes>> {
-        self.long.get_or_insert_with(|| Box::new(vec![None; self.scores.len()]))
+    fn long_mut(&mut self) -> &mut LongMembers {
+        self.long
+            .get_or_insert_with(|| Box::new(LongMembers { blocks: vec![None; self.scores.len()], bytes: 0 }))
+    }
+
+    fn long_bytes(&self) -> usize {
+        self.long.as_ref().map_or(0, |long| long.bytes)
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.len() > MAX_MEMBERS || self.bytes.len() > MAX_BYTES || self.long_members().count() > MAX_LONG
+        self.len() > MAX_MEMBERS
+            || self.bytes.len() > MAX_BYTES
+            || self.long_bytes() > MAX_LONG_BYTES && self.long_members().count() > FEW_LONG
     }
 
     /// Whether merging the two leaves would still leave room for more members.
     pub(super) fn may_merge_with(&self, other: &Leaf) -> bool {
-        self.len() + other.len() <= MAX_MEMBERS * 3 / 4
-            && self.bytes.len() + other.bytes.len() <= MAX_BYTES / 2
-            && self.long_members().count() + other.long_members().count() <= MAX_LONG / 2
+        let fits = |used: usize, limit: usize| used <= limit * 3 / 4;
+        fits(self.len() + other.len(), MAX_MEMBERS)
+            && fits(self.bytes.len() + other.bytes.len(), MAX_BYTES)
+            && fits(self.long_bytes() + other.long_bytes(), MAX_LONG_BYTES)
     }
 
     /// Prefetches the hashes, which [`Leaf::find`] reads first.
@@ -159,21 +182,20 @@ impl Leaf {
             NewMember::Long(block) => (&[][..], Some(block)),
         };
         if block.is_some() || self.long.is_some() {
-            self.long_mut().insert(index, block);
+            let long = self.long_mut();
+            long.bytes += block.as_ref().map_or(0, |block| block.len());
+            long.blocks.grow_for(1);
+            long.blocks.insert(index, block);
         }
         let start = self.start(index);
         let len = member.len() as u32;
-        if self.scores.len() == self.scores.capacity() {
-            self.scores.reserve_exact(STEP);
-            self.hashes.reserve_exact(STEP);
-            self.ends.reserve_exact(STEP);
-        }
+        self.grow_arrays_for(1);
         self.scores.insert(index, score);
         self.hashes.insert(index, hash);
         self.ends.insert(index, start as u32);
         self.ends[index..].iter_mut().for_each(|end| *end += len);
 
-        grow_for(&mut self.bytes, member.len());
+        self.bytes.grow_for(member.len());
         let old_len = self.bytes.len();
         self.bytes.extend_from_slice(member);
         self.bytes.copy_within(start..old_len, start + member.len());
@@ -194,11 +216,12 @@ impl Leaf {
         self.ends[index..].iter_mut().for_each(|bound| *bound -= (end - start) as u32);
         self.bytes.drain(start..end);
         if let Some(long) = &mut self.long {
-            long.drain(index..index + count);
-            self.drop_unused_long();
+            long.bytes -= total_len(&long.blocks[index..index + count]);
+            long.blocks.drain(index..index + count);
         }
-        if self.scores.capacity() > 2 * self.len() + STEP {
-            self.shrink_to_fit();
+        // An empty leaf is about to be freed.
+        if !self.scores.is_empty() {
+            self.shrink();
         }
     }
 
@@ -210,18 +233,28 @@ impl Leaf {
             hashes: self.hashes.split_off(index),
             ends: self.ends.split_off(index),
             bytes: self.bytes.split_off(start),
-            long: self.long.as_mut().map(|long| Box::new(long.split_off(index))),
+            long: self.long.as_mut().map(|long| {
+                let blocks = long.blocks.split_off(index);
+                let bytes = total_len(&blocks);
+                long.bytes -= bytes;
+                Box::new(LongMembers { blocks, bytes })
+            }),
         };
         tail.ends.iter_mut().for_each(|end| *end -= start as u32);
-        self.shrink_to_fit();
-        tail.shrink_to_fit();
+        self.shrink();
+        tail.shrink();
         tail
     }
 
     pub(super) fn append(&mut self, other: &Leaf) {
         if self.long.is_some() || other.long.is_some() {
-            self.long_mut().extend((0..other.len()).map(|index| other.long_member(index).cloned()));
+            let long = self.long_mut();
+            long.bytes += other.long_bytes();
+            long.blocks.grow_for(other.len());
+            long.blocks.extend((0..other.len()).map(|index| other.long_member(index).cloned()));
         }
+        self.grow_arrays_for(other.len());
+        self.bytes.grow_for(other.bytes.len());
         let offset = self.bytes.len() as u32;
         self.scores.extend_from_slice(&other.scores);
         self.hashes.extend_from_slice(&other.hashes);
@@ -229,16 +262,31 @@ impl Leaf {
         self.bytes.extend_from_slice(&other.bytes);
     }
 
-    fn shrink_to_fit(&mut self) {
-        self.scores.shrink_to_fit();
-        self.hashes.shrink_to_fit();
-        self.ends.shrink_to_fit();
-        self.bytes.shrink_to_fit();
-        self.drop_unused_long();
+    #[inline]
+    fn grow_arrays_for(&mut self, extra: usize) {
+        if self.len() + extra > self.scores.capacity() {
+            let extra =
+                larger_capacity((self.len() + extra).next_multiple_of(STEP), ARRAY_BYTES) - self.len();
+            self.scores.reserve_exact(extra);
+            self.hashes.reserve_exact(extra);
+            self.ends.reserve_exact(extra);
+        }
     }
 
-    fn drop_unused_long(&mut self) {
-        self.long.take_if(|long| long.iter().all(Option::is_none));
+    #[inline]
+    fn shrink(&mut self) {
+        if let Some(capacity) =
+            smaller_capacity(self.len().next_multiple_of(STEP), self.scores.capacity(), ARRAY_BYTES)
+        {
+            self.scores.move_to(capacity);
+            self.hashes.move_to(capacity);
+            self.ends.move_to(capacity);
+        }
+        self.bytes.shrink();
+        self.long.take_if(|long| {
+            long.blocks.shrink();
+            long.bytes == 0
+        });
     }
 
     /// Returns the leaf's memory usage in bytes, including its own `Arc` allocation.
@@ -257,7 +305,10 @@ impl Leaf {
             + allocated(4 * self.hashes.capacity())
             + allocated(4 * self.ends.capacity())
             + allocated(self.bytes.capacity())
-            + self.long.as_ref().map_or(0, |long| size_of_val(&**long) + allocated(8 * long.capacity()))
+            + self
+                .long
+                .as_ref()
+                .map_or(0, |long| size_of_val(&**long) + allocated(8 * long.blocks.capacity()))
             + self.long_members().map(|block| counted(of_long(block))).sum::<usize>()
     }
 }
@@ -270,8 +321,8 @@ impl Leaf {
         defragmenter.vec(&mut self.bytes);
         if let Some(long) = &mut self.long {
             defragmenter.boxed(long);
-            defragmenter.vec(long);
-            long.iter_mut().flatten().for_each(|block| block.defragment(defragmenter));
+            defragmenter.vec(&mut long.blocks);
+            long.blocks.iter_mut().flatten().for_each(|block| block.defragment(defragmenter));
         }
     }
 }

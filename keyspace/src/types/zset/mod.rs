@@ -5,7 +5,10 @@
 //! | `listpack` | member, score, member, score … in order | within the zset-max-listpack limits |
 //! | `skiplist` | a tree with counts, and an index of its members | otherwise |
 //!
-//! OBJECT ENCODING reports the tree as `skiplist`, for compatibility. Elements are sorted by score, then by member.
+//! OBJECT ENCODING reports the tree as `skiplist`, for compatibility. A tree that has shrunk turns back into a listpack,
+//! which is [marked](Listpack::mark) so that it is still reported and saved like a tree.
+//!
+//! Elements are sorted by score, then by member.
 //! Range commands first convert their bounds to ranks with [`ZSetValue::ranks_by_score`] or
 //! [`ZSetValue::ranks_by_lex`], then count, iterate over or remove the elements at those ranks.
 
@@ -26,10 +29,16 @@ use crate::types::bytes::PackedBytes;
 use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
+use blocks::shrink::with_room;
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 use tree::{ElementBound, MemberLocation, SearchBound, ZSetTree};
+
+/// The maximum number of members in a listpack that has replaced a tree.
+const MARKED_MAX_MEMBERS: usize = 128;
+/// The maximum length of these members.
+const MARKED_MAX_MEMBER_BYTES: usize = 64;
 
 #[derive(Clone, Debug)]
 pub struct ZSetValue {
@@ -117,8 +126,8 @@ impl ZSetValue {
 
     pub fn encoding(&self) -> ZSetEncodingView<'_> {
         match &self.repr {
-            Repr::Listpack(pack) => ZSetEncodingView::Listpack(pack),
-            Repr::Tree(_) => ZSetEncodingView::Tree,
+            Repr::Listpack(pack) if !pack.is_marked() => ZSetEncodingView::Listpack(pack),
+            _ => ZSetEncodingView::Tree,
         }
     }
 
@@ -139,11 +148,12 @@ impl ZSetValue {
 
 impl ValueType for ZSetValue {
     const NAME: &'static str = "zset";
+    const CAN_PACK: bool = true;
 
     fn encoding_name(&self) -> &'static str {
-        match self.repr {
-            Repr::Listpack(_) => "listpack",
-            Repr::Tree(_) => "skiplist",
+        match self.encoding() {
+            ZSetEncodingView::Listpack(_) => "listpack",
+            ZSetEncodingView::Tree => "skiplist",
         }
     }
 
@@ -168,7 +178,7 @@ impl ValueType for ZSetValue {
     fn free_effort(&self) -> usize {
         match &self.repr {
             Repr::Listpack(_) => 1,
-            Repr::Tree(tree) => 1 + 4 * tree.leaf_count(),
+            Repr::Tree(tree) => 1 + 4 * tree.leaf_count() + tree.long_count(),
         }
     }
 
@@ -176,6 +186,20 @@ impl ValueType for ZSetValue {
         match &mut self.repr {
             Repr::Listpack(pack) => pack.defragment(defragmenter),
             Repr::Tree(tree) => defragmenter.boxed(tree).defragment(defragmenter),
+        }
+    }
+
+    #[inline]
+    fn shrink(&mut self) {
+        match &mut self.repr {
+            Repr::Listpack(pack) => pack.shrink(),
+            Repr::Tree(tree) => {
+                if tree.take_has_shrunk()
+                    && let Some(pack) = marked_listpack(tree)
+                {
+                    self.repr = Repr::Listpack(pack);
+                }
+            }
         }
     }
 
@@ -194,6 +218,21 @@ impl FromPack for ZSetValue {
 }
 
 // ---- Building from stored elements, conversions ----------------------------------------------------------
+
+/// Returns the elements of a tree as a marked listpack, if they fit.
+#[cold]
+fn marked_listpack(tree: &ZSetTree) -> Option<Listpack> {
+    let elements = tree.iter(0..tree.len());
+    if with_room(tree.len()) > MARKED_MAX_MEMBERS
+        || elements.clone().any(|(member, _)| member.len() > MARKED_MAX_MEMBER_BYTES)
+    {
+        return None;
+    }
+    let mut pack = Listpack::new();
+    pack.mark();
+    elements.for_each(|(member, score)| pack::push(&mut pack, member, score));
+    Some(pack)
+}
 
 impl ZSetValue {
     /// Creates a set from an untrusted listpack. A duplicate member, an odd number of elements, an empty
@@ -223,7 +262,9 @@ impl ZSetValue {
 
     /// Prepares to add `count` members: converts to a tree if that many would not fit in a listpack.
     pub fn expect(&mut self, count: usize, limits: &EncodingLimits) {
-        if count > limits.zset_max_listpack_entries {
+        if count > limits.zset_max_listpack_entries
+            && matches!(self.encoding(), ZSetEncodingView::Listpack(_))
+        {
             self.convert_to_tree();
         }
     }
@@ -354,8 +395,12 @@ impl ZSetValue {
         insert_in_pack: impl FnOnce(&mut Listpack, &[u8], f64),
     ) {
         if let Repr::Listpack(pack) = &mut self.repr {
-            let fits = pack.len() / 2 < limits.zset_max_listpack_entries
-                && member.len() <= limits.zset_max_listpack_value_bytes
+            let (max_members, max_member_bytes) = match pack.is_marked() {
+                true => (MARKED_MAX_MEMBERS, MARKED_MAX_MEMBER_BYTES),
+                false => (limits.zset_max_listpack_entries, limits.zset_max_listpack_value_bytes),
+            };
+            let fits = pack.len() / 2 < max_members
+                && member.len() <= max_member_bytes
                 && pack.has_room_for(member.len());
             if fits {
                 return insert_in_pack(pack, member, score);
@@ -467,6 +512,10 @@ impl ZSetValue {
         mut visit: impl FnMut(Element<'_>, StoredScore<'_>),
     ) -> u64 {
         match &self.repr {
+            Repr::Listpack(pack) if pack.is_marked() => {
+                self.iter().for_each(|(member, score)| visit(member, StoredScore::Number(score)));
+                0
+            }
             Repr::Listpack(pack) => {
                 ListpackPairIter::of(pack)
                     .for_each(|(member, score)| visit(member, StoredScore::Text(score)));

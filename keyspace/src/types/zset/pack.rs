@@ -43,7 +43,7 @@ pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
     match after {
         Some(pos) => {
             pack.insert_before(pos, Element::of(member));
-            with_element(score, |score| pack.insert_after(pos, score));
+            with_element(score, pack.is_marked(), |score| pack.insert_after(pos, score));
         }
         None => push(pack, member, score),
     }
@@ -52,7 +52,7 @@ pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
 /// Appends a new member, which must sort after all existing elements.
 pub(super) fn push(pack: &mut Listpack, member: &[u8], score: f64) {
     pack.push_back(member);
-    with_element(score, |score| pack.push_back_element(score));
+    with_element(score, pack.is_marked(), |score| pack.push_back_element(score));
 }
 
 pub(super) fn remove(pack: &mut Listpack, member: &[u8]) {
@@ -62,9 +62,10 @@ pub(super) fn remove(pack: &mut Listpack, member: &[u8]) {
 }
 
 /// Encodes `score` as a listpack element and passes it to `write`. The element is an integer if that is lossless, and a
-/// string otherwise.
-fn with_element<R>(score: f64, write: impl FnOnce(Element<'_>) -> R) -> R {
+/// string otherwise. As in Redis, a listpack turns -0 into 0. One that replaces a tree must not, and sets `keeps_sign`.
+fn with_element<R>(score: f64, keeps_sign: bool, write: impl FnOnce(Element<'_>) -> R) -> R {
     match double_as_i64(score) {
+        Some(0) if keeps_sign && score.is_sign_negative() => write(Element::Bytes(b"-0")),
         Some(integer) => write(Element::Int(integer)),
         None => write(Element::of(&double_text(score))),
     }

@@ -186,6 +186,9 @@ proptest! {
                     zset.remove_ranks(ranks);
                 }
             }
+            let encoding = zset.encoding_name();
+            zset.shrink();
+            prop_assert_eq!(zset.encoding_name(), encoding);
             check(&zset, &model, &mut rng);
         }
         for (min, max, min_exclusive, max_exclusive) in bounds {
@@ -289,7 +292,7 @@ fn leaves_with_large_members_have_few_members() {
     let limits = limits(0);
     let mut zset = ZSetValue::new();
     for index in 0..100u32 {
-        let mut member = vec![b'x'; 4000];
+        let mut member = vec![b'x'; 40_000];
         member[..2].copy_from_slice(&(index as u16).to_be_bytes());
         zset.insert(&member, 1.0, &limits);
     }
@@ -385,4 +388,31 @@ fn a_sum_that_is_nan_changes_nothing() {
         assert_eq!(zset.add(b"m", f64::NAN, AddOptions::default(), &limits), Err(NotANumber));
         assert_eq!(zset.score(b"m"), Some(f64::INFINITY));
     }
+}
+
+#[test]
+fn a_drained_tree_returns_the_ids_of_its_leaves_and_a_clone_keeps_its_members() {
+    let (limits, mut zset) = (limits(0), ZSetValue::new());
+    (0..50_000).for_each(|n| assert!(zset.insert(n.to_string().as_bytes(), n.into(), &limits)));
+    let (snapshot, full_bytes) = (zset.clone(), zset.memory_bytes());
+    while zset.len() > 200 {
+        zset.remove_ranks(0..100);
+    }
+    assert!(zset.memory_bytes() < full_bytes / 150, "{} of {full_bytes}", zset.memory_bytes());
+    for (zset, rank) in [(zset, 199), (snapshot, 49_999)] {
+        let Repr::Tree(tree) = &zset.repr else { panic!("a listpack") };
+        tree.check();
+        assert_eq!(zset.rank(b"49999"), Some((rank, 49_999.0)));
+    }
+}
+
+#[test]
+fn a_listpack_that_replaces_a_tree_keeps_negative_zero() {
+    let (limits, mut zset) = (limits(0), ZSetValue::new());
+    [b"a", b"b"].iter().for_each(|member| assert!(zset.insert(*member, -0.0, &limits)));
+    zset.remove(b"b");
+    zset.shrink();
+    zset.insert(b"c", -0.0, &limits);
+    assert!(zset.pack().is_some() && matches!(zset.encoding(), ZSetEncodingView::Tree));
+    assert!(zset.iter().all(|(_, score)| score.to_bits() == (-0.0f64).to_bits()));
 }

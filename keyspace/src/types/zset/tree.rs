@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Three levels are sufficient: with a hundred million members, the root has about ten thousand branches, and summing
-//! their counts takes about as long as the rest of the search. Leaf IDs are stable, so the [`MemberIndex`] can store
+//! their counts takes about as long as the rest of the search. Leaf IDs rarely change, so the [`MemberIndex`] can store
 //! each member's leaf ID instead of a second copy of the member.
 
 use super::index::{LeafId, MemberIndex};
@@ -16,12 +16,17 @@ use crate::defragmenter::Defragmenter;
 use crate::prefetch::{CACHE_LINE, prefetch};
 use crate::types::part_with_rank;
 use crate::types::segments::SegmentedVec;
+use blocks::shrink::{Buffer, Freed};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use triomphe::Arc;
 
 const MAX_LEAVES: usize = 256;
 /// Number of leaf pointers per segment, the unit of copy-on-write during a snapshot.
 const SEGMENT: usize = 256;
+/// The maximum number of unused leaf IDs per leaf. An ID takes so much less memory than a leaf that renumbering leaves
+/// any sooner would not be worth its time.
+const MAX_FREE_IDS: usize = 8;
 
 /// A search bound in the sort order. [`is_before`](SearchBound::is_before) returns true for the elements that precede it.
 pub(super) trait SearchBound {
@@ -91,6 +96,20 @@ struct Branch {
     len: usize,
 }
 
+impl Branch {
+    fn grow_for(&mut self, extra: usize) {
+        self.leaves.grow_for(extra);
+        self.firsts.grow_for(extra);
+        self.counts.grow_for(extra);
+    }
+
+    fn shrink(&mut self) {
+        self.leaves.shrink();
+        self.firsts.shrink();
+        self.counts.shrink();
+    }
+}
+
 /// The elements of a large sorted set, with a hash index for lookups by member.
 ///
 /// **Invariants:** no leaf or branch is empty. Each branch's `firsts` and `counts` match its leaves. `index` has
@@ -101,6 +120,9 @@ pub(super) struct ZSetTree {
     leaves: LeafArena,
     index: MemberIndex,
     len: usize,
+    /// The number of members that have their own block.
+    long_count: u32,
+    freed_members: Freed,
 }
 
 /// A member's leaf and offset, as found through the hash index. Any change to the tree invalidates it.
@@ -126,6 +148,16 @@ impl ZSetTree {
         self.len
     }
 
+    pub(super) fn long_count(&self) -> usize {
+        self.long_count as usize
+    }
+
+    /// Returns whether enough has been removed for the owner to check if a listpack can replace the tree.
+    #[inline]
+    pub(super) fn take_has_shrunk(&mut self) -> bool {
+        self.freed_members.take_if_due(self.len)
+    }
+
     pub(super) fn leaf_count(&self) -> usize {
         self.branches.iter().map(|branch| branch.leaves.len()).sum()
     }
@@ -149,7 +181,9 @@ impl ZSetTree {
 
     pub(super) fn unshared_bytes(&self) -> usize {
         let branches: usize = self.branches.iter().map(|branch| branch.leaves.capacity() * 16).sum();
-        let of_leaf = |leaf: &Arc<Leaf>| if leaf.is_unique() { leaf.unshared_bytes() } else { 0 };
+        let of_leaf = |leaf: &Option<Arc<Leaf>>| {
+            leaf.as_ref().filter(|leaf| leaf.is_unique()).map_or(0, |leaf| leaf.unshared_bytes())
+        };
         branches + self.index.unshared_bytes() + self.leaves.leaves.unshared_bytes(of_leaf)
     }
 
@@ -348,7 +382,9 @@ impl DoubleEndedIterator for Iter<'_> {
 impl ZSetTree {
     /// Adds a new member.
     pub(super) fn insert(&mut self, score: f64, hash: u32, member: &[u8]) {
-        self.put_in(score, hash, NewMember::new(member), None);
+        let member = NewMember::new(member);
+        self.long_count = self.long_count.wrapping_add(matches!(member, NewMember::Long(_)).into());
+        self.put_in(score, hash, member, None);
     }
 
     /// Inserts a member into its leaf. If the member is already indexed, `was_in` is the leaf that the index points to.
@@ -373,6 +409,7 @@ impl ZSetTree {
     /// Creates the first leaf of an empty tree.
     fn add_first_leaf(&mut self) -> TreePath {
         let id = self.leaves.add(Leaf::default());
+        self.branches.grow_for(1);
         self.branches.push(Branch { leaves: vec![id], firsts: vec![0.0], counts: vec![0], len: 0 });
         TreePath { branch: 0, slot: 0, offset: 0 }
     }
@@ -433,8 +470,28 @@ impl ZSetTree {
         let leaf = self.leaves.get(id);
         for offset in place.offset..place.offset + count {
             self.index.remove(leaf.hash(offset), id);
+            self.long_count = self.long_count.wrapping_sub(leaf.long_member(offset).is_some().into());
         }
+        self.freed_members.add(count);
         self.take_out(place, count);
+        while self.leaves.has_too_many_ids() {
+            self.drop_last_id();
+        }
+    }
+
+    /// Shortens the range of leaf IDs by one. If a leaf has the last ID, it gets the lowest unused one.
+    #[cold]
+    fn drop_last_id(&mut self) {
+        let old = self.leaves.last_id();
+        if self.leaves.free.remove(&old) {
+            self.leaves.leaves.pop();
+            return;
+        }
+        let first = MemberLocation { leaf: old, offset: 0, hash: 0 };
+        let place = self.place_of(first, self.leaves.get(old).member(0)).expect("each leaf is in a branch");
+        let new = self.leaves.renumber_last();
+        self.branches[place.branch].leaves[place.slot] = new;
+        self.leaves.get(new).hashes().iter().for_each(|&hash| self.index.repoint(hash, old, new));
     }
 
     /// Removes `count` elements from a leaf, but not from the index.
@@ -467,6 +524,7 @@ impl ZSetTree {
         branch.leaves.remove(slot);
         branch.firsts.remove(slot);
         branch.counts.remove(slot);
+        branch.shrink();
     }
 
     fn split_leaf(&mut self, place: TreePath) {
@@ -489,6 +547,7 @@ impl ZSetTree {
         moved_hashes.into_iter().for_each(|hash| self.index.repoint(hash, id, moved_id));
 
         let branch = &mut self.branches[place.branch];
+        branch.grow_for(1);
         branch.leaves.insert(place.slot + usize::from(!descending), moved_id);
         branch.firsts.insert(place.slot + 1, 0.0);
         branch.counts.insert(place.slot + 1, 0);
@@ -510,6 +569,8 @@ impl ZSetTree {
         };
         tail.len = tail.counts.iter().map(|&count| count as usize).sum();
         branch.len -= tail.len;
+        branch.shrink();
+        self.branches.grow_for(1);
         self.branches.insert(index + 1, tail);
     }
 
@@ -537,12 +598,14 @@ impl ZSetTree {
         let branch = &self.branches[index];
         if branch.leaves.is_empty() {
             self.branches.remove(index);
-            return;
+            return self.branches.shrink();
         }
         let fits = |next: &Branch| branch.leaves.len() + next.leaves.len() <= MAX_LEAVES / 2;
         if self.branches.get(index + 1).is_some_and(fits) {
             let next = self.branches.remove(index + 1);
+            self.branches.shrink();
             let branch = &mut self.branches[index];
+            branch.grow_for(next.leaves.len());
             branch.leaves.extend(next.leaves);
             branch.firsts.extend(next.firsts);
             branch.counts.extend(next.counts);
@@ -556,41 +619,61 @@ impl ZSetTree {
 #[derive(Clone, Default, Debug)]
 struct LeafArena {
     /// The leaves, indexed by ID minus one, and shared copy-on-write with clones of the tree.
-    leaves: SegmentedVec<Arc<Leaf>, SEGMENT>,
+    leaves: SegmentedVec<Option<Arc<Leaf>>, SEGMENT>,
     /// The IDs of removed leaves, for reuse.
-    free: Vec<LeafId>,
+    free: BTreeSet<LeafId>,
 }
 
 impl LeafArena {
     #[inline]
     fn get(&self, id: LeafId) -> &Leaf {
-        &self.leaves[id as usize - 1]
+        self.leaves[id as usize - 1].as_ref().expect("the ID is in use")
     }
 
     fn get_mut(&mut self, id: LeafId) -> &mut Leaf {
-        Arc::make_mut(self.leaves.get_mut(id as usize - 1))
+        Arc::make_mut(self.leaves.get_mut(id as usize - 1).as_mut().expect("the ID is in use"))
     }
 
-    fn add(&mut self, leaf: Leaf) -> LeafId {
-        if let Some(id) = self.free.pop() {
-            *self.get_mut(id) = leaf;
-            return id;
-        }
-        self.leaves.push(Arc::new(leaf));
+    fn last_id(&self) -> LeafId {
         self.leaves.len() as LeafId
     }
 
-    fn remove(&mut self, id: LeafId) -> Leaf {
-        let leaf = std::mem::take(self.get_mut(id));
-        self.free.push(id);
+    fn add(&mut self, leaf: Leaf) -> LeafId {
+        self.put(Some(Arc::new(leaf)))
+    }
+
+    fn put(&mut self, leaf: Option<Arc<Leaf>>) -> LeafId {
+        if let Some(id) = self.free.pop_first() {
+            *self.leaves.get_mut(id as usize - 1) = leaf;
+            return id;
+        }
+        self.leaves.push(leaf);
+        self.last_id()
+    }
+
+    fn remove(&mut self, id: LeafId) -> Arc<Leaf> {
+        let leaf = self.leaves.get_mut(id as usize - 1).take().expect("the ID is in use");
+        self.free.insert(id);
         if self.free.len() == self.leaves.len() {
             *self = LeafArena::default();
         }
         leaf
     }
 
+    #[inline]
+    fn has_too_many_ids(&self) -> bool {
+        self.free.len() > MAX_FREE_IDS * (self.leaves.len() - self.free.len())
+    }
+
+    /// Gives the last leaf the lowest unused ID, and returns that ID.
+    fn renumber_last(&mut self) -> LeafId {
+        let last = self.leaves.pop().flatten();
+        self.put(last)
+    }
+
     fn memory_bytes(&self) -> usize {
-        self.leaves.memory_bytes() + self.free.capacity() * size_of::<LeafId>()
+        // The nodes of the set are about half full.
+        self.leaves.memory_bytes() + self.free.len() * 2 * size_of::<LeafId>()
     }
 }
 
@@ -623,15 +706,14 @@ impl ZSetTree {
             len += branch_len;
         }
         assert_eq!(self.len, len);
+        assert_eq!(self.leaves.leaves.iter().flatten().count(), self.leaf_count());
+        assert_eq!(self.leaves.leaves.len() - self.leaves.free.len(), self.leaf_count());
     }
 }
 
 impl ZSetTree {
     pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
-        defragmenter.once(|defragmenter| {
-            defragmenter.vec(&mut self.branches);
-            defragmenter.vec(&mut self.leaves.free);
-        });
+        defragmenter.once(|defragmenter| defragmenter.vec(&mut self.branches));
         defragmenter.indices(self.branches.len(), |defragmenter, index| {
             let branch = &mut self.branches[index];
             defragmenter.vec(&mut branch.leaves);
@@ -639,7 +721,7 @@ impl ZSetTree {
             defragmenter.vec(&mut branch.counts);
         });
         self.leaves.leaves.defragment(defragmenter, |leaf, defragmenter| {
-            if let Some(leaf) = defragmenter.shared(leaf) {
+            if let Some(leaf) = leaf.as_mut().and_then(|leaf| defragmenter.shared(leaf)) {
                 leaf.defragment(defragmenter);
             }
         });
