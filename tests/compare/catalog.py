@@ -24,7 +24,7 @@ from clients import (
 )
 from commands import Commands, Sweep
 from computed import INCREMENTS, JOB_KEYS, ComputingScripts
-from data import HASH, LAYOUTS, SORTED_SET, STREAM, STRING, Data, Expiry, Layout
+from data import AGING_TYPES, HASH, LAYOUTS, SORTED_SET, STREAM, STRING, Data, Expiry, Layout
 from events import EVENTS, ExpiryWave
 from interruptions import BrokenLink, Restart
 from producers import PRODUCERS
@@ -107,6 +107,7 @@ def draw(seed: int, tables: Tables, of_modules: bool, has_index: bool) -> Scenar
     data = Data.draw(rng, of_modules)
     if has_index:
         data = replace(data, type=HASH)
+    data = replace(data, is_aged=seed % 3 == 0 and data.type in AGING_TYPES)
     scenario = Scenario(data, Settings.draw(rng, data, tables))
     if has_index:
         return _mixture(replace(scenario, clients=(Searcher.draw(rng),)), rng, tables)

@@ -132,6 +132,8 @@ PENDING_STREAM = replace(
     remove=lambda key, e: [["XACK", key, "g", e.entry_id], ["XDEL", key, e.entry_id]],
 )
 TYPES = [STRING, HASH, LIST, SET, SORTED_SET, STREAM, PENDING_STREAM]
+# The types from which single elements can be removed.
+AGING_TYPES = [kind for kind in TYPES if kind is not STRING]
 
 
 def _add_members(key: bytes, elements: Sequence[Element]) -> list[Command]:
@@ -215,6 +217,8 @@ class Data:
     expiry: Expiry = Expiry.NONE
     is_compressible: bool = False
     key_prefix: bytes = b"key:"
+    # Whether each key has had twice as many elements. Requires: the type is in `AGING_TYPES`.
+    is_aged: bool = False
 
     @staticmethod
     def draw(rng: Random, of_modules: bool) -> "Data":
@@ -230,6 +234,7 @@ class Data:
             f"{self.type.name} {self.expiry.value}: {layout.keys:,} x {layout.elements_per_key:,} elements "
             f"of {layout.element_bytes:,} {text} bytes, with names of about {len(self.key(layout.keys))} bytes"
             f"{' under one hash tag' if b'{' in self.key_prefix else ''}"
+            f"{', drained from twice as many elements' if self.is_aged else ''}"
         )
 
     def times(self, size: int) -> "Data":
@@ -276,6 +281,16 @@ class Data:
         for key_number in range(self.layout.keys):
             for first in range(0, per_key, step):
                 yield from self._add(key_number, range(first, min(per_key, first + step)))
+            if self.is_aged:
+                yield from self._age(key_number)
+
+    def _age(self, key_number: int) -> Iterator[Command]:
+        """Doubles the elements of a key, and removes the new ones in random order."""
+        numbers = range(self.layout.elements_per_key, 2 * self.layout.elements_per_key)
+        for number in numbers:
+            yield from self._add(key_number, range(number, number + 1))
+        for number in Random(key_number).sample(numbers, len(numbers)):
+            yield from self.type.remove(self.key(key_number), self.element(key_number, number))
 
     def _add(self, key_number: int, numbers: range) -> Iterator[Command]:
         key, elements = self.key(key_number), [self.element(key_number, number) for number in numbers]
