@@ -29,6 +29,7 @@ mod records;
 pub mod operations;
 pub mod data;
 pub mod shapes;
+pub mod churn;
 pub mod restart;
 pub mod instructions;
 pub mod serving;

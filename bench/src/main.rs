@@ -3,7 +3,7 @@
 use balas_bench::metrics::{Metric, Metrics};
 use balas_bench::server::{self, Server, Setup};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
-use balas_bench::{instructions, latency, migration, restart, shapes, sync, threads, vectors};
+use balas_bench::{churn, instructions, latency, migration, restart, shapes, sync, threads, vectors};
 use clap::Parser;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -65,6 +65,9 @@ struct Cli {
     /// Measure the memory of data of all types instead of speed
     #[arg(long)]
     shapes: bool,
+    /// Measure the memory of data that has been overwritten, trimmed and drained, instead of speed
+    #[arg(long)]
+    churn: bool,
     /// Measure the time for loading an RDB file, an AOF and a full sync instead of speed
     #[arg(long)]
     restart: bool,
@@ -98,7 +101,7 @@ struct Cli {
     /// Of --failover and --sync: cluster-node-timeout
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     node_timeout: u64,
-    /// Of --data, --shapes, --latency and --migration: only what has one of these in its name
+    /// Of --data, --shapes, --churn, --latency and --migration: only what has one of these in its name
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Keep the results of --deployed, --latency, --memory, --bgsave, --restart and --failover in this file, beside its other ones
@@ -152,6 +155,9 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     }
     if args.instructions {
         instructions::compare(&programs)?;
+    }
+    if args.churn {
+        churn::compare(&programs, &args.only)?;
     }
     if server::can_pin() {
         println!("Servers on core {}, clients on core {}.", server::SERVER_CORE, server::CLIENT_CORE);
@@ -212,6 +218,7 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         || args.bgsave
         || args.data
         || args.shapes
+        || args.churn
         || args.restart
         || args.instructions
         || args.server
