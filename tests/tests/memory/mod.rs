@@ -1,5 +1,6 @@
 //! The memory that a server uses, reports and returns.
 
+mod churn;
 mod compression;
 mod compression_commands;
 mod compression_footprint;

@@ -212,3 +212,49 @@ fn the_vectors_of_small_hashes_are_not_copied() {
         assert!((1..50 * 960).contains(&index_bytes), "{index_bytes} after {line}");
     }
 }
+
+#[test]
+fn no_write_to_a_hash_leaves_a_second_copy_of_its_vector() {
+    const KEYS: i64 = 500;
+    const VECTOR_BYTES: i64 = 800;
+    let server = Server::start(Kind::Balas, &[]);
+    let client = &mut server.client();
+    run(client, "FT.CREATE idx SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 200 DISTANCE_METRIC L2");
+    let mut used_bytes_after = |command: &str| {
+        for n in 0..KEYS {
+            client.call_line(&command.replace("KEY", &n.to_string()).replace("VECTOR", &format!("{n:0800}")));
+        }
+        assert!(found(client, "idx", "*").starts_with("500 "));
+        server.info_number("used_memory")
+    };
+    let before = used_bytes_after("HSET KEY v VECTOR kind faq count 1");
+    // Many of these commands change nothing, and some fail.
+    let commands = [
+        "HEXPIRE KEY 9999 FIELDS 1 missing",
+        "HEXPIRE KEY 9999 XX FIELDS 1 kind",
+        "HGETEX KEY EX 9999 FIELDS 1 missing",
+        "HSETEX KEY FXX EX 9999 FIELDS 1 missing 1",
+        "HPERSIST KEY FIELDS 2 v missing",
+        "HDEL KEY missing",
+        "HSETNX KEY kind other",
+        "HINCRBY KEY kind 1",
+        "HINCRBY KEY count 0",
+        "HSET KEY kind a",
+        "HSET KEY v VECTOR",
+        "HDEL KEY count",
+        "HEXPIRE KEY 9999 FIELDS 1 kind",
+        "HEXPIRE KEY 9999 FIELDS 1 missing",
+        "HEXPIREAT KEY 9999999999 FIELDS 1 v",
+        "HEXPIREAT KEY 9999999999 FIELDS 1 v",
+        "HGETEX KEY EXAT 9999999999 FIELDS 1 v",
+        "HGETEX KEY PERSIST FIELDS 2 v kind",
+        "HGETDEL KEY FIELDS 1 kind",
+        "EXPIRE KEY 9999",
+    ];
+    for command in commands {
+        used_bytes_after(command);
+        // The tables for field expiries take about half as much as a vector.
+        let limit = before + KEYS * VECTOR_BYTES * 9 / 10;
+        wait_until(&format!("{command} leaves one copy"), SOON, || used_bytes_after("EXISTS KEY") < limit);
+    }
+}

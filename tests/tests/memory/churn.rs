@@ -1,0 +1,262 @@
+//! Memory after churn: a value that has grown, been overwritten and drained takes about as much as after a reload.
+//!
+//! `BALAS_CHURN_SEED` selects the lengths of the elements, and which of them are changed.
+
+use balas_tests::resp::Client;
+use balas_tests::server::{Kind, Server};
+use balas_tests::wait::{SOON, wait_until};
+use fastrand::Rng;
+use keyspace::Type;
+use std::collections::BTreeSet;
+
+/// The number of elements at the peak, and at the end.
+const LENGTHS: [(usize, usize); 7] =
+    [(12, 3), (100, 100), (100, 3), (600, 100), (600, 5), (2000, 900), (3000, 200)];
+const ELEMENT_BYTES: [usize; 3] = [40, 300, 2000];
+/// Larger combinations are skipped to save time.
+const MAX_PEAK_BYTES: usize = 1_200_000;
+/// From this size, memory is measured in the allocator. MEMORY USAGE samples large values.
+const LARGE_BYTES: i64 = 100_000;
+
+/// The commands for one use of a type, separated by `;`. In them, `#` is an element's number, `@` its position, and `&` its
+/// text. In `trim`, `#` is the number of elements to keep.
+#[derive(Clone, Copy)]
+struct Use {
+    create: &'static str,
+    add: &'static str,
+    overwrite: &'static str,
+    remove: &'static str,
+    trim: &'static str,
+    /// The limit for the memory after churn, relative to the memory after a reload.
+    max_ratio: f64,
+}
+
+/// An expiry takes about 30 bytes in a table, and 12 in flat records. A hundred short fields stay in their table, because
+/// a `hashtable` must not be slow to search, but are loaded as flat records.
+const EXPIRING_RATIO: f64 = 1.8;
+
+const NOTHING: Use = Use { create: "", add: "", overwrite: "", remove: "", trim: "", max_ratio: 1.3 };
+const HASH: Use = Use { add: "HSET k f# &", overwrite: "HSET k f# &", remove: "HDEL k f#", ..NOTHING };
+const LIST: Use =
+    Use { add: "RPUSH k &", overwrite: "LSET k @ &", remove: "LREM k 1 &", trim: "LTRIM k -# -1", ..NOTHING };
+const SET: Use = Use { add: "SADD k &", remove: "SREM k &", ..NOTHING };
+const ZSET: Use = Use { add: "ZADD k # &", remove: "ZREM k &", trim: "ZREMRANGEBYRANK k # -1", ..NOTHING };
+const STREAM: Use = Use { add: "XADD k #-1 f &", remove: "XDEL k #-1", trim: "XTRIM k MAXLEN #", ..NOTHING };
+const GROUP: Use = Use {
+    create: "XGROUP CREATE k g 0 MKSTREAM",
+    add: "XADD k #-1 f 1; XREADGROUP GROUP g c STREAMS k >",
+    remove: "XACK k g #-1; XDEL k #-1",
+    ..NOTHING
+};
+const ARRAY: Use = Use {
+    create: "JSON.SET k $ []",
+    add: "JSON.ARRAPPEND k $ \"&\"",
+    overwrite: "JSON.SET k $[@] \"&\"",
+    remove: "JSON.DEL k $[@]",
+    trim: "JSON.ARRTRIM k $ 0 #",
+    ..NOTHING
+};
+const OBJECT: Use = Use {
+    create: "JSON.SET k $ {}",
+    add: "JSON.SET k $.f# \"&\"",
+    overwrite: "JSON.SET k $.f# \"&\"",
+    remove: "JSON.DEL k $.f#",
+    ..NOTHING
+};
+
+/// Returns the encodings of a type, and uses that reach them all.
+#[rustfmt::skip]
+fn uses(of: Type) -> (&'static [&'static str], Vec<Use>) {
+    match of {
+        Type::String => (&["embstr", "raw"], vec![
+            Use { add: "APPEND k &", overwrite: "SETRANGE k @ &", ..NOTHING },
+            Use { add: "SET k &", overwrite: "SET k &", ..NOTHING },
+            Use { add: "PFADD k #", ..NOTHING },
+        ]),
+        Type::List => (&["listpack", "quicklist"], vec![
+            LIST,
+            // Each LREM would decompress half of the list.
+            Use { create: "CONFIG SET list-compress-depth 1", remove: "LPOP k", ..LIST },
+        ]),
+        Type::Set => (&["hashtable", "intset", "listpack", "listpackex"], vec![
+            SET,
+            Use { add: "SADD k #", remove: "SREM k #", ..NOTHING },
+            Use { add: "SADD k &; SEXPIRE k 9999 MEMBERS 1 &", max_ratio: EXPIRING_RATIO, ..SET },
+        ]),
+        Type::ZSet => (&["listpack", "skiplist"], vec![
+            ZSET,
+            Use { add: "ZADD k 0.# &", ..ZSET },
+            Use { add: "GEOADD k 13.# 52.# &", ..ZSET },
+        ]),
+        Type::Hash => (&["hashtable", "listpack", "listpackex"], vec![
+            HASH,
+            Use { add: "HSET k f# &; HEXPIRE k 9999 FIELDS 1 f#", max_ratio: EXPIRING_RATIO, ..HASH },
+            Use { add: "HSETEX k EX 9999 FIELDS 1 f# &", overwrite: "HSETEX k KEEPTTL FIELDS 1 f# &", max_ratio: EXPIRING_RATIO, ..HASH },
+        ]),
+        Type::Stream => (&["stream"], vec![
+            STREAM,
+            GROUP,
+            Use { add: "XADD k #-1 f 1; XREADGROUP GROUP g c# STREAMS k >", remove: "XGROUP DELCONSUMER k g c#; XDEL k #-1", ..GROUP },
+        ]),
+        Type::Bloom => (&["raw"], vec![Use { add: "BF.ADD k &", ..NOTHING }]),
+        Type::Json => (&["raw"], vec![
+            ARRAY,
+            Use { add: "JSON.ARRAPPEND k $ true", overwrite: "", ..ARRAY },
+            Use { add: "JSON.ARRAPPEND k $ #.1", overwrite: "", ..ARRAY },
+            OBJECT,
+        ]),
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum History {
+    /// Elements are removed in random order, and then replaced one by one.
+    Drained,
+    /// All elements get short texts, and are then removed in random order.
+    Overwritten,
+    Trimmed,
+}
+
+/// The key `k`, and a model of its elements.
+struct Value<'a> {
+    client: &'a mut Client,
+    rng: &'a mut Rng,
+    commands: Use,
+    element_bytes: usize,
+    /// The number and text of each element.
+    elements: Vec<(usize, String)>,
+    added: usize,
+    unsent: Vec<Vec<String>>,
+}
+
+impl Value<'_> {
+    fn queue(&mut self, commands: &str, number: usize, position: usize, text: &str) {
+        let line = commands.replace('#', &number.to_string()).replace('@', &position.to_string());
+        let words = |command: &str| command.split_whitespace().map(|word| word.replace('&', text)).collect();
+        self.unsent.extend(line.split_terminator(';').map(words));
+    }
+
+    fn send(&mut self) {
+        for commands in std::mem::take(&mut self.unsent).chunks(100) {
+            self.client.send_all(commands);
+            for command in commands {
+                let reply = self.client.receive();
+                assert!(!reply.is_error(), "{}: {reply}", command[0]);
+            }
+        }
+    }
+
+    fn add(&mut self) {
+        self.added += 1;
+        let len = self.rng.usize(self.element_bytes * 3 / 4..=self.element_bytes);
+        let text = format!("{:x<len$}", self.added);
+        self.queue(self.commands.add, self.added, self.elements.len(), &text);
+        self.elements.push((self.added, text));
+    }
+
+    fn remove_any(&mut self) {
+        let position = self.rng.usize(..self.elements.len());
+        let (number, text) = self.elements.remove(position);
+        self.queue(self.commands.remove, number, position, &text);
+    }
+
+    fn churn(&mut self, history: History, left: usize) {
+        if let History::Trimmed = history {
+            return self.queue(self.commands.trim, left, 0, "");
+        }
+        if matches!(history, History::Overwritten) {
+            for position in 0..self.elements.len() {
+                let number = self.elements[position].0;
+                let text = format!("done:{number}");
+                self.queue(self.commands.overwrite, number, position, &text);
+                self.elements[position].1 = text;
+            }
+        }
+        (left..self.elements.len()).for_each(|_| self.remove_any());
+        if matches!(history, History::Drained) {
+            for _ in 0..left {
+                self.remove_any();
+                self.add();
+            }
+        }
+    }
+
+    fn encoding(&mut self) -> String {
+        self.send();
+        self.client.ask(&["OBJECT", "ENCODING", "k"])
+    }
+}
+
+fn info_number(client: &mut Client, field: &str) -> i64 {
+    let info = client.ask(&["INFO", "memory"]);
+    let line = info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
+    line.expect("a field").trim().parse().expect("a number")
+}
+
+/// Deletes a key, and returns the memory that this frees.
+fn freed_bytes(client: &mut Client, key: &str) -> i64 {
+    let before = info_number(client, "used_memory");
+    client.call(&["DEL", key]);
+    wait_until("the value is freed", SOON, || info_number(client, "lazyfree_pending_objects") == 0);
+    before - info_number(client, "used_memory")
+}
+
+/// Deletes `k`. Returns its memory usage, and the usage of a reloaded copy.
+fn measure(client: &mut Client, of: Type) -> [i64; 2] {
+    let payload = client.call(&["DUMP", "k"]);
+    client.ok(&[b"RESTORE", &b"r"[..], b"0", payload.bytes().expect("a payload")]);
+    let usage = ["k", "r"].map(|key| client.call(&["MEMORY", "USAGE", key]).as_i64().expect("a size"));
+    let freed = ["k", "r"].map(|key| freed_bytes(client, key));
+    // Documents share equal strings, so deleting one frees less than its size.
+    if usage[1] < LARGE_BYTES || of == Type::Json { usage } else { freed }
+}
+
+fn histories(commands: Use) -> impl Iterator<Item = History> {
+    let all = [
+        (History::Drained, commands.add),
+        (History::Overwritten, commands.overwrite),
+        (History::Trimmed, commands.trim),
+    ];
+    all.into_iter().filter(|(_, commands)| !commands.is_empty()).map(|(history, _)| history)
+}
+
+#[test]
+fn every_type_takes_about_as_much_memory_after_churn_as_after_a_reload() {
+    let seed = std::env::var("BALAS_CHURN_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    println!("BALAS_CHURN_SEED={seed}");
+    let server = Server::start(Kind::Balas, &[]);
+    let (client, rng) = (&mut server.client(), &mut Rng::with_seed(seed));
+    let mut too_large = Vec::new();
+    for &of in Type::ALL {
+        let (encodings, uses) = uses(of);
+        let mut seen = BTreeSet::new();
+        for commands in uses {
+            let sizes = if commands.add.contains('&') { &ELEMENT_BYTES[..] } else { &ELEMENT_BYTES[..1] };
+            let shapes = sizes.iter().flat_map(|&bytes| LENGTHS.map(|lengths| (bytes, lengths)));
+            let shapes = shapes.filter(|(bytes, (peak, _))| bytes * peak <= MAX_PEAK_BYTES);
+            let cases = shapes.flat_map(|shape| histories(commands).map(move |history| (shape, history)));
+            for ((element_bytes, (peak, left)), history) in cases {
+                let case =
+                    format!("{}: {element_bytes} bytes, {history:?} from {peak} to {left}", commands.add);
+                let (elements, unsent) = (Vec::new(), Vec::new());
+                let mut value = Value { client, rng, commands, element_bytes, elements, added: 0, unsent };
+                value.queue(commands.create, 0, 0, "");
+                (0..peak).for_each(|_| value.add());
+                let at_peak = value.encoding();
+                value.churn(history, left);
+                let at_end = value.encoding();
+                assert!(
+                    at_end == at_peak || !["hashtable", "skiplist"].contains(&&*at_peak),
+                    "{case}: {at_end}"
+                );
+                seen.extend([at_peak, at_end]);
+                let [churned, reloaded] = measure(client, of);
+                if churned as f64 > commands.max_ratio * reloaded as f64 {
+                    too_large.push(format!("{case}: {churned} bytes, and {reloaded} after a reload"));
+                }
+            }
+        }
+        assert_eq!(Vec::from_iter(seen), encodings, "the encodings of {of:?}");
+    }
+    assert!(too_large.is_empty(), "{too_large:#?}");
+}
