@@ -180,7 +180,8 @@ table! {
     Param::bool("replica-ignore-disk-write-errors", false);
     /// The file that defines ACL users. It is read at startup and by ACL LOAD, and written by ACL SAVE.
     Param::text("aclfile", "").immutable() => aclfile: String;
-    /// The path of a Unix socket for clients. Balas never replaces an existing file that is not a socket.
+    /// The path of a Unix socket for clients. Balas replaces an old socket, an empty file or a dangling link there,
+    /// but never a file with contents.
     Param::text("unixsocket", "").immutable().differs() => unixsocket: String;
     /// The file to which the server writes its process ID. If it is empty, `daemonize yes` uses `/var/run/redis.pid`, or
     /// `valkey.pid` with `server-identity valkey`.

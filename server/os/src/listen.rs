@@ -59,7 +59,10 @@ impl ClientListeners {
         let listeners = ClientListeners { registry: poll.registry().try_clone()?, open: Mutex::default() };
         listeners.listen_to(settings)?;
         if !settings.unixsocket.is_empty() {
-            remove_old_socket(Path::new(&settings.unixsocket));
+            if !holds_data(Path::new(&settings.unixsocket)) {
+                // Ignore errors: there may be no such file, and otherwise binding fails too.
+                let _ = std::fs::remove_file(&settings.unixsocket);
+            }
             let mut unix = UnixListener::bind(&settings.unixsocket).map_err(unix_failure)?;
             listeners.registry.register(&mut unix, UNIX, Interest::READABLE)?;
             listeners.open.lock().unix = Some(unix);
@@ -93,11 +96,10 @@ impl ClientListeners {
             return if has_clients { Ok(()) } else { Err(io::Error::other(NOWHERE)) };
         }
         let path = Path::new(&settings.unixsocket);
-        let usable = match path.symlink_metadata() {
-            Ok(found) if !found.file_type().is_socket() => {
-                Err(io::Error::from_raw_os_error(libc::EADDRINUSE))
-            }
-            _ => crate::files::check_writable(&path.with_extension("new")),
+        let usable = if holds_data(path) {
+            Err(io::Error::from_raw_os_error(libc::EADDRINUSE))
+        } else {
+            crate::files::check_writable(&path.with_extension("new"))
         };
         std::os::unix::net::SocketAddr::from_pathname(path).and(usable).map_err(unix_failure)
     }
@@ -159,12 +161,13 @@ fn unix_failure(error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("Failed opening Unix socket: bind: {}", strerror(&error)))
 }
 
-/// Removes a stale Unix socket left by an earlier process. Any other kind of file is left alone, so a mistaken
-/// `unixsocket` path makes startup fail instead of deleting the file.
-fn remove_old_socket(path: &Path) {
-    if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket()) {
-        let _ = std::fs::remove_file(path);
-    }
+/// Whether `path` leads to something that the Unix socket must not replace, so that a mistaken `unixsocket` makes
+/// startup fail instead of deleting it. Old sockets, pipes, empty files and dangling links hold no data.
+fn holds_data(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| {
+        let kind = found.file_type();
+        !(kind.is_socket() || kind.is_fifo() || kind.is_file() && found.len() == 0)
+    })
 }
 
 /// Binds `port` on all addresses in `bind`. Skips unavailable addresses prefixed with `-`, and addresses whose protocol

@@ -174,6 +174,28 @@ fn a_failed_start_has_exit_code_1_even_if_the_error_cannot_be_printed() {
 }
 
 #[test]
+fn the_unix_socket_replaces_what_holds_no_data() {
+    for kind in both() {
+        for script in
+            ["touch socket", "ln -s missing socket", "touch empty; ln -s empty socket", "mkfifo socket"]
+        {
+            let mut server = Server::new(kind, &["unixsocket socket"]);
+            let output = |program: &mut Command| program.current_dir(&server.dir).output().unwrap();
+            assert!(output(Command::new("sh").args(["-c", script])).status.success());
+            assert!(
+                output(Command::new(Kind::Balas.program()).args(["check-config", "redis.conf"]))
+                    .status
+                    .success()
+            );
+            server.launch();
+            server.wait_until_ready();
+            let connected = std::os::unix::net::UnixStream::connect(server.dir.join("socket"));
+            assert!(connected.is_ok(), "{kind:?}: {script}");
+        }
+    }
+}
+
+#[test]
 fn a_file_at_the_path_of_the_unix_socket_is_kept() {
     let dir = TempDir::new();
     fs::write(dir.file("file"), "content").expect("a file");
