@@ -36,3 +36,12 @@ pub struct MremapFn {
     /// The flags to pass to `mremap`, which allow the mapping to move.
     pub flags: c_int,
 }
+
+/// The functions that tell the kernel where the command line is. Like [`MremapFn`], they are exposed as pointers.
+pub struct SetLayoutFns {
+    /// `sbrk`, which returns the end of the heap if it is passed 0.
+    pub heap_end: unsafe extern "C" fn(isize) -> *mut c_void,
+    /// `prctl`. It takes `options`, a pointer to the new layout, the layout's size and 0.
+    pub set: unsafe extern "C" fn(c_int, ...) -> c_int,
+    pub options: (c_int, libc::c_ulong),
+}

@@ -111,3 +111,39 @@ fn configuration_errors_reach_the_exit_code() {
         }
     }
 }
+
+#[test]
+fn the_title_can_be_longer_than_the_command_line() {
+    balas_tests::missing::needs_linux_build("process titles");
+    let padding = format!("PADDING={}", "x".repeat(2000));
+    for (name, directive, mode) in [
+        ("redis-server", "", ""),
+        ("redis-server", "cluster-enabled yes", " [cluster]"),
+        ("redis-sentinel", "", " [sentinel]"),
+    ] {
+        for environment in ["", &padding] {
+            let daemon = Installation::new(Kind::Balas);
+            let conf = format!("echo 'cluster-port {}' >> conf", free_port());
+            let script = format!("{conf}; echo {directive} >> conf; env -i {environment} ./{name} conf");
+            assert_eq!(daemon.run(&script), Some(0));
+            daemon.wait_for_noauth();
+            let title = fs::read_to_string(format!("/proc/{}/cmdline", daemon.wait_for_pid())).unwrap();
+            assert_eq!(title, format!("./{name} 127.0.0.1:{}{mode}\0", daemon.port));
+        }
+    }
+}
+
+#[test]
+fn the_title_leaves_the_environment_intact() {
+    let daemon = Installation::new(Kind::Balas);
+    let script = "printf 'supervised systemd\\nproc-title-template %0500d\\n' 0 >> conf; \
+        env -i NOTIFY_SOCKET=$PWD/data/notify PADDING=$(printf %02000d 0) ./redis-server conf &> /dev/null &";
+    let socket = std::os::unix::net::UnixDatagram::bind(daemon.dir.join("data/notify")).unwrap();
+    socket.set_read_timeout(Some(SOON)).unwrap();
+    assert_eq!(daemon.run(script), Some(0));
+    daemon.wait_for_pid();
+    let mut message = [0; 256];
+    while !message.windows(7).any(|word| word == b"READY=1") {
+        socket.recv(&mut message).expect("the server still knows its socket");
+    }
+}

@@ -151,9 +151,9 @@ fn the_process_has_a_title() {
     assert!(whole.ends_with(&format!("balas *:{}", node.port)), "{whole}");
     assert_eq!(node.ask(&["CONFIG", "SET", "proc-title-template", "T {port} {server-mode}"]).text(), "OK");
     assert_eq!(title(&node), format!("T {}", node.port));
-    // A longer one is cut: there is no more room than the command line took.
-    let long = "x".repeat(5000);
-    assert_eq!(node.ask(&["CONFIG", "SET", "proc-title-template", &long]).text(), "OK");
-    let cut = title(&node);
-    assert!(cut.len() < 5000 && cut.bytes().all(|b| b == b'x') && cut.len() >= whole.len(), "{cut}");
+    for len in [900, 3, 5000] {
+        assert_eq!(node.ask(&["CONFIG", "SET", "proc-title-template", &"x".repeat(len)]).text(), "OK");
+        let shown = title(&node);
+        assert!((len.min(1000)..=len).contains(&shown.len()) && shown.bytes().all(|b| b == b'x'), "{shown}");
+    }
 }

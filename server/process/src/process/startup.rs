@@ -38,6 +38,9 @@ pub fn prepare(start: StartupOptions) -> io::Result<StartupConfig> {
     // When daemonizing, the parent exits with 0 here, so later errors cannot affect the exit code that the caller sees.
     if start.purpose == ConfigPurpose::Start {
         become_service(&settings)?;
+        if settings.set_proc_title {
+            daemon::make_room_for_title();
+        }
         announce(start.configured);
         supervised::begin();
     }
