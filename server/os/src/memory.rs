@@ -33,6 +33,8 @@ const SHARED: usize = LINES - 1;
 /// A special value that replaces a thread's counter index while the thread runs a [search](as_search), such as
 /// FT.SEARCH. A search's temporary memory is tracked separately, because it does not count toward `maxmemory`.
 const SEARCHING: usize = LINES;
+/// A special value that replaces the counter index of a thread that [serves the HTTP port](serve_http).
+const SERVING_HTTP: usize = LINES + 1;
 /// A search updates the shared counter and `SEARCHES` only when its memory usage has changed by this much.
 const SEARCH_STEP_BYTES: i64 = 16 << 10;
 /// The number of threads that get their own counter automatically. Counters are never released, and [`used_bytes`]
@@ -40,6 +42,8 @@ const SEARCH_STEP_BYTES: i64 = 16 << 10;
 const FIRST_THREADS: usize = 24;
 
 static COUNTS: [CachePadded<AtomicI64>; LINES] = [const { CachePadded::new(AtomicI64::new(0)) }; LINES];
+/// The counter of all threads that serve the HTTP port. It is never negative.
+static HTTP_BYTES: CachePadded<AtomicI64> = CachePadded::new(AtomicI64::new(0));
 static NEXT_LINE: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
@@ -231,11 +235,24 @@ fn count(bytes: i64) {
         // Only this thread writes to the counter, so no atomic read-modify-write is needed.
         ..SHARED => COUNTS[line].store(COUNTS[line].load(Ordering::Relaxed) + bytes, Ordering::Relaxed),
         SHARED => _ = COUNTS[SHARED].fetch_add(bytes, Ordering::Relaxed),
-        _ => count_for_search(bytes),
+        _ => count_for_work(line, bytes),
     }
 }
 
 #[cold]
+#[inline(never)]
+fn count_for_work(line: usize, bytes: i64) {
+    if line == SEARCHING {
+        return count_for_search(bytes);
+    }
+    // These threads can free more than they allocated, for example by dropping the last reference to old settings.
+    let add = |before: i64| Some((before + bytes).max(0));
+    let (Ok(before) | Err(before)) = HTTP_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+    if before + bytes < 0 {
+        COUNTS[SHARED].fetch_add(before + bytes, Ordering::Relaxed);
+    }
+}
+
 fn count_for_search(bytes: i64) {
     let (shared, rest) = SEARCH_BYTES.get();
     let rest = rest + bytes;
@@ -262,7 +279,13 @@ pub fn as_search<R>(search: impl FnOnce() -> R) -> R {
     result
 }
 
-/// Runs the part of a search that updates an index. Its allocations count as data, not as search memory.
+/// Counts the calling thread's allocations as [`http_bytes`] from now on. What it hands to a thread of another kind
+/// must be allocated [`as_data`].
+pub fn serve_http() {
+    LINE.set(SERVING_HTTP);
+}
+
+/// Runs a part of a search or an HTTP request whose allocations outlive it, such as an index update. They count as data.
 pub fn as_data<R>(work: impl FnOnce() -> R) -> R {
     with_line(LINE.with(line_of).min(SHARED), work)
 }
@@ -303,6 +326,16 @@ pub fn use_own_counter() {
 
 /// Returns the number of allocated bytes.
 pub fn used_bytes() -> u64 {
+    used_bytes_without_http() + http_bytes()
+}
+
+/// Returns the bytes that the threads of the HTTP port have allocated.
+pub fn http_bytes() -> u64 {
+    HTTP_BYTES.load(Ordering::Relaxed) as u64
+}
+
+/// Returns [`used_bytes`] minus [`http_bytes`]. Unlike that subtraction, it is right even if a block is freed meanwhile.
+pub fn used_bytes_without_http() -> u64 {
     let counts = COUNTS[..NEXT_LINE.load(Ordering::Relaxed)].iter().chain([&COUNTS[SHARED]]);
     counts.map(|count| count.load(Ordering::Relaxed)).sum::<i64>().max(0) as u64
 }

@@ -141,6 +141,11 @@ impl MemoryLimits {
 impl Dataset {
     /// Returns the size of the work in progress, which INFO reports as `mem_not_counted_for_evict`.
     pub fn work_bytes(&self) -> u64 {
+        self.charged_bytes() + memory::http_bytes()
+    }
+
+    /// Returns the work in progress without the HTTP port, whose memory the allocator counts separately.
+    fn charged_bytes(&self) -> u64 {
         let log_bytes =
             if self.log.is_active() { self.log.excess_bytes() + self.log.offered_bytes() } else { 0 };
         log_bytes
@@ -154,7 +159,7 @@ impl Dataset {
 
     /// Returns used memory minus work in progress. This is what counts toward the container's ceiling.
     pub fn counted_bytes(&self) -> u64 {
-        memory::used_bytes().saturating_sub(self.work_bytes() + UNMEASURED.bytes())
+        memory::used_bytes_without_http().saturating_sub(self.charged_bytes() + UNMEASURED.bytes())
     }
 
     /// Whether allocating `bytes` more would exceed `maxmemory` or the container's ceiling.

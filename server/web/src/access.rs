@@ -108,7 +108,8 @@ pub async fn log_in(
     name: &[u8],
     password: &[u8],
 ) -> Result<Arc<User>, AccessError> {
-    let checked = {
+    // Other threads free the log entries.
+    let checked = os::memory::as_data(|| {
         let session = session_of(server, request);
         let words = words_of(&["HTTP"]);
         check_password(
@@ -118,7 +119,7 @@ pub async fn log_in(
             (name, &PasswordHash::of(password)),
             AclLogContext::Toplevel,
         )
-    };
+    });
     match checked {
         Ok(user) => Ok(user),
         Err(WrongPasswordError { delay_ms }) => {
@@ -152,7 +153,8 @@ pub fn check(
     let argv = words.as_argv();
     let found = command_of(argv).ok_or_else(denied)?;
     let session = session_of(server, request).acting_as(user.clone());
-    check_permission_now(server, &session, found, argv).map_err(|_| denied())
+    let is_allowed = os::memory::as_data(|| check_permission_now(server, &session, found, argv).is_ok());
+    if is_allowed { Ok(()) } else { Err(denied()) }
 }
 
 /// Whether a user may run a command. Unlike [`check`], this does not log a denial.

@@ -5,7 +5,7 @@ use crate::peers::ConnectionLimiter;
 use crate::router::Router;
 use config::Settings;
 use node::Server;
-use os::{HttpListenerEvent, clock, limits, log};
+use os::{HttpListenerEvent, clock, limits, log, memory};
 use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
@@ -36,11 +36,15 @@ pub fn start_if_needed(server: &Arc<Server>) -> io::Result<()> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().thread_name("http-wait").max_blocking_threads(BLOCKING_THREADS_MAX);
     builder.thread_keep_alive(BLOCKING_THREAD_IDLE_TIME);
+    // Looking at a node must not evict its keys, so the memory of all these threads is work in progress.
+    builder.on_thread_start(memory::serve_http);
+    survey::on_thread_start(memory::serve_http);
     let runtime = builder.build()?;
     let server = server.clone();
-    std::thread::Builder::new()
-        .name("http".into())
-        .spawn(move || runtime.block_on(accept_forever(server)))?;
+    std::thread::Builder::new().name("http".into()).spawn(move || {
+        memory::serve_http();
+        runtime.block_on(accept_forever(server));
+    })?;
     *is_started = true;
     Ok(())
 }

@@ -354,3 +354,47 @@ fn a_node_has_a_history_before_anybody_watches() {
         history.lines().any(|line| is_complete(line) && !line.contains("errors_per_s=0.0"))
     });
 }
+
+#[test]
+fn viewers_evict_no_keys() {
+    let directives =
+        ["cluster-slot-stats-enabled yes", "maxmemory-policy allkeys-lru", "latency-tracking no"];
+    let cluster = Cluster::start(&[Kind::Balas], &directives);
+    cluster.form(1);
+    let node = &cluster.nodes[0];
+    node.ok(&["ACL", "SETUSER", "ada", "on", ">secret", "+@all", "~*"]);
+    let port = open_port(node);
+    balas_tests::operate::fill(node, 1000);
+    let counted_bytes = || {
+        let info = node.ask_line("INFO memory");
+        let number =
+            |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<i64>().ok()).unwrap();
+        number("used_memory:") - number("mem_not_counted_for_evict:")
+    };
+    let before_bytes = counted_bytes();
+    node.ok(&["CONFIG", "SET", "maxmemory", &(before_bytes + 1_000_000).to_string()]);
+    let mut client = node.client();
+    for page in [Page::open(port), Page::log_in(port, "ada", "secret")] {
+        page.wait_for_nodes(1);
+        assert_eq!(page.post("/api/memory", &json!({ "action": "full" })).status, 200);
+        wait_until("the slots are listed", SOON, || {
+            page.get("/api/slots").body.contains(r#""keys":1,"cpu""#)
+        });
+        for path in [
+            "/api/commands",
+            "/api/clients",
+            "/api/slowlog",
+            "/api/keys",
+            "/api/memory",
+            "/metrics",
+            "/figures",
+        ] {
+            assert_eq!(page.get(path).status, 200, "{path}");
+            client.ok(&["SET", "key:0", "value"]);
+        }
+    }
+    assert!(node.info_number("mem_not_counted_for_evict") > 2_000_000);
+    assert_eq!(node.info_number("evicted_keys"), 0);
+    // The work in progress hides no other memory.
+    assert!(counted_bytes() > before_bytes - 200_000);
+}

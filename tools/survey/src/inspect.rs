@@ -3,6 +3,7 @@
 use super::details::{ClientRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
 use super::link::{CLIENT_NAME, CommandRefusal, NodeConnection, count, field, pairs};
 use client::{ClientError, InfoReply, Value, attribute, printable};
+use protocol::SLOT_COUNT;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -20,6 +21,9 @@ const PAUSE_PER_CLIENT_MS: u64 = 1;
 
 /// The time between two requests for the counters of all slots.
 const SLOTS_PAUSE_MS: u64 = 3000;
+
+/// The number of slots per CLUSTER SLOT-STATS. It bounds the reply, which counts toward the node's `maxmemory`.
+const SLOTS_PER_REQUEST: usize = 2048;
 
 /// How long slot and command counters are retained once polls stop requesting them. A rate needs the previous counters,
 /// and polls for other dashboard pages, which request different details, can come in between.
@@ -112,12 +116,15 @@ impl DetailCollector {
 
     /// Reads the hot slots. Counters are cumulative, so a newly hot slot shows up only in the deltas between polls.
     fn read_slots(&mut self, link: &mut NodeConnection) -> DetailResult<SlotRow> {
-        let reply = match link.optional(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", "0", "16383"])? {
-            Ok(reply) => reply,
-            Err(refusal) => return Ok(missing(refusal.reason)),
-        };
+        let mut counters = SlotCounters::new();
+        for start in (0..SLOT_COUNT).step_by(SLOTS_PER_REQUEST) {
+            let [first, last] = [start, start + SLOTS_PER_REQUEST - 1].map(|slot| slot.to_string());
+            match link.optional(&["CLUSTER", "SLOT-STATS", "SLOTSRANGE", &first, &last])? {
+                Ok(reply) => counters.extend(slot_counters(&reply)),
+                Err(refusal) => return Ok(missing(refusal.reason)),
+            }
+        }
         let now_ms = link.now_ms();
-        let counters = slot_counters(&reply);
         let mut part =
             DetailTable { rows: slot_rows(&counters, now_ms, self.slots.as_ref()), notes: Vec::new() };
         if !counters.is_empty() && counters.values().all(|(_, work)| *work == [None; 3]) {
@@ -250,6 +257,7 @@ fn slot_rows(counters: &SlotCounters, now_ms: u64, earlier: Option<&(u64, SlotCo
     let mut rows: Vec<SlotRow> = counters.iter().map(row).filter(|row| heat(row) > (0, 0, 0)).collect();
     rows.sort_by_cached_key(|row| Reverse(heat(row)));
     rows.truncate(ROWS_MAX);
+    rows.shrink_to_fit();
     rows
 }
 

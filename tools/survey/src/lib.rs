@@ -80,6 +80,7 @@ pub use overview::{
     DeploymentEvent, DeploymentKind, DeploymentOverview, HealthProblem, MetricTotals, NodeMetrics,
     NodeOverview, NodeRole, NodeState, RunningMigration, Severity, ShardOverview,
 };
+pub use pool::on_thread_start;
 pub use probe::PollScope;
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};
 pub use rules::node::NEARLY_FULL;

@@ -58,6 +58,7 @@ impl<Row> DetailTable<Row> {
     fn keep_first<Key: Ord>(&mut self, order: impl FnMut(&Row) -> Key) {
         self.rows.sort_by_cached_key(order);
         self.rows.truncate(ROWS_MAX);
+        self.rows.shrink_to_fit();
     }
 }
 

@@ -10,7 +10,7 @@ use crate::clock::Stopwatch;
 use client::ClientError;
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// The base number of threads. An extra thread is allowed for each stalled query, which may block until it times out.
@@ -37,6 +37,12 @@ struct SharedJobQueue {
 static SHARED: Mutex<SharedJobQueue> =
     Mutex::new(SharedJobQueue { jobs: VecDeque::new(), threads: Vec::new() });
 static HAS_JOBS: Condvar = Condvar::new();
+static PREPARE_THREAD: OnceLock<fn()> = OnceLock::new();
+
+/// Sets a function that each thread of the pool calls before its first query. Only the first call has an effect.
+pub fn on_thread_start(prepare: fn()) {
+    PREPARE_THREAD.get_or_init(|| prepare);
+}
 
 /// One survey's handle to the shared thread pool.
 pub(crate) struct QueryPoolHandle {
@@ -90,6 +96,7 @@ impl Drop for QueryPoolHandle {
 }
 
 fn work(index: usize) {
+    PREPARE_THREAD.get().inspect(|prepare| prepare());
     loop {
         let mut shared = lock();
         shared.threads[index] = None;

@@ -11,6 +11,9 @@ pub(crate) const INTERVAL_MIN_MS: u64 = 400;
 /// The time window for problem detection. It is long enough that sporadic errors do not cause warnings to flap.
 const WINDOW_MS: u64 = 5000;
 
+/// The minimum time between the retained counters of a node, which bounds their number however often it is polled.
+const SPACING_MS: u64 = INTERVAL_MIN_MS / 2;
+
 /// The error codes that redirect a client to another node.
 pub const REDIRECTS: [&str; 3] = ["MOVED", "ASK", "REDIRECT"];
 
@@ -175,6 +178,14 @@ impl CounterHistory {
         }
         while self.0.get(1).is_some_and(|next| next.at_ms + WINDOW_MS <= counters.at_ms) {
             self.0.pop_front();
+        }
+        let mut newest = self.0.iter().rev().map(|counters| counters.at_ms);
+        if newest
+            .next()
+            .zip(newest.next())
+            .is_some_and(|(last_ms, before_ms)| last_ms < before_ms + SPACING_MS)
+        {
+            self.0.pop_back();
         }
         self.0.push_back(counters);
     }

@@ -33,6 +33,8 @@ const KEPT_MS: i64 = 5000;
 const IDLE_MS_MAX: i64 = 20_000;
 /// How long an overview is cached. The dashboard polls once a second.
 const FRESH_MS: i64 = 800;
+/// The maximum number of cached overviews per poller. Each combination of a table and a node has its own.
+const CACHED_MAX: usize = 8;
 /// How long a poll waits for the nodes. Late replies are included in the next poll.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(3);
@@ -252,6 +254,7 @@ impl PollCache {
     fn poll(&mut self, details: survey::DetailSelection, now_ms: i64) -> Arc<DeploymentOverview> {
         let overview = Arc::new(self.survey.poll(&details, POLL_TIMEOUT));
         self.last.retain(|poll| now_ms - poll.began_ms < FRESH_MS && poll.details != details);
+        self.last.drain(..self.last.len().saturating_sub(CACHED_MAX - 1));
         self.last.push(CachedPoll { details, began_ms: now_ms, overview: overview.clone() });
         overview
     }

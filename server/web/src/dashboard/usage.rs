@@ -57,9 +57,8 @@ impl MemoryMeasurement {
         let thread = self.threads.clone();
         let spawned = std::thread::Builder::new().name("http-memory".into()).spawn(move || {
             let _thread = thread;
-            // Charge these allocations to the account for search queries, which does not count toward `maxmemory`, so
-            // that measuring does not cause evictions.
-            let outcome = memory::as_search(|| measure(&overview, &auth, is_full, &shared));
+            memory::serve_http();
+            let outcome = measure(&overview, &auth, is_full, &shared);
             let _ = publish(&shared, outcome);
         });
         *state = match spawned {

@@ -10,6 +10,9 @@ use std::cmp::Reverse;
 /// The number of keys to sample for `memory-bytes`, divided evenly among the slots. Each slot's total is extrapolated
 /// from its sample.
 const MEASURED_KEYS: usize = 16 * SLOT_COUNT;
+/// A request for more slots than this is probably one of several that cover the shard, so it gets only its share of
+/// [`MEASURED_KEYS`].
+const FEW_SLOTS: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum SlotMetric {
@@ -51,7 +54,13 @@ impl SlotMetric {
         match self {
             SlotMetric::Keys => slots.iter().map(|slot| cx.server.data.keys_in_slot(*slot) as u64).collect(),
             SlotMetric::Memory => {
-                slots.iter().map(|slot| memory_bytes(cx, *slot, MEASURED_KEYS / slots.len())).collect()
+                let shares = match cx.server.cluster.as_ref().map(|cluster| cluster.routing()) {
+                    Some(routing) if slots.len() > FEW_SLOTS => {
+                        Slot::all().filter(|slot| routing.is_in_my_shard(*slot)).count().max(slots.len())
+                    }
+                    _ => slots.len(),
+                };
+                slots.iter().map(|slot| memory_bytes(cx, *slot, MEASURED_KEYS / shares)).collect()
             }
             SlotMetric::Cpu => {
                 stats.of_slots(slots, |slot| &slot.nanos).iter().map(|nanos| nanos / 1000).collect()
