@@ -13,14 +13,16 @@
 //! **Invariant:** a dictionary exists exactly as long as a [`Dictionary`] or a stored string refers to it.
 
 use crate::defragmenter::Defragmenter;
+use crate::per_thread::PerThread;
 use arc_swap::ArcSwapOption;
 use blocks::allocated;
 use crossbeam_utils::CachePadded;
+use parking_lot::Mutex;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::{AcqRel, Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, fence};
 
 /// The range of string lengths that are eligible for compression. Compressing a shorter string saves too little memory.
 /// A longer string would take too long to decompress for a command that reads only a small part of it.
@@ -32,38 +34,61 @@ pub(crate) const DICTIONARY_BYTES: usize = 48 * 1024;
 /// The index of the empty dictionary, which always exists.
 const EMPTY: u8 = 0;
 
-static DICTIONARY_SLOTS: [DictionaryRegistryEntry; 64] = [const { DictionaryRegistryEntry::new() }; 64];
+/// The maximum number of dictionaries that can exist together.
+pub const DICTIONARIES_MAX: usize = 63;
+
+static DICTIONARY_SLOTS: [DictionaryRegistryEntry; 1 + DICTIONARIES_MAX] =
+    [const { DictionaryRegistryEntry::new() }; _];
 
 struct DictionaryRegistryEntry {
     content: ArcSwapOption<Vec<u8>>,
-    /// Updated whenever a string is stored or freed. Kept on its own cache line, so that these updates do not slow down
-    /// threads that read `content` to decompress.
-    counts: CachePadded<DictionaryUsage>,
+    /// Whether the [`Dictionary`] has been dropped, so that only stored strings keep `content` alive.
+    is_retired: AtomicBool,
+    usage: PerThread<CachePadded<DictionaryUsage>>,
 }
 
+/// One thread's part of a dictionary's counters. Only the sums over all threads are meaningful, because one thread can
+/// free a string that another has stored.
+#[derive(Default)]
 struct DictionaryUsage {
-    /// The reference count: one per stored string, plus [`HANDLE`] while the [`Dictionary`] exists.
-    users: AtomicU64,
-    plain_bytes: AtomicU64,
-    stored_bytes: AtomicU64,
-    saved_bytes: AtomicU64,
+    /// The number of strings ever stored.
+    retained: AtomicU64,
+    /// The number of strings ever freed.
+    released: AtomicU64,
+    plain_bytes: AtomicI64,
+    stored_bytes: AtomicI64,
+    saved_bytes: AtomicI64,
 }
-
-const HANDLE: u64 = 1 << 63;
 
 impl DictionaryRegistryEntry {
     const fn new() -> DictionaryRegistryEntry {
-        let counts = DictionaryUsage {
-            users: AtomicU64::new(0),
-            plain_bytes: AtomicU64::new(0),
-            stored_bytes: AtomicU64::new(0),
-            saved_bytes: AtomicU64::new(0),
-        };
-        DictionaryRegistryEntry { content: ArcSwapOption::const_empty(), counts: CachePadded::new(counts) }
+        DictionaryRegistryEntry {
+            content: ArcSwapOption::const_empty(),
+            is_retired: AtomicBool::new(false),
+            usage: PerThread::new(),
+        }
     }
 
-    fn leave(&self, users: u64) {
-        if self.counts.users.fetch_sub(users, AcqRel) == users {
+    /// Returns the number of stored strings. While other threads work, the result can be too high, but never too low:
+    /// the releases are read first, so the second sum includes every string whose release was counted, and every copy
+    /// that was made of it.
+    fn strings(&self) -> u64 {
+        fence(SeqCst);
+        let released: u64 = self.usage.iter().map(|usage| usage.released.load(SeqCst)).sum();
+        self.usage.iter().map(|usage| usage.retained.load(Relaxed)).sum::<u64>() - released
+    }
+
+    /// Frees a retired dictionary if no string uses it. After that, nothing can create a string that would.
+    #[cold]
+    fn free_if_unused(&self) {
+        /// Two threads can both find no strings. The lock keeps the second from freeing the entry's next dictionary.
+        static FREEING: Mutex<()> = Mutex::new(());
+        if self.strings() > 0 {
+            return;
+        }
+        let _freeing = FREEING.lock();
+        if self.is_retired.load(SeqCst) && self.strings() == 0 {
+            self.is_retired.store(false, SeqCst);
             self.content.store(None);
         }
     }
@@ -108,7 +133,6 @@ impl Dictionary {
             place.content.compare_and_swap(&None::<Arc<Vec<u8>>>, Some(content.clone())).is_none()
         };
         let number = 1 + DICTIONARY_SLOTS[1..].iter().position(takes)?;
-        DICTIONARY_SLOTS[number].counts.users.fetch_add(HANDLE, Relaxed);
         Some(Dictionary { number: number as u8, content })
     }
 
@@ -137,15 +161,16 @@ impl Dictionary {
 
     /// Returns whether this is a non-empty dictionary that no stored string uses.
     pub(crate) fn is_unused(&self) -> bool {
-        self.number != EMPTY
-            && DICTIONARY_SLOTS[usize::from(self.number)].counts.users.load(Relaxed) == HANDLE
+        self.number != EMPTY && DICTIONARY_SLOTS[usize::from(self.number)].strings() == 0
     }
 }
 
 impl Drop for Dictionary {
     fn drop(&mut self) {
         if self.number != EMPTY {
-            DICTIONARY_SLOTS[usize::from(self.number)].leave(HANDLE);
+            let place = &DICTIONARY_SLOTS[usize::from(self.number)];
+            place.is_retired.store(true, SeqCst);
+            place.free_if_unused();
         }
     }
 }
@@ -184,21 +209,25 @@ impl CompressedStringRef<'_> {
     /// Adds a reference to the string's dictionary, and updates the statistics. Must be called for each stored copy of
     /// the string. `saved_bytes` is the additional memory that an uncompressed copy would need.
     pub(crate) fn retain(self, saved_bytes: usize) {
-        let counts = &self.place().counts;
-        counts.saved_bytes.fetch_add(saved_bytes as u64, Relaxed);
-        counts.users.fetch_add(1, Relaxed);
-        counts.plain_bytes.fetch_add(self.plain_len() as u64, Relaxed);
-        counts.stored_bytes.fetch_add(self.0.len() as u64, Relaxed);
+        let usage = self.place().usage.own();
+        usage.retained.fetch_add(1, Relaxed);
+        usage.saved_bytes.fetch_add(saved_bytes as i64, Relaxed);
+        usage.plain_bytes.fetch_add(self.plain_len() as i64, Relaxed);
+        usage.stored_bytes.fetch_add(self.0.len() as i64, Relaxed);
     }
 
     /// Undoes `retain`. Must be called, with the same `saved_bytes`, before a stored copy is freed or overwritten.
     #[inline(never)]
     pub(crate) fn release(self, saved_bytes: usize) {
         let place = self.place();
-        place.counts.saved_bytes.fetch_sub(saved_bytes as u64, Relaxed);
-        place.counts.plain_bytes.fetch_sub(self.plain_len() as u64, Relaxed);
-        place.counts.stored_bytes.fetch_sub(self.0.len() as u64, Relaxed);
-        place.leave(1);
+        let usage = place.usage.own();
+        usage.saved_bytes.fetch_sub(saved_bytes as i64, Relaxed);
+        usage.plain_bytes.fetch_sub(self.plain_len() as i64, Relaxed);
+        usage.stored_bytes.fetch_sub(self.0.len() as i64, Relaxed);
+        usage.released.fetch_add(1, SeqCst);
+        if place.is_retired.load(SeqCst) {
+            place.free_if_unused();
+        }
     }
 }
 
@@ -265,16 +294,19 @@ pub struct CompressionTotals {
 
 impl CompressionTotals {
     pub fn now() -> CompressionTotals {
-        DICTIONARY_SLOTS.iter().fold(
-            CompressionTotals::default(),
-            |sum, DictionaryRegistryEntry { content, counts }| CompressionTotals {
-                strings: sum.strings + (counts.users.load(Relaxed) & !HANDLE),
-                plain_bytes: sum.plain_bytes + counts.plain_bytes.load(Relaxed),
-                stored_bytes: sum.stored_bytes + counts.stored_bytes.load(Relaxed),
-                saved_bytes: sum.saved_bytes + counts.saved_bytes.load(Relaxed),
-                dictionaries: sum.dictionaries + u64::from(content.load().is_some()),
-            },
-        )
+        let sum = |bytes: fn(&DictionaryUsage) -> &AtomicI64| {
+            let all = DICTIONARY_SLOTS.iter().flat_map(|place| place.usage.iter());
+            all.map(|usage| bytes(usage).load(Relaxed)).sum::<i64>().max(0) as u64
+        };
+        let used = DICTIONARY_SLOTS.iter().filter(|place| place.usage.iter().next().is_some());
+        CompressionTotals {
+            strings: used.map(DictionaryRegistryEntry::strings).sum(),
+            plain_bytes: sum(|usage| &usage.plain_bytes),
+            stored_bytes: sum(|usage| &usage.stored_bytes),
+            saved_bytes: sum(|usage| &usage.saved_bytes),
+            dictionaries: DICTIONARY_SLOTS.iter().filter(|place| place.content.load().is_some()).count()
+                as u64,
+        }
     }
 }
 

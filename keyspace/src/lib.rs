@@ -24,6 +24,7 @@
 pub mod access;
 pub mod hash;
 mod linear;
+mod per_thread;
 mod defragmenter;
 mod dictionary;
 mod prefetch;

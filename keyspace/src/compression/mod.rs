@@ -17,9 +17,9 @@ mod pass;
 mod sample;
 mod train;
 
-pub use crate::compressor::{StringCompressor, for_each_block};
+pub use crate::compressor::{StringCompressor, WrittenKeys, for_each_block};
 pub use crate::dictionary::{
-    CompressedString, CompressedStringRef, CompressionTotals, DictionaryContent, LENGTHS,
+    CompressedString, CompressedStringRef, CompressionTotals, DICTIONARIES_MAX, DictionaryContent, LENGTHS,
 };
 pub use estimate::{CompressedSizeCalculator, ReservoirSample, SavingsEstimator, StringMetadata};
 pub use pass::{RecompressionPass, convert_key};
@@ -100,6 +100,13 @@ impl StringCompressor {
         } else {
             DictionaryReviewOutcome::Unchanged
         }
+    }
+
+    /// Estimates how much memory [`RecompressionPass::shrinking`] would free. Takes about a millisecond.
+    ///
+    /// Requires: `self` belongs to `keyspace`, and the caller holds no slot lock.
+    pub fn possible_gain_bytes(&self, keyspace: &Keyspace, rng: &mut fastrand::Rng) -> u64 {
+        sample::possible_gain_bytes(keyspace, &self.codec.load(), rng.fork())
     }
 
     /// Adopts a dictionary, and returns the recompression pass that the caller must run. Returns `None` if the

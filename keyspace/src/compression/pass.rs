@@ -12,7 +12,7 @@
 //! **Invariant:** at no point do the strings need more memory than before the trial.
 
 use super::sample::SLOT_TIMEOUT;
-use crate::compressor::{DictionaryCodec, KeyLayout, StringCompressor};
+use crate::compressor::{DictionaryCodec, KeyLayout, StringCompressor, WrittenKeys};
 use crate::db::Keyspace;
 use crate::defrag::DefragPassStatus;
 use crate::entry::Entry;
@@ -29,6 +29,10 @@ const STEP_BYTES: usize = 16 * 1024;
 pub struct RecompressionPass {
     position: KeyspaceCursor,
     trial: Option<DictionaryTrial>,
+    /// If set, the pass converts only these keys.
+    only: Option<WrittenKeys>,
+    /// Whether the pass leaves the strings alone that would grow.
+    only_shrinks: bool,
     freed_bytes: i64,
 }
 
@@ -57,6 +61,11 @@ impl RecompressionPass {
         RecompressionPass { trial: Some(trial), ..RecompressionPass::default() }
     }
 
+    /// Creates a pass that converts only the strings that do not grow. With `only`, it skips all other keys.
+    pub fn shrinking(only: Option<WrittenKeys>) -> RecompressionPass {
+        RecompressionPass { only, only_shrinks: true, ..RecompressionPass::default() }
+    }
+
     pub fn freed_bytes(&self) -> u64 {
         self.freed_bytes.max(0) as u64
     }
@@ -79,6 +88,9 @@ impl RecompressionPass {
         loop {
             position.cursor = guard.scan(position.cursor, |entry| {
                 keys += 1;
+                if self.only.as_ref().is_some_and(|only| !only.contains(entry.key())) {
+                    return;
+                }
                 if let Some(string) = compression.unconverted(entry) {
                     bytes += string.len();
                     found.push(entry.key().into());
@@ -108,6 +120,9 @@ impl RecompressionPass {
     fn convert(&mut self, compression: &StringCompressor, entry: &mut Entry) {
         let Some(converted) = compression.converted(entry) else { return };
         let gain_bytes = memory_bytes(entry) - memory_bytes(&converted);
+        if self.only_shrinks && gain_bytes < 0 {
+            return;
+        }
         if let Some(trial) = &mut self.trial {
             trial.gain_bytes += gain_bytes;
             if gain_bytes < 0 {

@@ -122,6 +122,18 @@ impl<'k> StringSampler<'k> {
     }
 }
 
+/// Estimates from a small sample how much memory the strings that would shrink with `current` would free.
+pub(super) fn possible_gain_bytes(keyspace: &Keyspace, current: &DictionaryCodec, rng: fastrand::Rng) -> u64 {
+    const DRAWS: usize = 128;
+    let mut strings = StringSampler::new(keyspace, rng);
+    let draws = DRAWS.min(keyspace.len());
+    let sampled = (0..draws).filter_map(|_| strings.draw(current)).filter(|string| !string.is_converted);
+    let gain_bytes = sampled.map(|SampledString { text, shape, stored_len, .. }| {
+        shape.memory_bytes(stored_len).saturating_sub(current.memory_bytes(shape, &text)) as u64
+    });
+    gain_bytes.sum::<u64>() * keyspace.len() as u64 / draws.max(1) as u64
+}
+
 /// The total size of the sampled strings: as stored now, with the current dictionary, and with a candidate dictionary.
 #[derive(Default)]
 pub(super) struct DictionaryComparison {

@@ -277,3 +277,40 @@ fn the_training_announces_its_table_before_its_first_string() {
     // One call before the table exists, and one for each of the two passes over the string.
     assert!(announced.len() >= 3 && announced[0] >= 3 * text.len(), "{announced:?}");
 }
+
+#[test]
+fn a_dictionary_lives_until_the_last_of_several_threads_has_freed_its_strings() {
+    let keyspace = trained();
+    let exists = keyspace.compression().codec.load().dictionary.watch();
+    let entries = [0, 1, 2, 3].map(|number| (number, copy(&keyspace, 0, &format!("key:{number}"))));
+    drop(keyspace);
+    assert!(exists());
+    std::thread::scope(|scope| {
+        for (number, mut entry) in entries {
+            scope.spawn(move || {
+                for _ in 0..2000 {
+                    entry = entry.copied(b"copy");
+                    assert_eq!(text_of(&entry), record(1, number));
+                }
+            });
+        }
+    });
+    assert!(!exists());
+}
+
+#[test]
+fn a_shrinking_pass_converts_only_the_written_keys_that_gain() {
+    let keyspace = trained();
+    let compression = keyspace.compression();
+    set(&keyspace, 1, "earlier", &record(2, 0));
+    compression.track_writes(keyspace.len());
+    set(&keyspace, 1, "gains", &record(2, 1));
+    set(&keyspace, 1, "loses", &record(1, 1));
+    assert!(compression.switch_dictionary(train((0..300).map(|number| record(2, number)))));
+    let mut pass = RecompressionPass::shrinking(compression.end_tracking());
+    while pass.step(&keyspace) != DefragPassStatus::Complete {}
+    assert_eq!(
+        ["earlier", "gains", "loses"].map(|key| copy(&keyspace, 1, key).is_compressed()),
+        [false, true, true]
+    );
+}

@@ -2,6 +2,8 @@
 
 use super::KeyLayout;
 use crate::dictionary::{CompressedStringRef, Dictionary, DictionaryContent, HEADER_BYTES, LENGTHS};
+use crate::per_thread::PerThread;
+use crossbeam_utils::CachePadded;
 use lz4rip::block::{DictCompressorN, decompress_into_with_dict, get_maximum_output_size};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -15,14 +17,16 @@ pub(crate) struct DictionaryCodec {
     /// A bitmask of the [length classes](length_class) that writes leave uncompressed, because the last sample found no
     /// compressible strings in them.
     skipped: AtomicU32,
-    /// A pool of idle encoders. Each holds a copy of the dictionary, so they are pooled per codec instead of per
-    /// thread. The pool grows to the peak number of concurrent users.
-    idle: Mutex<Vec<Lz4Encoder>>,
+    /// Each thread's encoder. It holds a copy of the dictionary, so it must not outlive the codec. The lock lets another
+    /// thread free it, and is otherwise uncontended.
+    encoders: PerThread<CachePadded<Mutex<Option<Lz4Encoder>>>>,
 }
 
 struct Lz4Encoder {
     lz4: DictCompressorN<TABLE_ENTRIES>,
     buffer: Vec<u8>,
+    /// Whether it has been used since the last [`DictionaryCodec::free_idle_encoders`].
+    is_used: bool,
 }
 
 /// Returns the class of a length: its base-2 logarithm, rounded down.
@@ -45,8 +49,16 @@ impl DictionaryCodec {
         self.skipped.swap(classes, Relaxed) & !classes != 0
     }
 
+    /// Frees the encoders that are not running.
     pub(crate) fn free_encoders(&self) {
-        *self.idle.lock() = Vec::new();
+        self.encoders.iter().filter_map(|encoder| encoder.try_lock()).for_each(|mut encoder| *encoder = None);
+    }
+
+    /// Frees the encoders that have not been used since the previous call.
+    pub(crate) fn free_idle_encoders(&self) {
+        for mut encoder in self.encoders.iter().filter_map(|encoder| encoder.try_lock()) {
+            encoder.take_if(|encoder| !std::mem::take(&mut encoder.is_used));
+        }
     }
 
     /// Calls `store` with the compressed form of `text`, or with `None` if compression would not shrink the entry by at
@@ -60,14 +72,16 @@ impl DictionaryCodec {
         if !LENGTHS.contains(&text.len()) {
             return store(None);
         }
-        let idle = self.idle.lock().pop();
-        let mut encoder = idle.unwrap_or_else(|| Lz4Encoder {
+        // If two threads share a stripe, the second takes the next one instead of waiting.
+        let mut locked = self.encoders.own_first().find_map(|encoder| encoder.try_lock());
+        let mut temporary = None;
+        let encoder = locked.as_deref_mut().unwrap_or(&mut temporary).get_or_insert_with(|| Lz4Encoder {
             lz4: DictCompressorN::new(self.dictionary.content()),
             buffer: Vec::new(),
+            is_used: false,
         });
-        let result = store(encoder.encode(&self.dictionary, shape, text));
-        self.idle.lock().push(encoder);
-        result
+        encoder.is_used = true;
+        store(encoder.encode(&self.dictionary, shape, text))
     }
 
     /// Returns the size in bytes of an entry that stores `text`, compressed if that is worthwhile.

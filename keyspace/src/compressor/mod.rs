@@ -1,15 +1,18 @@
 //! `StringCompressor`: compresses new and existing strings with the current dictionary, which [`crate::compression`] trains.
 
 mod codec;
+mod written;
 
 pub use codec::for_each_block;
 pub(crate) use codec::{DictionaryCodec, length_class};
+pub use written::WrittenKeys;
 
 use crate::dictionary::{Dictionary, DictionaryContent, LENGTHS};
 use crate::entry::{Entry, NewValue, string_memory_bytes};
 use crate::table::TableItem;
 use crate::types::string::StringRef;
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -35,6 +38,10 @@ pub struct StringCompressor {
     is_on: AtomicBool,
     pub(crate) codec: ArcSwap<DictionaryCodec>,
     generation: AtomicU64,
+    /// The keys written since [`StringCompressor::track_writes`]. Only the thread that loads an AOF writes meanwhile.
+    written: Mutex<Option<WrittenKeys>>,
+    /// Whether `written` is set, so that other writes need not lock it.
+    tracks_writes: AtomicBool,
 }
 
 fn next_generation() -> u64 {
@@ -44,8 +51,13 @@ fn next_generation() -> u64 {
 
 impl Default for StringCompressor {
     fn default() -> Self {
-        let generation = AtomicU64::new(next_generation());
-        StringCompressor { is_on: AtomicBool::new(false), codec: ArcSwap::default(), generation }
+        StringCompressor {
+            is_on: AtomicBool::new(false),
+            codec: ArcSwap::default(),
+            generation: AtomicU64::new(next_generation()),
+            written: Mutex::default(),
+            tracks_writes: AtomicBool::new(false),
+        }
     }
 }
 
@@ -59,7 +71,39 @@ impl StringCompressor {
     pub fn set_on(&self, is_on: bool) {
         if self.is_on.swap(is_on, Relaxed) != is_on {
             self.generation.store(next_generation(), Relaxed);
-            self.codec.load().free_encoders();
+            self.free_encoders();
+            self.end_tracking();
+        }
+    }
+
+    /// Frees the encoders, which take about 200 KB for each thread that has compressed a string.
+    pub fn free_encoders(&self) {
+        self.codec.load().free_encoders();
+    }
+
+    /// Frees the encoders that have not been used since the previous call, such as those of threads that have ended.
+    pub fn free_idle_encoders(&self) {
+        self.codec.load().free_idle_encoders();
+    }
+
+    /// Starts recording which keys receive a string, in a keyspace of about this many keys. Returns the previous record.
+    pub fn track_writes(&self, keys: usize) -> Option<WrittenKeys> {
+        self.tracks_writes.store(true, Relaxed);
+        self.written.lock().replace(WrittenKeys::new(keys))
+    }
+
+    /// Undoes [`StringCompressor::track_writes`], and returns the record.
+    pub fn end_tracking(&self) -> Option<WrittenKeys> {
+        self.tracks_writes.store(false, Relaxed);
+        self.written.lock().take()
+    }
+
+    #[inline]
+    fn note_write(&self, key: &[u8]) {
+        if self.tracks_writes.load(Relaxed)
+            && let Some(written) = &mut *self.written.lock()
+        {
+            written.insert(key);
         }
     }
 
@@ -80,6 +124,16 @@ impl StringCompressor {
     pub fn set_dictionary(&self, content: DictionaryContent) {
         self.codec.store(Arc::new(DictionaryCodec::new(Dictionary::new(content).unwrap_or_default())));
         self.generation.store(next_generation(), Relaxed);
+        self.end_tracking();
+    }
+
+    /// Replaces the dictionary for new strings, without a trial and within the same generation. Returns false if it is
+    /// the current one already, or if too many dictionaries exist.
+    pub fn switch_dictionary(&self, content: DictionaryContent) -> bool {
+        let is_new = content != self.codec.load().dictionary.shared_content();
+        let Some(dictionary) = is_new.then(|| Dictionary::new(content)).flatten() else { return false };
+        self.codec.store(Arc::new(DictionaryCodec::new(dictionary)));
+        true
     }
 
     /// Returns the dictionary to save with the keys. `None` if it is empty or compression is off.
@@ -117,6 +171,7 @@ impl StringCompressor {
         let Some(codec) = LENGTHS.contains(&text.len()).then(|| self.codec.load()) else {
             return store(value);
         };
+        self.note_write(key);
         if codec.skips(text.len()) {
             return store(value);
         }
@@ -142,9 +197,11 @@ impl StringCompressor {
     /// Recompresses an entry's string with the current dictionary. Does nothing if compression is disabled.
     #[inline]
     pub fn convert(&self, entry: &mut Entry) {
-        if self.is_on()
-            && let Some(converted) = self.converted(entry)
-        {
+        if !self.is_on() {
+            return;
+        }
+        self.note_write(entry.key());
+        if let Some(converted) = self.converted(entry) {
             *entry = converted;
         }
     }

@@ -4,6 +4,7 @@ mod churn;
 mod compression;
 mod compression_commands;
 mod compression_footprint;
+mod compression_replay;
 mod container;
 mod defragmentation;
 mod eviction;

@@ -321,7 +321,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
                     self.json.borrow_mut().pass_annotation(path, start, line);
                     ParsedSeal::read(&mut seal, line, start, session.db());
                     if let Some(dictionary) = dictionaries.read(line) {
-                        self.server.data.load_dictionary(self.server.data.keyspace(), dictionary);
+                        self.server.data.replay_dictionary(dictionary);
                     }
                     continue;
                 }

@@ -9,7 +9,7 @@
 use super::CompressionWorker;
 use crate::Dataset;
 use keyspace::Keyspace;
-use keyspace::compression::{DictionaryContent, DictionaryPreference};
+use keyspace::compression::{DictionaryContent, DictionaryPreference, RecompressionPass};
 use os::clock;
 use std::cell::Cell;
 use std::time::Duration;
@@ -33,11 +33,18 @@ pub enum LoadedItem {
 
 impl CompressionWorker<'_> {
     /// Continues the conversion while `continues` returns true. Returns true if no conversion is in progress afterward.
-    fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
+    pub(super) fn convert_while(&mut self, continues: impl Fn() -> bool) -> bool {
         while self.state.conversion.is_some() && continues() {
             self.convert();
         }
         self.state.conversion.is_none()
+    }
+
+    /// Finishes the running conversion, and then runs `conversion` to its end.
+    pub(super) fn convert_all(&mut self, conversion: RecompressionPass) {
+        self.convert_while(|| true);
+        self.state.conversion = Some((conversion, Duration::ZERO));
+        self.convert_while(|| true);
     }
 
     /// Converts all keys to the loaded dictionary, unless the current one is better.
@@ -52,8 +59,8 @@ impl CompressionWorker<'_> {
 }
 
 impl Dataset {
-    /// Adopts a saved dictionary, unless the current one is better. Must be called for each dictionary in the files
-    /// being loaded into `keyspace`.
+    /// Adopts a saved dictionary, unless the current one is better. Must be called for the dictionary of a snapshot
+    /// that is being loaded into `keyspace`.
     pub fn load_dictionary(&self, keyspace: &Keyspace, dictionary: DictionaryContent) {
         if keyspace.compression().is_on() {
             let mut guard = self.compression_state_of(keyspace);
@@ -77,8 +84,11 @@ impl Dataset {
         let mut guard = self.compression_state_of(keyspace);
         let began = clock::monotonic();
         let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
+        if item == LoadedItem::Command {
+            worker.catch_up_if_grown();
+        }
         let may_train = worker.state.loaded_dictionary.is_none()
-            || item == LoadedItem::Command && worker.metrics().is_tight();
+            || item == LoadedItem::Command && worker.needs_own_dictionary();
         worker.convert_while(|| began.elapsed() < LOADER_TIME_SLICE) && may_train && worker.is_outgrown()
     }
 
@@ -90,6 +100,11 @@ impl Dataset {
             && let Some(state) = &mut *self.compression.state.lock()
         {
             state.loaded_dictionary = None;
+            // DEBUG LOADAOF leaves the end of its replay to this thread.
+            if state.replay.take().is_some() {
+                self.keyspace.compression().end_tracking();
+                state.conversion.get_or_insert_default();
+            }
         }
     }
 
@@ -109,10 +124,16 @@ impl Dataset {
         let began = clock::monotonic();
         let has_time = || !self.is_replica() || began.elapsed() < REPLICA_TIMEOUT;
         let mut worker = CompressionWorker::new(self, keyspace, &mut guard);
+        // Commands after the last saved dictionary may come from a server that saves none.
+        let has_unreviewed_keys =
+            worker.state.replay.is_some() && worker.metrics().is_tight() && worker.is_outgrown();
+        if worker.end_replay() {
+            worker.convert_all(RecompressionPass::default());
+        }
         worker.try_loaded_dictionary();
         let metrics = worker.metrics();
         let has_dictionary = worker.state.loaded_dictionary.is_some();
-        if has_dictionary && !metrics.is_over_limit() {
+        if has_dictionary && !metrics.is_over_limit() && !has_unreviewed_keys {
             // Skip the review, because the node that saved these keys has already checked that the dictionary suits
             // them.
             worker.state.schedule.note_review(metrics, 0, false);
@@ -127,5 +148,7 @@ impl Dataset {
             );
             worker.convert_while(has_time);
         }
+        // Other threads write from now on, and have their own encoders.
+        keyspace.compression().free_encoders();
     }
 }

@@ -9,6 +9,7 @@
 
 mod edits;
 mod loading;
+mod replay;
 mod schedule;
 
 pub use loading::LoadedItem;
@@ -31,6 +32,8 @@ use threads::{LoadingMode, WakeSignal};
 /// The `compression` thread's polling interval while keys are being written. Otherwise, `IDLE_INTERVAL` applies.
 const BUSY_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
+/// A thread keeps its encoder for at least this long after it has last compressed a string.
+const ENCODER_KEPT_MS: i64 = 1000;
 /// Writes stop waiting for a conversion once memory usage has stayed above the limit for this many consecutive steps.
 const AWAITED_STEPS: usize = 4096;
 
@@ -81,6 +84,8 @@ struct CompressionState {
     steps_over_limit: usize,
     /// The most recent dictionary read from the files being loaded.
     loaded_dictionary: Option<DictionaryContent>,
+    /// Set while the commands of an AOF are being loaded.
+    replay: Option<replay::AofReplay>,
     rng: fastrand::Rng,
 }
 
@@ -106,6 +111,7 @@ impl<'a> CompressionWorker<'a> {
             has_unvisited_keys: !keyspace.is_empty(),
             steps_over_limit: 0,
             loaded_dictionary: None,
+            replay: None,
             rng: fastrand::Rng::with_seed(os::random::seed()),
         });
         CompressionWorker { data, keyspace, state }
@@ -180,11 +186,18 @@ impl<'a> CompressionWorker<'a> {
     }
 }
 
+/// Returns the memory of the container or the machine.
+fn physical_limit_bytes() -> u64 {
+    let limits = [ProcessCgroups::own().last_limit_bytes().unwrap_or(0), system_memory_bytes()];
+    limits.into_iter().filter(|bytes| *bytes > 0).min().unwrap_or(u64::MAX)
+}
+
 impl Dataset {
     fn smallest_limit_bytes(&self) -> u64 {
-        let container_bytes = ProcessCgroups::own().last_limit_bytes().unwrap_or(0);
-        let limits = [self.config.settings().maxmemory_bytes, container_bytes, system_memory_bytes()];
-        limits.into_iter().filter(|bytes| *bytes > 0).min().unwrap_or(u64::MAX)
+        match self.config.settings().maxmemory_bytes {
+            0 => physical_limit_bytes(),
+            bytes => bytes.min(physical_limit_bytes()),
+        }
     }
 
     fn compression_metrics(&self, keyspace: &Keyspace) -> DatasetMetrics {
@@ -212,7 +225,12 @@ impl Dataset {
         os::memory::use_own_counter();
         let compression = self.keyspace.compression();
         let mut changes = 0;
+        let mut encoders_due_ms = 0;
         loop {
+            if clock::steady_ms() >= encoders_due_ms {
+                encoders_due_ms = clock::steady_ms() + ENCODER_KEPT_MS;
+                compression.free_idle_encoders();
+            }
             if !compression.is_on() {
                 *self.compression.state.lock() = None;
                 *self.compression.status.lock() = None;
@@ -240,7 +258,7 @@ impl Dataset {
         if self.loading.get() != LoadingMode::No {
             return false;
         }
-        if guard.as_ref().is_some_and(|state| state.loaded_dictionary.is_some()) {
+        if guard.as_ref().is_some_and(|state| state.loaded_dictionary.is_some() || state.replay.is_some()) {
             drop(guard);
             self.forget_loaded_dictionary();
             return true;
