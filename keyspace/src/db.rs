@@ -27,7 +27,9 @@ use crate::db::cells::PartitionCells;
 use crate::db::slot::SlotData;
 use crate::db::snapshot::SnapshotState;
 use crate::entry::Entry;
+use crate::entry::size_class::SizeClass;
 use crate::key_counts::{EarliestFieldExpiries, HiddenSlots, KeyCounts, VisibleKeyCounts};
+use crate::key_sizes::KeySizes;
 use crate::linear::reversed;
 use crate::object::Object;
 use crate::partitions::PartitionLayout;
@@ -63,6 +65,7 @@ struct DbKeyCounts {
     first_field_expiries: EarliestFieldExpiries,
     /// 1 for each slot with [extended streams](crate::types::stream::StreamValue::is_extended), otherwise 0.
     streams: KeyCounts,
+    sizes: KeySizes,
 }
 
 impl Keyspace {
@@ -205,6 +208,7 @@ impl Keyspace {
                 one.swap_within_keyspace(&mut two);
                 self.snapshots.note_swap();
             }
+            first.swap_sizes(second);
         }
         true
     }
@@ -220,6 +224,7 @@ impl Keyspace {
             for slot in used_slots([ours, theirs]) {
                 ours.lock_write(slot).swap_entries(&mut theirs.lock_write(slot));
             }
+            ours.swap_sizes(theirs);
         }
     }
 
@@ -272,8 +277,41 @@ impl Db {
         self.db_counts.get_or_init(|| {
             let [keys, expires, timed, streams] = [self.partitions; 4].map(KeyCounts::new);
             let first_field_expiries = EarliestFieldExpiries::new(self.partitions);
-            Box::new(DbKeyCounts { keys, expires, timed, first_field_expiries, streams })
+            let sizes = KeySizes::new(self.index);
+            Box::new(DbKeyCounts { keys, expires, timed, first_field_expiries, streams, sizes })
         })
+    }
+
+    /// Returns the distribution of value lengths, or `None` if the database has never held a key. It includes the
+    /// [hidden](Keyspace::hide) slots.
+    pub fn key_sizes(&self) -> Option<&KeySizes> {
+        self.db_counts.get().map(|db_counts| &db_counts.sizes)
+    }
+
+    /// Moves a key from one size class to another.
+    #[inline(always)]
+    fn note_resize(&self, old: SizeClass, new: SizeClass) {
+        if old != new {
+            self.count_resize(old, new);
+        }
+    }
+
+    #[inline(never)]
+    fn count_resize(&self, old: SizeClass, new: SizeClass) {
+        let sizes = &self.db_counts().sizes;
+        if old != SizeClass::NONE {
+            sizes.add(old, -1);
+        }
+        if new != SizeClass::NONE {
+            sizes.add(new, 1);
+        }
+    }
+
+    /// Swaps the size counts of two databases whose keys have just been swapped.
+    fn swap_sizes(&self, other: &Db) {
+        if !self.is_empty() || !other.is_empty() {
+            self.db_counts().sizes.swap(&other.db_counts().sizes);
+        }
     }
 
     /// Returns the per-partition key counts, or `None` if the database has never held a key.
@@ -484,7 +522,9 @@ impl Db {
     ///
     /// Requires: exclusive access, so that clients cannot see a partial flush.
     pub fn take_all(&self) -> Vec<Table<Entry>> {
-        used_slots([self]).filter_map(|slot| self.lock_write(slot).flush()).collect()
+        let tables = used_slots([self]).filter_map(|slot| self.lock_write(slot).flush()).collect();
+        self.key_sizes().inspect(|sizes| sizes.clear());
+        tables
     }
 
     /// Returns the first slot of each partition that overlaps `slots` and has visible keys.

@@ -128,7 +128,8 @@ fn scan_all(keyspace: &Keyspace) {
 
 #[test]
 fn an_empty_slot_needs_no_memory() {
-    let mut data = SlotData::default();
+    let keyspace = Keyspace::new(1);
+    let mut data = keyspace.dbs()[0].lock_write(Slot::of(b"key"));
     assert_eq!(data.memory_bytes(), 0);
     data.upsert(b"key", NewValue::Str(b"value"), Some(1));
     assert!(data.memory_bytes() > 0);

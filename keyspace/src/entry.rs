@@ -16,6 +16,7 @@
 
 mod block;
 mod refs;
+pub(crate) mod size_class;
 
 pub use crate::types::bytes::INLINE_MAX;
 pub use refs::{Ref, RefMut};

@@ -17,7 +17,6 @@ use protocol::slot::Slot;
 
 use crate::EntryMut;
 use crate::db::{Db, Keyspace, SlotGuard};
-use crate::object::Object;
 use crate::table::TableItem;
 use crate::types::stream::StreamValue;
 
@@ -221,7 +220,7 @@ impl IdmpExpireCycle {
             return true;
         }
         guard.ensure_saved();
-        if let Some(Object::Stream(stream)) = guard.get_mut(&key).and_then(EntryMut::into_object_mut) {
+        if let Some(stream) = guard.get_mut(&key).and_then(EntryMut::into_stream_mut) {
             stream.idempotency_mut().expire(now_ms, records);
         }
         true

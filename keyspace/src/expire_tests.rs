@@ -2,6 +2,7 @@ use std::collections::HashSet;
 
 use super::*;
 use crate::entry::{Entry, NewValue};
+use crate::object::Object;
 use crate::types::EncodingLimits;
 use crate::types::hash::HashValue;
 

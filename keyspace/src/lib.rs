@@ -35,6 +35,7 @@ pub mod thin;
 pub mod side;
 pub mod types;
 pub mod entry;
+pub mod key_sizes;
 mod compressor;
 pub mod db;
 pub mod defrag;
@@ -42,7 +43,7 @@ pub mod compression;
 pub mod evict;
 pub mod expire;
 
-pub use db::slot::{EntryMut, ExpiringFieldsMut, OldValue, SlotData};
+pub use db::slot::{CollectionMut, EntryMut, ExpiringFieldsMut, OldValue, SlotData};
 pub use db::snapshot::{FlushedSlot, KeyChangeKind, SlotSaver, SnapshotId};
 pub use db::{Db, Keyspace, SlotGuard};
 pub use entry::{Entry, NewValue, Ref, RefMut, StringEncoding, ValueRef};

@@ -11,10 +11,12 @@
 //!
 //! An empty slot needs no other memory. Each operation hashes its key once.
 
+mod edits;
 mod expiring;
 mod sharing;
 mod timed;
 
+pub use edits::{CollectionMut, EntryMut};
 pub use timed::ExpiringFieldsMut;
 
 use std::collections::BTreeSet;
@@ -23,16 +25,14 @@ use std::ops::{Bound, Range};
 
 use protocol::{Module, ModuleSet};
 
-use crate::compressor::StringCompressor;
 use crate::db::snapshot::{EVERYTHING, IncrementalSave, KeyChangeKind, SaveStepLimit};
 use crate::defragmenter::{DefragResumePoint, Defragmenter, is_name_sparse};
-use crate::entry::{Entry, NewValue, RefMut};
+use crate::entry::{Entry, NewValue};
 use crate::hash::hash;
-use crate::object::{Object, SharedObject, TypedValue};
+use crate::object::{Object, SharedObject};
 use crate::prefetch::PrefetchAddress;
 use crate::side::KeyClientTables;
 use crate::table::{END, Table, TableItem};
-use crate::types::LARGE_BYTES;
 use crate::types::deadlines::ExpiryIndex;
 use crate::types::stream::StreamValue;
 
@@ -121,19 +121,6 @@ impl SlotData {
         Some(entry)
     }
 
-    #[inline]
-    pub fn get_mut(&mut self, key: &[u8]) -> Option<EntryMut<'_>> {
-        self.get_for(key, KeyChangeKind::InPlace)
-    }
-
-    #[inline]
-    fn get_for(&mut self, key: &[u8], change: KeyChangeKind) -> Option<EntryMut<'_>> {
-        let hash = hash(key);
-        self.before_change(hash, key, change);
-        let entry = self.table.find_mut(hash, key)?;
-        Some(EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras })
-    }
-
     /// Returns the address of the bucket for `hash`, for prefetching.
     #[inline]
     pub(crate) fn bucket_address(&self, hash: u64) -> Option<PrefetchAddress> {
@@ -149,101 +136,6 @@ impl SlotData {
     /// Returns the keys that have this hash.
     pub(crate) fn with_hash(&self, hash: u64) -> impl Iterator<Item = &Entry> {
         self.table.with_hash(hash)
-    }
-
-    /// Sets the value and expiry of a key. Returns the entry and its previous value.
-    ///
-    /// Requires: the value is not a hash with expiring fields. Use [`SlotData::insert_entry`] for those.
-    pub fn upsert(
-        &mut self,
-        key: &[u8],
-        value: NewValue<'_>,
-        expire_at_ms: Option<i64>,
-    ) -> (EntryMut<'_>, OldValue) {
-        let hash = hash(key);
-        self.before_change(hash, key, KeyChangeKind::Replacement);
-        if self.has_timed() {
-            self.forget_timed(hash, key);
-        }
-        note_module(&mut self.extras, module_of(&value));
-        let mut value = Some(value);
-        let mut value = move || value.take().expect("made once");
-        let (entry, is_new) =
-            self.table.find_or_insert_with(hash, key, || Entry::new(key, value(), expire_at_ms));
-        if is_new && expire_at_ms.is_some() {
-            expiring::add(&mut self.expires, &mut self.extras, entry);
-        }
-        let mut entry = EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras };
-        if is_new {
-            return (entry, OldValue::Nothing);
-        }
-        let is_short =
-            |object: &&SharedObject| object.as_contiguous().is_some_and(|bytes| bytes.len() < LARGE_BYTES);
-        let object = entry.object_arc().filter(|object| !is_short(object)).cloned();
-        entry.replace(value(), expire_at_ms);
-        (entry, object.map_or(OldValue::Small, OldValue::Object))
-    }
-
-    /// Returns the entry for `key`, and whether it was just created. A new entry gets `value` and no expiry.
-    pub fn get_or_insert_with<'v>(
-        &mut self,
-        key: &[u8],
-        value: impl FnOnce() -> NewValue<'v>,
-    ) -> (EntryMut<'_>, bool) {
-        let hash = hash(key);
-        self.before_change(hash, key, KeyChangeKind::InPlaceOrCreation);
-        let make = || {
-            let value = value();
-            note_module(&mut self.extras, module_of(&value));
-            Entry::new(key, value, None)
-        };
-        let (entry, is_new) = self.table.find_or_insert_with(hash, key, make);
-        (EntryMut { entry, expires: &mut self.expires, extras: &mut self.extras }, is_new)
-    }
-
-    /// Inserts an entry, for example for RENAME or RESTORE. Returns the previous entry for that key, if any.
-    pub fn insert_entry(&mut self, entry: Entry) -> Option<Entry> {
-        let hash = hash(entry.key());
-        self.before_change(hash, entry.key(), KeyChangeKind::Replacement);
-        if self.has_timed() {
-            self.forget_timed(hash, entry.key());
-        }
-        if let Some(first_ms) = entry.first_field_expiry_ms() {
-            timed::change_deadline(&mut self.extras, entry.key(), entry.type_of(), None, Some(first_ms));
-        }
-        if extended_stream(&entry).is_some() {
-            self.note_extended_stream(entry.key());
-        }
-        note_module(&mut self.extras, entry.type_of().module());
-        if entry.expire_at_ms().is_some() {
-            expiring::add(&mut self.expires, &mut self.extras, &entry);
-        }
-        let replaced = self.table.replace(hash, entry);
-        self.expires -= replaced.as_ref().is_some_and(|entry| entry.expire_at_ms().is_some()) as u32;
-        replaced
-    }
-
-    pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
-        let hash = hash(key);
-        self.before_change(hash, key, KeyChangeKind::Removal);
-        if self.has_timed() {
-            self.forget_timed(hash, key);
-        }
-        let removed = self.table.remove(hash, key)?;
-        self.expires -= removed.expire_at_ms().is_some() as u32;
-        if let Some(extras) = &mut self.extras {
-            if self.table.is_empty() {
-                extras.modules = ModuleSet::NONE;
-                self.trim();
-            }
-            self.drop_outgrown_marks();
-        }
-        Some(removed)
-    }
-
-    /// Sets the expiry in milliseconds since the Unix epoch. Returns false if the key does not exist.
-    pub fn set_expire(&mut self, key: &[u8], at_ms: Option<i64>) -> bool {
-        self.get_for(key, KeyChangeKind::Expiry).map(|mut entry| entry.set_expire(at_ms)).is_some()
     }
 
     /// Visits the keys of the bucket at `cursor`, and returns the next cursor, or 0 at the end. See [`Table::scan`] for
@@ -344,7 +236,7 @@ impl SlotData {
     }
 
     /// Removes and returns all keys. The [`KeyClientTables`] (watching, tracking and blocked clients) are kept.
-    pub fn take(&mut self) -> Table<Entry> {
+    fn take_table(&mut self) -> Table<Entry> {
         self.finish_incremental_save();
         self.expires = 0;
         if let Some(extras) = &mut self.extras {
@@ -358,18 +250,18 @@ impl SlotData {
         mem::take(&mut self.table)
     }
 
-    /// Like [`SlotData::take`], but if a snapshot has yet to save some of the keys, hands the table to that snapshot
+    /// Like [`SlotData::take_table`], but if a snapshot has yet to save some of the keys, hands the table to that snapshot
     /// and returns `None`.
-    pub(crate) fn flush(&mut self) -> Option<Table<Entry>> {
+    pub(super) fn flush(&mut self) -> Option<Table<Entry>> {
         match self.take_incremental_save() {
-            Some(save) => save.hand_over(self.take()),
-            None => Some(self.take()),
+            Some(save) => save.hand_over(self.take_table()),
+            None => Some(self.take_table()),
         }
     }
 
     /// Like [`SlotData::swap_entries`], for slots of the same keyspace. The state of a running snapshot moves with the
     /// keys.
-    pub(crate) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
+    pub(super) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
         let single_slot_save = self.take_incremental_save();
         let other_save = other.take_incremental_save();
         self.swap_entries(other);
@@ -381,7 +273,7 @@ impl SlotData {
     }
 
     /// Swaps the keys of two slots. Side tables are not swapped.
-    pub fn swap_entries(&mut self, other: &mut SlotData) {
+    pub(super) fn swap_entries(&mut self, other: &mut SlotData) {
         self.finish_incremental_save();
         other.finish_incremental_save();
         mem::swap(&mut self.table, &mut other.table);
@@ -611,97 +503,5 @@ impl SlotData {
                 .tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));
         }
         stopped_at
-    }
-}
-
-/// A mutable reference to an entry that keeps the slot's count of expiring keys up to date.
-pub struct EntryMut<'a> {
-    entry: &'a mut Entry,
-    expires: &'a mut u32,
-    extras: &'a mut Option<Box<OptionalSlotState>>,
-}
-
-impl<'a> EntryMut<'a> {
-    /// Replaces the value, and keeps the expiry and LRU/LFU data.
-    pub fn set_value(&mut self, value: NewValue<'_>) {
-        note_module(self.extras, module_of(&value));
-        self.entry.set_value(value);
-    }
-
-    /// Replaces the value and expiry, and keeps the LRU/LFU data.
-    pub fn replace(&mut self, value: NewValue<'_>, expire_at_ms: Option<i64>) {
-        self.count_expire(expire_at_ms);
-        note_module(self.extras, module_of(&value));
-        self.entry.replace(value, expire_at_ms);
-    }
-
-    /// Sets the expiry in milliseconds since the Unix epoch, or removes it.
-    pub fn set_expire(&mut self, at_ms: Option<i64>) {
-        self.count_expire(at_ms);
-        self.entry.set_expire(at_ms);
-    }
-
-    /// Sets the key's LRU/LFU data.
-    #[inline]
-    pub fn set_access(&mut self, access: u32) {
-        self.entry.set_access(access);
-    }
-
-    /// Calls `edit` to modify a string as a `Vec`. Returns `None` if the value is not a string.
-    pub fn string_mut<R>(&mut self, edit: impl FnOnce(&mut Vec<u8>) -> R) -> Option<R> {
-        self.entry.string_mut(edit)
-    }
-
-    /// Calls `edit` to modify the bytes in `range` of a string, first padding it with zeros if it is too short. Returns
-    /// `None` if the value is not a string.
-    pub fn edit_string<R>(&mut self, range: Range<usize>, edit: impl FnOnce(&mut [u8]) -> R) -> Option<R> {
-        self.entry.edit_string(range, edit)
-    }
-
-    /// Appends to a string. Returns `None` if the value is not a string.
-    pub fn append(&mut self, more: &[u8]) -> Option<()> {
-        self.entry.append(more)
-    }
-
-    /// Merges some pending changes into a long string that was modified while shared, for example with a snapshot.
-    /// Returns true if it made progress and more changes remain.
-    pub fn settle_string(&mut self) -> bool {
-        self.entry.settle_string()
-    }
-
-    /// Recompresses a string after it has been modified in place.
-    pub fn compress(&mut self, compression: &StringCompressor) {
-        compression.convert(self.entry);
-    }
-
-    /// Returns mutable access to the object, or `None` if the value is stored inline. An object with other owners is
-    /// copied first. The caller must not change its type.
-    #[inline]
-    pub fn into_object_mut(self) -> Option<&'a mut Object> {
-        self.entry.object_mut()
-    }
-
-    /// Returns mutable access to the collection, if the value is a `T`. For hashes and sets, use
-    /// [`EntryMut::into_timed_mut`] instead, which maintains the index of field expiries.
-    #[inline]
-    pub fn into_collection_mut<T: TypedValue>(self) -> Option<RefMut<'a, T>> {
-        self.entry.collection_mut()
-    }
-
-    fn count_expire(&mut self, new: Option<i64>) {
-        match (self.entry.expire_at_ms(), new) {
-            (None, Some(_)) => expiring::add(self.expires, self.extras, self.entry),
-            (Some(_), None) => *self.expires -= 1,
-            _ => {}
-        }
-    }
-}
-
-impl std::ops::Deref for EntryMut<'_> {
-    type Target = Entry;
-
-    #[inline]
-    fn deref(&self) -> &Entry {
-        self.entry
     }
 }

@@ -26,7 +26,7 @@ use config::EventClasses;
 use keyspace::object::TypedValue;
 use keyspace::table::TableItem;
 use keyspace::types::stream::StreamValue;
-use keyspace::{Entry, EntryMut, NewValue, OldValue, Ref, RefMut, SlotGuard, Type};
+use keyspace::{CollectionMut, Entry, EntryMut, NewValue, OldValue, Ref, SlotGuard, Type};
 use protocol::{ReplyError, Slot};
 use session::reader;
 
@@ -252,7 +252,10 @@ impl<'a> KeyspaceAccess<'a> {
 
     /// Returns the collection at `key`, like [`KeyspaceAccess::get_mut`]. Call [`KeyspaceAccess::remove_if_empty`] after removing elements.
     #[inline]
-    pub fn typed_mut<T: TypedValue>(&mut self, key: &[u8]) -> Result<Option<RefMut<'_, T>>, ReplyError> {
+    pub fn typed_mut<T: TypedValue>(
+        &mut self,
+        key: &[u8],
+    ) -> Result<Option<CollectionMut<'_, T>>, ReplyError> {
         let entry = self.get_mut(key);
         entry.map(|entry| entry.into_collection_mut().ok_or(ReplyError::WRONG_TYPE)).transpose()
     }
@@ -275,7 +278,7 @@ impl<'a> KeyspaceAccess<'a> {
     }
 
     /// Returns the collection at `key`, and creates it if necessary. The caller must add an element.
-    pub fn get_or_create<T: TypedValue>(&mut self, key: &[u8]) -> Result<RefMut<'_, T>, ReplyError> {
+    pub fn get_or_create<T: TypedValue>(&mut self, key: &[u8]) -> Result<CollectionMut<'_, T>, ReplyError> {
         self.entry_or_new::<T>(key).into_collection_mut().ok_or(ReplyError::WRONG_TYPE)
     }
 
@@ -467,5 +470,5 @@ fn stream_of(entry: &Entry) -> Option<&StreamValue> {
 }
 
 fn stream_mut_of(entry: EntryMut<'_>) -> Result<&mut StreamValue, ReplyError> {
-    entry.into_object_mut().and_then(StreamValue::from_object_mut).ok_or(ReplyError::WRONG_TYPE)
+    entry.into_stream_mut().ok_or(ReplyError::WRONG_TYPE)
 }

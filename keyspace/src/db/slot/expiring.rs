@@ -142,7 +142,8 @@ impl SlotData {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::NewValue;
+    use crate::{Keyspace, NewValue};
+    use protocol::Slot;
 
     /// Returns the numbers of visited keys and of steps.
     fn round(data: &mut SlotData) -> (usize, usize) {
@@ -156,7 +157,9 @@ mod tests {
 
     #[test]
     fn rare_expiries_are_found_without_the_other_keys_while_a_table_grows_and_shrinks() {
-        let (mut data, value) = (SlotData::default(), || NewValue::Int(1));
+        let keyspace = Keyspace::new(2);
+        let [mut data, mut other] = [0, 1].map(|db| keyspace.dbs()[db].lock_write(Slot::of(b"")));
+        let value = || NewValue::Int(1);
         let check = |data: &mut SlotData| {
             assert_eq!(round(data).0, data.expires());
             assert!(round(data).1 <= data.expires() + 1 || data.len() < MIN_KEYS);
@@ -172,7 +175,6 @@ mod tests {
                 _ => _ = data.upsert(key, value(), None),
             }
         }
-        let mut other = SlotData::default();
         data.swap_entries(&mut other);
         for n in 0..20_000_u32 {
             other.remove(&n.to_be_bytes());

@@ -6,8 +6,8 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::{EntryMut, OptionalSlotState, SlotData};
-use crate::entry::{Entry, Ref, RefMut};
+use super::{CollectionMut, EntryMut, OptionalSlotState, SlotData};
+use crate::entry::{Entry, Ref};
 use crate::object::{Object, Packing, Type};
 use crate::table::TableItem;
 use crate::types::ExpiringFields;
@@ -136,7 +136,7 @@ impl<'a> EntryMut<'a> {
     /// Returns mutable access to the value, if it is a `T`. `key` must be the entry's key.
     #[inline]
     pub fn into_timed_mut<T: ExpiringFields>(self, key: &'a [u8]) -> Option<ExpiringFieldsMut<'a, T>> {
-        let value = self.entry.collection_mut::<T>()?;
+        let value = CollectionMut::<T>::of(self.entry, self.db)?;
         Some(ExpiringFieldsMut {
             first_ms: value.timed_fields().and_then(HashValue::first_expiry_ms),
             value,
@@ -148,7 +148,7 @@ impl<'a> EntryMut<'a> {
 
 /// Mutable access to a hash or set. On drop, updates the key's position in the slot's index of field expiries.
 pub struct ExpiringFieldsMut<'a, T: ExpiringFields> {
-    value: RefMut<'a, T>,
+    value: CollectionMut<'a, T>,
     key: &'a [u8],
     /// The earliest expiry before the change.
     first_ms: Option<i64>,

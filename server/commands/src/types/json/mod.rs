@@ -22,7 +22,7 @@ mod values;
 use crate::common::prelude::*;
 use json::Path;
 use keyspace::types::json::JsonValue;
-use keyspace::{Ref, RefMut};
+use keyspace::{CollectionMut, Ref};
 use protocol::number::parse_i64;
 use std::fmt::Display;
 use store::KeyspaceAccess;
@@ -76,6 +76,6 @@ fn document<'k>(
 fn document_mut<'k>(
     keys: &'k mut KeyspaceAccess<'_>,
     key: &[u8],
-) -> Result<Option<RefMut<'k, JsonValue>>, ReplyError> {
+) -> Result<Option<CollectionMut<'k, JsonValue>>, ReplyError> {
     keys.typed_mut(key).map_err(|_| WRONG_TYPE)
 }
