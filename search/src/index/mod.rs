@@ -266,8 +266,13 @@ impl Index {
         self.columns.iter().map(|column| column.inverted_bytes()).sum()
     }
 
-    fn vector_bytes(&self) -> usize {
+    pub fn vector_bytes(&self) -> usize {
         self.all_vectors().map(VectorStore::memory_bytes).sum()
+    }
+
+    /// Returns the number of times a document was rejected because a field had an invalid value.
+    pub fn failures(&self) -> u64 {
+        self.history.failures
     }
 
     pub fn stats(&self) -> IndexStats {

@@ -34,6 +34,8 @@ pub struct SaveState {
     /// The number of expired keys in the last RDB file that was loaded.
     pub(crate) loaded_expired: AtomicU64,
     pub(crate) saves: AtomicU64,
+    /// The number of background saves that have failed since the last successful save.
+    pub(crate) failures: AtomicU64,
     pub(crate) loading: LoadProgress,
     pub(crate) dialect: DirDialect,
     last_try_ms: AtomicI64,
@@ -98,6 +100,7 @@ impl SaveState {
     reader!(atomic loaded_keys: u64);
     reader!(atomic loaded_expired: u64);
     reader!(atomic saves: u64);
+    reader!(atomic failures: u64);
     reader!(loading: &LoadProgress);
     reader!(dialect: &DirDialect);
 
@@ -200,7 +203,8 @@ fn point_in(path: &str) -> Option<LineageTerm> {
 impl Disk {
     /// Resets the persistence counters, for CONFIG RESETSTAT.
     pub fn reset_stats(&self) {
-        for counter in [&self.saves.saves, &self.aof.rewrites, &self.aof.delayed_syncs] {
+        for counter in [&self.saves.saves, &self.saves.failures, &self.aof.rewrites, &self.aof.delayed_syncs]
+        {
             counter.store(0, Ordering::Relaxed);
         }
     }

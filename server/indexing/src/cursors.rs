@@ -239,6 +239,11 @@ impl SearchService {
         Ok(cursors.entry(cursor.id).or_insert(cursor).id)
     }
 
+    /// Returns the number of cursors that are waiting for their next read.
+    pub fn idle_cursors(&self) -> usize {
+        self.cursors.lock().len()
+    }
+
     pub fn index_of_cursor(&self, id: u64) -> Option<Arc<LiveIndex>> {
         self.data.indexes().current().get(&self.cursors.lock().get(&id)?.index).cloned()
     }

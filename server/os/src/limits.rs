@@ -4,6 +4,7 @@ use crate::{clock, log, memory};
 use config::container::usable_memory_bytes;
 use nix::sys::resource::{RLIM_INFINITY, Resource, UsageWho, getrlimit, getrusage, setrlimit};
 use nix::sys::time::TimeVal;
+use parking_lot::Mutex;
 use platform::kernel_file::{MAX_BACKLOG, MEMORY_INFO, OWN_STATUS, THREADS};
 use std::os::fd::RawFd;
 use std::path::PathBuf;
@@ -127,14 +128,25 @@ pub fn cpu_of_children() -> CpuSeconds {
     cpu(UsageWho::RUSAGE_CHILDREN)
 }
 
+/// Returns the CPU time of the `io-0` thread, which stands for Redis' main thread. The result never decreases, although
+/// only that thread can read its time precisely.
+pub fn cpu_of_main_thread() -> CpuSeconds {
+    static HIGHEST: Mutex<CpuSeconds> = Mutex::new(CpuSeconds { system: 0.0, user: 0.0 });
+    let is_own = std::thread::current().name() == Some("io-0");
+    let now = if is_own { cpu_of_thread() } else { cpu_of_first_io_thread() };
+    let mut highest = HIGHEST.lock();
+    *highest = CpuSeconds { system: highest.system.max(now.system), user: highest.user.max(now.user) };
+    *highest
+}
+
 /// Returns the calling thread's CPU time. If the system reports only a total, all of it counts as user time.
-pub fn cpu_of_thread() -> CpuSeconds {
+fn cpu_of_thread() -> CpuSeconds {
     let total = || CpuSeconds { system: 0.0, user: clock::thread_cpu_nanos() as f64 / 1e9 };
     platform::server::THREAD_USAGE.map_or_else(total, cpu)
 }
 
 /// Returns the CPU time of the `io-0` thread, with 10 ms resolution. Returns 0 if `/proc` is unavailable.
-pub fn cpu_of_first_io_thread() -> CpuSeconds {
+fn cpu_of_first_io_thread() -> CpuSeconds {
     /// The unit of times in `/proc`.
     const TICKS_PER_SECOND: f64 = 100.0;
     static FILE: OnceLock<PathBuf> = OnceLock::new();

@@ -79,6 +79,11 @@ impl ConnectionTable {
         self.conns.iter_mut().enumerate().filter_map(|(token, conn)| Some((token, conn.as_deref_mut()?)))
     }
 
+    /// Returns the number of connections, including one that is being served.
+    pub fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

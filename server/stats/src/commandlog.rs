@@ -35,8 +35,18 @@ pub struct CommandLogEntry {
     pub name: String,
 }
 
+/// The totals over all entries that a log has received, including those that it no longer has.
+#[derive(Clone, Copy, Default)]
+pub struct CommandLogTotals {
+    pub count: u64,
+    /// The sum of the entries' amounts.
+    pub sum: u64,
+    pub max: u64,
+}
+
 #[derive(Default)]
 struct CommandLogBuffer {
+    totals: CommandLogTotals,
     next_id: i64,
     /// Newest first.
     entries: VecDeque<CommandLogEntry>,
@@ -65,6 +75,8 @@ impl CommandLog {
         let peer = peer.to_owned();
         let name = name.to_owned();
         let mut log = self.0[kind as usize].lock();
+        let CommandLogTotals { count, sum, max } = log.totals;
+        log.totals = CommandLogTotals { count: count + 1, sum: sum + amount, max: max.max(amount) };
         let id = log.next_id;
         log.next_id += 1;
         log.entries.push_front(CommandLogEntry { id, unix_seconds: now_ms / 1000, amount, args, peer, name });
@@ -74,6 +86,14 @@ impl CommandLog {
 
     pub fn reset(&self, kind: CommandLogKind) {
         self.0[kind as usize].lock().entries = VecDeque::new();
+    }
+
+    pub fn totals(&self, kind: CommandLogKind) -> CommandLogTotals {
+        self.0[kind as usize].lock().totals
+    }
+
+    pub(crate) fn reset_totals(&self) {
+        self.0.iter().for_each(|log| log.lock().totals = CommandLogTotals::default());
     }
 
     /// Calls `read` with the entries of a log, newest first.

@@ -52,6 +52,8 @@ pub struct ExpiryStats {
     ttl_ms: Mutex<BTreeMap<usize, f64>>,
     /// The number of expired hash fields, whether removed lazily by a command or by the expire cycle.
     fields: AtomicU64,
+    /// The part of `fields` that the expire cycle has removed.
+    active_fields: AtomicU64,
 }
 
 impl ExpiryStats {
@@ -85,6 +87,15 @@ impl ExpiryStats {
         self.fields.load(Relaxed)
     }
 
+    /// Records that the expire cycle has removed this many of the [counted](ExpiryStats::count_fields) fields.
+    pub fn count_active_fields(&self, count: usize) {
+        self.active_fields.fetch_add(count as u64, Relaxed);
+    }
+
+    pub fn actively_expired_fields(&self) -> u64 {
+        self.active_fields.load(Relaxed)
+    }
+
     pub fn totals(&self) -> ExpireCycleTotals {
         *self.totals.lock()
     }
@@ -97,5 +108,6 @@ impl ExpiryStats {
     pub(crate) fn reset(&self) {
         *self.totals.lock() = ExpireCycleTotals::default();
         self.fields.store(0, Relaxed);
+        self.active_fields.store(0, Relaxed);
     }
 }

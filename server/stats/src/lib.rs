@@ -15,7 +15,7 @@ mod top_keys;
 pub mod hotkeys;
 mod transfer;
 
-pub use commandlog::CommandLogKind;
+pub use commandlog::{CommandLogKind, CommandLogTotals};
 pub use expiry::ExpirySample;
 pub use histogram::MergedHistogram;
 pub use history::{HISTORY_PERIOD_MS, LoadSample, READINGS_MAX, TrafficCounters};
@@ -76,6 +76,8 @@ pub struct CommandStats {
 pub struct EventLoopStats {
     pub count: Counter,
     pub nanos: Counter,
+    /// The number of cycles that ran a command.
+    pub with_commands: Counter,
     /// The maximum number of commands in a cycle.
     pub commands_max: Counter,
     /// The duration of the longest cycle.
@@ -91,6 +93,7 @@ impl EventLoopStats {
         let commands = stats.processed.get();
         self.count.add(1);
         self.nanos.add(nanos);
+        self.with_commands.add(u64::from(commands > self.commands_before.get()));
         self.nanos_max.raise(nanos);
         self.commands_max.raise(commands.saturating_sub(self.commands_before.get()));
         self.commands_before.set(commands);
@@ -114,9 +117,27 @@ pub struct ThreadStats {
     pub repl_out_bytes: Counter,
     pub connections: Counter,
     pub error_replies: Counter,
-    pub expired: Counter,
+    /// The keys that expired when a command accessed them.
+    pub expired_lazily: Counter,
+    /// The keys that the server has found expired by itself.
+    pub expired_actively: Counter,
     pub reads: Counter,
     pub writes: Counter,
+    /// The part of `reads` that happened while several IO threads were in use.
+    pub threaded_reads: Counter,
+    /// The part of `writes` that happened while several IO threads were in use.
+    pub threaded_writes: Counter,
+    /// The number of times that a client's input was processed.
+    pub pipelines: Counter,
+    /// The requests that this input contained.
+    pub pipelined_requests: Counter,
+    /// The number of times that the keys of upcoming commands were prefetched.
+    pub prefetch_batches: Counter,
+    pub prefetched_keys: Counter,
+    /// The number of connections that this IO thread serves. It is never reset.
+    pub clients: Counter,
+    /// Those of them that were used in the second before the thread's last check. It is never reset.
+    pub active_clients: Counter,
     /// The number of changes to the dataset. CONFIG RESETSTAT does not reset it, because save points need it.
     pub changes: Counter,
     pub output_limit_disconnections: Counter,
@@ -154,14 +175,19 @@ impl ThreadStats {
                 times.reset();
             }
         }
-        Counter::reset_all(&[&self.processed, &self.hits, &self.misses, &self.expired, &self.error_replies]);
+        Counter::reset_all(&[&self.processed, &self.hits, &self.misses, &self.error_replies]);
+        Counter::reset_all(&[&self.expired_lazily, &self.expired_actively]);
+        Counter::reset_all(&[&self.threaded_reads, &self.threaded_writes]);
+        Counter::reset_all(&[&self.pipelines, &self.pipelined_requests]);
+        Counter::reset_all(&[&self.prefetch_batches, &self.prefetched_keys]);
         Counter::reset_all(&[&self.connections, &self.reads, &self.writes]);
         Counter::reset_all(&[&self.net_in_bytes, &self.net_out_bytes]);
         Counter::reset_all(&[&self.repl_in_bytes, &self.repl_out_bytes]);
         Counter::reset_all(&[&self.output_limit_disconnections, &self.query_limit_disconnections]);
         Counter::reset_all(&[&self.command_nanos, &self.cron_nanos, &self.aof_nanos]);
-        let EventLoopStats { count, nanos, commands_max, nanos_max, commands_before } = &self.cycles;
-        Counter::reset_all(&[count, nanos, commands_max, nanos_max, commands_before]);
+        let EventLoopStats { count, nanos, with_commands, commands_max, nanos_max, commands_before } =
+            &self.cycles;
+        Counter::reset_all(&[count, nanos, with_commands, commands_max, nanos_max, commands_before]);
     }
 
     /// Records the total time of `calls` consecutive calls of a command.
@@ -180,6 +206,8 @@ impl ThreadStats {
 #[derive(Default)]
 pub struct Stats {
     threads: Mutex<Vec<Arc<ThreadStats>>>,
+    /// Those of `threads` that belong to IO threads, in the order of their indexes.
+    io_threads: Mutex<Vec<Arc<ThreadStats>>>,
     tracks_times: AtomicBool,
     pub connected: AtomicI64,
     /// Counts monitoring connections through its reference count: each connection from `balas top`, a dashboard or a
@@ -202,9 +230,12 @@ pub struct Stats {
     pub snapshot_pause_micros: AtomicU64,
     /// The number of consecutive failed AOF rewrites.
     pub failed_rewrites: AtomicU64,
+    /// The number of client certificates that named no enabled user, with `tls-auth-clients-user`.
+    pub unknown_certificates: AtomicU64,
     pub expiry: expiry::ExpiryStats,
     pub transfer: transfer::TransferProgress,
-    pub peak_memory_bytes: AtomicU64,
+    /// The highest memory usage in bytes, and its Unix time in milliseconds.
+    peak_memory: Mutex<(u64, i64)>,
     /// The memory in use right after startup.
     pub startup_memory_bytes: AtomicU64,
     pub latency: latency::LatencyMonitor,
@@ -239,6 +270,25 @@ impl Stats {
         stats.tracks_times.store(self.tracks_times.load(Ordering::Relaxed), Ordering::Relaxed);
         self.threads.lock().push(stats.clone());
         stats
+    }
+
+    /// Records that `stats` belongs to the IO thread with the next index.
+    pub fn add_io_thread(&self, stats: Arc<ThreadStats>) {
+        self.io_threads.lock().push(stats);
+    }
+
+    /// Returns the counters of all IO threads that have been started, by index.
+    pub fn io_threads(&self) -> Vec<Arc<ThreadStats>> {
+        self.io_threads.lock().clone()
+    }
+
+    /// Records the current memory usage. Returns the highest usage so far, and its Unix time in milliseconds.
+    pub fn note_memory(&self, used_bytes: u64) -> (u64, i64) {
+        let mut peak = self.peak_memory.lock();
+        if used_bytes > peak.0 {
+            *peak = (used_bytes, os::clock::now_ms());
+        }
+        *peak
     }
 
     /// Returns the sum of a counter over all threads.
@@ -346,10 +396,13 @@ impl Stats {
             &self.snapshots,
             &self.snapshot_pause_micros,
             &self.failed_rewrites,
+            &self.unknown_certificates,
         ] {
             counter.store(0, Ordering::Relaxed);
         }
         self.expiry.reset();
+        self.commandlog.reset_totals();
+        *self.peak_memory.lock() = (os::memory::used_bytes(), os::clock::now_ms());
         *self.rates.lock() = InstantaneousRates::default();
     }
 }

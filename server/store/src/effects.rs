@@ -126,7 +126,7 @@ impl CommandEffects {
             stats.misses.add(misses);
         }
         if expired > 0 {
-            stats.expired.add(expired);
+            stats.expired_lazily.add(expired);
             // Commands in a batch share a cached clock reading. Freeing an expired value can be slow, so make the next
             // command read the clock again.
             os::clock::note_wait();

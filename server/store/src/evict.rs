@@ -88,6 +88,8 @@ pub struct EvictionState {
     exceeded_since: AtomicI64,
     /// The total time spent over the limit in microseconds, excluding the current period.
     exceeded_micros: AtomicU64,
+    /// The highest total that was reported. A reader can miss a period while it is being added to `exceeded_micros`.
+    reported_micros: AtomicU64,
     pauses: AtomicU64,
 }
 
@@ -114,6 +116,7 @@ impl EvictionState {
             is_unfinished: AtomicBool::new(false),
             exceeded_since: AtomicI64::new(0),
             exceeded_micros: AtomicU64::new(0),
+            reported_micros: AtomicU64::new(0),
             pauses: AtomicU64::new(0),
         }
     }
@@ -143,9 +146,11 @@ impl EvictionState {
 
     /// Returns the time spent over the memory limit in microseconds, as `(total, current period)`.
     pub fn exceeded_micros(&self) -> (u64, u64) {
+        let earlier = self.exceeded_micros.load(Relaxed);
         let since = self.exceeded_since.load(Relaxed);
         let current = if since == 0 { 0 } else { (os::clock::now_micros() - since).max(0) as u64 };
-        (self.exceeded_micros.load(Relaxed) + current, current)
+        let total = earlier + current;
+        (self.reported_micros.fetch_max(total, Relaxed).max(total), current)
     }
 
     #[inline]
@@ -171,6 +176,7 @@ impl EvictionState {
         }
         self.exceeded_since.store(0, Relaxed);
         self.exceeded_micros.store(0, Relaxed);
+        self.reported_micros.store(0, Relaxed);
     }
 
     /// Returns `evicted_keys` of INFO.

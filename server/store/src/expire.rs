@@ -297,6 +297,7 @@ impl Dataset {
                 self.remove_expired_fields(slot, key, overdue, effects)
             });
         }
+        self.stats.expiry.count_active_fields(count);
         count
     }
 

@@ -165,6 +165,8 @@ const ONLY_OF_EXPORTER: &[&str] = &[
     "redis_key_",
     "redis_last_key_",
     "redis_stream_",
+    // The exporter takes each line of INFO keysizes for a number, which it cannot parse and exports as 0.
+    "redis_db0_distrib_",
 ];
 
 /// Parts of the names of gauges that rise and fall by themselves, or because the exporter connects.

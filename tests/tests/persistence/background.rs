@@ -49,6 +49,9 @@ fn writes_are_refused_after_a_failed_bgsave_but_not_after_a_failed_save() {
         assert_eq!(server.info("rdb_last_bgsave_status"), "ok");
         assert_eq!(server.ask(&["BGSAVE"]), "Background saving started");
         wait_for(&server, "rdb_last_bgsave_status", "err");
+        if server.kind == Kind::Balas {
+            wait_for(&server, "rdb_saves_consecutive_failures", "1");
+        }
         assert!(server.ask(&["SET", "b", "1"]).starts_with("-MISCONF"));
         shut_down(&mut server, &["SHUTDOWN", "FORCE"]);
     }

@@ -10,12 +10,25 @@ fn an_index_is_created_altered_named_and_dropped() {
     let server = Server::start(Kind::Balas, &[]);
     let client = &mut server.client();
     run(client, "HSET doc:1 tag a n 1 title running\n HSET doc:2 n x\n HSET other tag a\n SET doc:3 a");
-    assert!(!server.ask_line("INFO everything").contains("# Search"));
+    let count_in = |section| {
+        server
+            .ask(&["INFO", section])
+            .lines()
+            .find_map(|line| Some(line.strip_prefix("search_number_of_indexes:")?.to_owned()))
+    };
+    assert_eq!(["default", "all", "module_list"].map(count_in), [None, None, None]);
+    assert_eq!(["search", "modules", "everything"].map(count_in), ["0"; 3].map(|count| Some(count.into())));
     run(client, CREATE);
     assert_eq!(server.ask_line(CREATE), "-Index already exists");
     assert_eq!(found(client, "idx", "*"), "1 doc:1");
     assert_eq!(metric(client, "idx", "hash_indexing_failures"), "1");
-    assert_eq!(server.info("search_documents"), "1");
+    assert_eq!(["default", "modules"].map(count_in), ["1"; 2].map(|count| Some(count.into())));
+    for field in
+        ["documents", "total_num_docs_in_indexes", "errors_indexing_failures", "total_query_commands"]
+    {
+        assert_eq!(server.info(&format!("search_{field}")), "1", "{field}");
+    }
+    assert!(server.info_number("search_smallest_memory_index") > 0);
 
     run(client, "FT.ALTER idx SCHEMA ADD title TEXT\n FT.ALIASADD name idx");
     assert_eq!(server.ask_line("FT.SEARCH name runs RETURN 1 n"), "1\ndoc:1\nn\n1");

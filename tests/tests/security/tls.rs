@@ -86,6 +86,7 @@ fn a_certificate_decides_who_may_connect_and_as_which_user() {
     let who = |options: &[String]| node.cli(options, "", &["ACL", "WHOAMI"]);
     assert_eq!(who(&authority.cli_options("alice")), "alice");
     assert_eq!(who(&authority.cli_options("node")), "default", "there is no user with this name");
+    assert_eq!(node.server.info_number("acl_access_denied_tls_cert"), 1);
     assert_ne!(who(&other.cli_options("node")), "default", "its authority is unknown");
     let anonymous = &authority.cli_options("node")[..3];
     assert_ne!(who(anonymous), "default", "it has no certificate");

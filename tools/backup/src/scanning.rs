@@ -150,7 +150,7 @@ impl ScannedNode {
         };
         let is_unknown = matches!(&refusal, Error::Node(error) if error.cause.code() == "ERR");
         let has_none = match self.ask(&[b"INFO", b"search"])?.map(|text| InfoReply::parse(&text.text())) {
-            // Balas omits this INFO section when it has no indexes, so a missing count means zero.
+            // Balas up to 0.5.0 omits this INFO section when it has no indexes, so a missing count means zero.
             Ok(info) => {
                 info.number("search_number_of_indexes").map_or(is_unknown || self.info.is_balas(), |n| n == 0)
             }

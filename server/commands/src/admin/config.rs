@@ -169,7 +169,6 @@ fn config_resetstat(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     cx.server.scripts.cache.evicted.store(0, Ordering::Relaxed);
     cx.server.disk.reset_stats();
     store::lazyfree::reset();
-    cx.server.stats.peak_memory_bytes.store(os::memory::used_bytes(), Ordering::Relaxed);
     cx.reply.ok();
     Ok(())
 }

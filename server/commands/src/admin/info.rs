@@ -6,7 +6,8 @@ use crate::exec::Cx;
 use crate::metrics::{
     MetricsContext, RequesterKind, clients, cluster, commands, keyspace, memory, migration, persistence,
 };
-use crate::metrics::{history, replication, search, sentinel, server, setup, stats, tls, users};
+use crate::metrics::{history, key_sizes, replication, search, sentinel, server, setup, stats, tls, users};
+use config::Identity;
 use protocol::ReplyError;
 use session::SessionFlags;
 use text::InfoWriter;
@@ -48,12 +49,13 @@ const SECTIONS: &[InfoSection] = &[
     section(&["clients"], SectionInclusion::ByDefault, "Clients", |text, source| text.show([clients::Clients::read(source)])),
     section(&["memory"], SectionInclusion::ByDefault, "Memory", |text, source| text.show([memory::Memory::read(source)])),
     section(&["persistence"], SectionInclusion::ByDefault, "Persistence", |text, source| text.show([persistence::Persistence::read(source)])),
+    section(&["threads"], SectionInclusion::ByDefault, "Threads", |text, source| text.show(server::IoThread::all(source))),
     section(&["stats"], SectionInclusion::ByDefault, "Stats", |text, source| text.show([stats::Stats::read(source)])),
     section(&["replication"], SectionInclusion::ByDefault, "Replication", |text, source| text.show([replication::Replication::read(source)])),
-    section(&["cpu"], SectionInclusion::ByDefault, "CPU", |text, source| text.show([server::Cpu::read(source)])),
+    section(&["cpu"], SectionInclusion::ByDefault, "CPU", |text, _| text.show([server::Cpu::read()])),
     section(&["hotkeys"], SectionInclusion::WithAll, "Hotkeys", |text, source| text.show(clients::Hotkeys::of(source))),
     section(&["modules", "module_list"], SectionInclusion::ByDefault, "Modules", |text, _| text.modules()),
-    section(&["search"], SectionInclusion::ByDefault, "Search", |text, source| text.show(search::Search::of(source))),
+    section(&["search", "modules"], SectionInclusion::ByDefault, "Search", |text, source| text.show([search::Search::read(source)])),
     section(&["commandstats"], SectionInclusion::WithAll, "Commandstats", |text, source| text.show(commands::CommandCalls::all(source))),
     section(&["errorstats"], SectionInclusion::ByDefault, "Errorstats", |text, source| text.show(commands::Errors::all(source))),
     section(&["latencystats"], SectionInclusion::WithAll, "Latencystats", |text, source| text.show(commands::Latency::all(source))),
@@ -62,6 +64,7 @@ const SECTIONS: &[InfoSection] = &[
     section(&["bus"], SectionInclusion::WithAll, "Bus", |text, source| text.show([cluster::Bus::read(source)])),
     section(&["tls"], SectionInclusion::WithAll, "TLS", |text, source| text.show([tls::Tls::read(source)])),
     section(&["keyspace"], SectionInclusion::ByDefault, "Keyspace", |text, source| text.show([keyspace::Keyspace::read(source)])),
+    section(&["keysizes"], SectionInclusion::ByDefault, "Keysizes", |text, source| text.show(key_sizes::Distribution::all(source))),
     section(&["sentinel"], SectionInclusion::ByDefault, "Sentinel", |text, source| text.show(sentinel::Sentinel::of(source))),
     section(&["debug"], SectionInclusion::ByName, "Debug", |text, source| text.show([stats::EventLoop::read(source)])),
     section(&["history"], SectionInclusion::ByName, "History", |text, source| text.show(history::Sample::all(source))),
@@ -86,11 +89,19 @@ pub(super) fn info<'a>(
         () if requested.is_empty() || is_requested("default") => Some(SectionInclusion::ByDefault),
         () => None,
     };
+    let has_indexes = cx.server.data.indexes().is_any();
+    let is_valkey = cx.settings.identity == Identity::Valkey;
+    let inclusion = |section: &InfoSection| match section.names[0] {
+        "search" if !has_indexes => SectionInclusion::WithEverything,
+        // Programs that are written for Valkey do not expect these sections.
+        "threads" | "keysizes" if is_valkey => SectionInclusion::ByName,
+        _ => section.shown,
+    };
     let is_shown = |section: &&InfoSection| {
         section.names.iter().any(|name| is_requested(name))
-            || least.is_some_and(|least| section.shown >= least)
+            || least.is_some_and(|least| inclusion(section) >= least)
     };
-    if SECTIONS.iter().filter(is_shown).any(|section| section.names[0] == "keyspace") {
+    if SECTIONS.iter().filter(is_shown).any(|section| matches!(section.names[0], "keyspace" | "keysizes")) {
         cx.stop_other_threads()?;
     }
     let reader =
@@ -108,7 +119,6 @@ pub(super) fn info<'a>(
         None => {
             section.names[0] != "sentinel"
                 && (section.names[0] != "migration" || cx.server.migrations.is_some())
-                && (section.names[0] != "search" || cx.server.data.indexes().is_any())
         }
     };
     for section in SECTIONS.iter().filter(exists).filter(is_shown) {

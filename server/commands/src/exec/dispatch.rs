@@ -157,7 +157,7 @@ impl Executor {
     pub fn help_expiry(&mut self, batch: &BatchContext) {
         let took = self.timer.mark().duration_since(self.batch_began);
         let expired = self.expiry.help(&self.server.data, self.stats.changes.get(), took, batch.now_ms);
-        self.stats.expired.add(expired);
+        self.stats.expired_actively.add(expired);
     }
 
     /// Refreshes the time seen by subsequent commands. Must be called after reading input, because the client may have

@@ -36,6 +36,9 @@ metrics! {
         /// Blocked clients with a timeout.
         clients_in_timeout_table: usize = waiters.with_deadline + server.stats.timed_waits.load(Relaxed)
             => gauge("redis_clients_in_timeout_table");
+        /// Connections that were used within a second. It is measured once per second.
+        active_clients: u64 = server.stats.io_threads().iter().take(server.gate.threads()).map(|t| t.active_clients.get()).sum()
+            => gauge("balas_active_clients");
         /// Keys being watched by clients.
         total_watched_keys: usize = watched_keys => gauge("redis_total_watched_keys");
         /// Keys that clients are blocked on.

@@ -31,6 +31,8 @@ metrics! {
         /// Peak allocated memory.
         used_memory_peak: u64 = usage.peak => gauge("redis_memory_used_peak_bytes");
         used_memory_peak_human: HumanBytes = HumanBytes(used_memory_peak);
+        /// The Unix time of the peak.
+        used_memory_peak_time: i64 = usage.peak_ms / 1000 => gauge("balas_memory_used_peak_timestamp_seconds");
         used_memory_peak_perc: Percent = Percent(usage.peak_percent());
         /// Allocated memory outside of the dataset.
         used_memory_overhead: u64 = usage.overhead => gauge("redis_memory_used_overhead_bytes");
@@ -148,11 +150,14 @@ metrics! {
 pub(crate) struct MemoryBreakdown {
     pub used: u64,
     pub peak: u64,
+    /// The Unix time of `peak`.
+    pub peak_ms: i64,
     pub resident: u64,
     /// Resident memory, excluding the executable and shared libraries.
     pub allocator_resident: u64,
     pub startup: u64,
-    /// Memory outside the dataset: the startup baseline, the write log, connections, the cluster bus and any snapshot.
+    /// Memory outside the dataset: the startup baseline, the write log, connections, the cluster bus, the HTTP
+    /// port and any snapshot.
     pub overhead: u64,
     /// Total memory used by the write log, the in-memory buffer that feeds the AOF and replicas.
     pub log: u64,
@@ -171,18 +176,19 @@ impl MemoryBreakdown {
     pub(crate) fn now(server: &Server) -> MemoryBreakdown {
         let used = memory::used_bytes();
         let stats = &server.stats;
-        let peak = stats.peak_memory_bytes.fetch_max(used, Relaxed).max(used);
+        let (peak, peak_ms) = stats.note_memory(used);
         let startup = stats.startup_memory_bytes.load(Relaxed).min(used);
         let (log, log_for_readers) = server.data.log().memory_bytes();
         let clients = server.client_memory.total();
         let links = server.cluster.as_ref().map_or(0, |cluster| cluster.links_bytes());
         let snapshot = SNAPSHOT.bytes();
-        let overhead = (startup + log + clients + links + snapshot).min(used);
+        let overhead = (startup + log + clients + links + snapshot + memory::http_bytes()).min(used);
         let memory::ResidentMemory { total_bytes: resident, anonymous_bytes: allocator_resident } =
             memory::resident();
         MemoryBreakdown {
             used,
             peak,
+            peak_ms,
             resident,
             allocator_resident,
             startup,

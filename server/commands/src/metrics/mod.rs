@@ -19,6 +19,7 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod commands;
 pub(crate) mod history;
+pub(crate) mod key_sizes;
 pub(crate) mod keyspace;
 pub(crate) mod memory;
 pub(crate) mod migration;
@@ -75,6 +76,8 @@ metrics! {
         memory: Option<memory::Memory> = has_data.then(|| memory::Memory::read(source));
         /// Persistence
         persistence: Option<persistence::Persistence> = has_data.then(|| persistence::Persistence::read(source));
+        /// IO threads
+        threads: Vec<server::IoThread> = server::IoThread::all(source);
         /// Statistics
         stats: stats::Stats = stats::Stats::read(source);
         /// Replication
@@ -83,7 +86,7 @@ metrics! {
         failovers: Option<replication::Failovers> = has_data.then(|| replication::Failovers::read(source))
             => plain().not_in_info();
         /// CPU
-        cpu: server::Cpu = server::Cpu::read(source);
+        cpu: server::Cpu = server::Cpu::read();
         /// Hot keys
         hotkeys: Option<clients::Hotkeys> = clients::Hotkeys::of(source);
         /// Commands
@@ -102,11 +105,13 @@ metrics! {
         /// Slot migration
         migration: Option<migration::Migration> = migration::Migration::of(source);
         /// Search
-        search: Option<search::Search> = search::Search::of(source);
+        search: Option<search::Search> = has_data.then(|| search::Search::read(source));
         /// TLS
         tls: tls::Tls = tls::Tls::read(source);
         /// Databases
         keyspace: Option<keyspace::Keyspace> = has_data.then(|| keyspace::Keyspace::read(source));
+        /// Key sizes
+        keysizes: Vec<key_sizes::Distribution> = key_sizes::Distribution::all(source) => unbounded();
         /// Sentinel
         sentinel: Option<sentinel::Sentinel> = sentinel::Sentinel::of(source);
         /// Event loop

@@ -52,6 +52,8 @@ metrics! {
             => gauge("redis_rdb_current_bgsave_duration_sec");
         /// Saves since startup.
         rdb_saves: u64 = saves.saves() => gauge("redis_rdb_saves_total");
+        /// Background saves that have failed since the last successful save.
+        rdb_saves_consecutive_failures: u64 = saves.failures() => gauge("balas_rdb_saves_consecutive_failures");
         /// Copy-on-write data for the last RDB save.
         rdb_last_cow_size: u64 = rdb_copied_bytes => gauge("redis_rdb_last_cow_size_bytes");
         /// Keys that had already expired in the last file loaded.

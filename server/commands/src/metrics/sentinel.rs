@@ -10,6 +10,8 @@ metrics! {
         /// Whether the Sentinel is in TILT mode and takes no action, because its clock jumped or it was paused.
         sentinel_tilt: bool = summary.tilt_ms.is_some() => gauge("redis_sentinel_tilt");
         sentinel_tilt_since_seconds: i64 = summary.tilt_ms.map_or(-1, |ms| ms / 1000);
+        /// Clock jumps and pauses that have started or prolonged TILT mode.
+        sentinel_total_tilt: u64 = summary.tilts => counter("balas_sentinel_tilts_total");
         /// Running user scripts.
         sentinel_running_scripts: usize = scripts.iter().filter(|script| script.is_running).count()
             => gauge("redis_sentinel_running_scripts");

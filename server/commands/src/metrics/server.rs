@@ -1,9 +1,10 @@
-//! The Server and CPU sections of INFO.
+//! The Server, Threads and CPU sections of INFO.
 
+use super::MetricsContext;
 use super::values::Decimal;
-use super::{MetricsContext, RequesterKind};
 use config::{Identity, Settings};
 use os::{clock, identity, limits, supervised};
+use stats::ThreadStats;
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -71,10 +72,20 @@ metrics! {
         port: Option<u16> = tcp_port;
     }
 
-    pub struct Cpu(source: &MetricsContext<'_>) with {
+    pub struct IoThread(index: usize, stats: &ThreadStats) {
+        thread: usize = index => label("thread").names_line("io_thread_");
+        /// The connections that an IO thread serves.
+        clients: u64 = stats.clients.get() => gauge("balas_io_thread_clients");
+        /// An IO thread's reads from client sockets.
+        reads: u64 = stats.reads.get() => counter("balas_io_thread_reads_total");
+        /// An IO thread's writes to client sockets.
+        writes: u64 = stats.writes.get() => counter("balas_io_thread_writes_total");
+    }
+
+    pub struct Cpu() with {
         let own = limits::cpu_of_process();
         let children = limits::cpu_of_children();
-        let thread = if source.reader == RequesterKind::Http { limits::cpu_of_first_io_thread() } else { limits::cpu_of_thread() };
+        let thread = limits::cpu_of_main_thread();
     } {
         /// System CPU time used by the process.
         used_cpu_sys: Decimal<6> = Decimal(own.system) => counter("redis_cpu_sys_seconds_total");
@@ -84,10 +95,18 @@ metrics! {
         used_cpu_sys_children: Decimal<6> = Decimal(children.system) => counter("redis_cpu_sys_children_seconds_total");
         /// User CPU time used by child processes.
         used_cpu_user_children: Decimal<6> = Decimal(children.user) => counter("redis_cpu_user_children_seconds_total");
-        /// System CPU time used by one IO thread.
+        /// System CPU time used by the first IO thread.
         used_cpu_sys_main_thread: Decimal<6> = Decimal(thread.system) => counter("redis_cpu_sys_main_thread_seconds_total");
-        /// User CPU time used by one IO thread.
+        /// User CPU time used by the first IO thread.
         used_cpu_user_main_thread: Decimal<6> = Decimal(thread.user) => counter("redis_cpu_user_main_thread_seconds_total");
+    }
+}
+
+impl IoThread {
+    /// Returns the IO threads that are in use.
+    pub fn all(source: &MetricsContext<'_>) -> Vec<IoThread> {
+        let threads = source.server.stats.io_threads().into_iter().take(source.server.gate.threads());
+        threads.enumerate().map(|(index, stats)| IoThread::read(index, &stats)).collect()
     }
 }
 

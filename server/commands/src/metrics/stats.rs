@@ -6,6 +6,7 @@ use crate::keys::migrate;
 use acl::AclLogReason;
 use config::Identity;
 use session::SubscriptionKind;
+use stats::CommandLogKind;
 use std::sync::atomic::Ordering::Relaxed;
 
 metrics! {
@@ -22,9 +23,10 @@ metrics! {
         let tracking = data.tracking().summary();
         let (exceeded_total_micros, exceeded_micros) = data.eviction().exceeded_micros();
         let defrag = data.defrag().metrics();
+        let actively_expired = stats.sum(|t| &t.expired_actively);
         let fields = stats.expiry.expired_fields();
         let is_valkey = server.settings().identity == Identity::Valkey;
-        let is_threaded = server.gate.threads() > 1;
+        let slow = stats.commandlog.totals(CommandLogKind::Slow);
     } {
         /// Connections accepted.
         total_connections_received: u64 = stats.sum(|t| &t.connections) => counter("redis_connections_received_total");
@@ -53,8 +55,12 @@ metrics! {
         sync_partial_err: u64 = stats.sync_partial_err.load(Relaxed) => gauge("redis_replica_partial_resync_denied");
         /// Hash fields that have expired, under the name that Redis uses.
         expired_subkeys: Option<u64> = (!is_valkey).then_some(fields) => counter("redis_expired_subkeys_total");
+        /// Hash fields that expired without being accessed.
+        expired_subkeys_active: u64 = stats.expiry.actively_expired_fields() => counter("balas_expired_subkeys_active_total");
         /// Keys that have expired.
-        expired_keys: u64 = stats.sum(|t| &t.expired) => counter("redis_expired_keys_total");
+        expired_keys: u64 = stats.sum(|t| &t.expired_lazily) + actively_expired => counter("redis_expired_keys_total");
+        /// Keys that expired without being accessed.
+        expired_keys_active: u64 = actively_expired => counter("balas_expired_keys_active_total");
         /// Hash fields that have expired, under the name that Valkey uses.
         expired_fields: Option<u64> = is_valkey.then_some(fields) => counter("redis_expired_fields_total");
         /// The estimated percentage of keys that have expired but still use memory.
@@ -116,12 +122,16 @@ metrics! {
         total_reads_processed: u64 = stats.sum(|t| &t.reads) => counter("redis_total_reads_processed");
         /// Writes to client sockets.
         total_writes_processed: u64 = stats.sum(|t| &t.writes) => counter("redis_total_writes_processed");
-        /// Reads from client sockets, if there are several IO threads.
-        io_threaded_reads_processed: u64 = if is_threaded { total_reads_processed } else { 0 }
+        /// Reads from client sockets while several IO threads were in use.
+        io_threaded_reads_processed: u64 = stats.sum(|t| &t.threaded_reads)
             => counter("redis_io_threaded_reads_processed");
-        /// Writes to client sockets, if there are several IO threads.
-        io_threaded_writes_processed: u64 = if is_threaded { total_writes_processed } else { 0 }
+        /// Writes to client sockets while several IO threads were in use.
+        io_threaded_writes_processed: u64 = stats.sum(|t| &t.threaded_writes)
             => counter("redis_io_threaded_writes_processed");
+        /// Groups of pipelined commands whose keys were prefetched.
+        io_threaded_total_prefetch_batches: u64 = stats.sum(|t| &t.prefetch_batches) => counter("balas_prefetch_batches_total");
+        /// Keys that were prefetched for pipelined commands.
+        io_threaded_total_prefetch_entries: u64 = stats.sum(|t| &t.prefetched_keys) => counter("balas_prefetched_keys_total");
         /// Always 0, because idle clients have no buffers.
         reply_buffer_shrinks: u64 = 0 => counter("redis_reply_buffer_shrinks_total");
         /// Always 0, because idle clients have no buffers.
@@ -138,6 +148,23 @@ metrics! {
         /// The average duration of an event loop cycle over the last few seconds.
         instantaneous_eventloop_duration_usec: u64 = cycle_nanos / 1000 / cycles.max(1)
             => gauge("redis_instantaneous_eventloop_duration_usec");
+        /// Event loop cycles that ran a command.
+        eventloop_cycles_with_clients_processing: u64 = stats.sum(|t| &t.cycles.with_commands)
+            => counter("balas_eventloop_cycles_with_commands_total");
+        total_client_processing_events: u64 = stats.sum(|t| &t.pipelines);
+        /// Requests that arrived from clients. Divide by the number of pipelines for their average length.
+        avg_pipeline_length_sum: u64 = stats.sum(|t| &t.pipelined_requests) => counter("balas_pipelined_requests_total");
+        /// Times that a client's input was processed.
+        avg_pipeline_length_cnt: u64 = total_client_processing_events => counter("balas_pipelines_total");
+        avg_pipeline_length: Decimal<2> = Decimal(avg_pipeline_length_sum as f64 / avg_pipeline_length_cnt.max(1) as f64);
+        /// Commands that were added to the slow log.
+        slowlog_commands_count: u64 = slow.count => counter("balas_slow_commands_total");
+        /// The longest execution time of a command that was added to the slow log.
+        slowlog_commands_time_ms_max: Decimal<2> = Decimal(slow.max as f64 / 1e3)
+            => gauge("balas_slow_commands_max_seconds").divided_by(1e3);
+        /// The total execution time of the commands that were added to the slow log.
+        slowlog_commands_time_ms_sum: Decimal<2> = Decimal(slow.sum as f64 / 1e3)
+            => counter("balas_slow_commands_seconds_total").divided_by(1e3);
         /// Failed authentication attempts.
         acl_access_denied_auth: u64 = denials.count(AclLogReason::Auth) => counter("redis_acl_access_denied_auth_total");
         /// Commands denied by ACL command permissions.
@@ -146,6 +173,9 @@ metrics! {
         acl_access_denied_key: u64 = denials.count(AclLogReason::Key) => counter("redis_acl_access_denied_key_total");
         /// Commands denied by ACL channel permissions.
         acl_access_denied_channel: u64 = denials.count(AclLogReason::Channel) => counter("redis_acl_access_denied_channel_total");
+        /// Client certificates that named no enabled user, with tls-auth-clients-user.
+        acl_access_denied_tls_cert: u64 = stats.unknown_certificates.load(Relaxed)
+            => counter("balas_acl_access_denied_tls_cert_total");
         /// Commands denied by ACL database permissions.
         acl_access_denied_db: u64 = denials.count(AclLogReason::Database) => counter("balas_acl_access_denied_db_total");
         /// Clients that were disconnected because their query buffer was too large.

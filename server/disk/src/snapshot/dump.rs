@@ -181,6 +181,7 @@ impl SnapshotService {
                 let is_given_up = error.kind() == io::ErrorKind::OutOfMemory;
                 self.saves.has_dump_failed.fetch_or(!is_given_up, Ordering::Relaxed);
                 self.saves.last_bgsave_ok.store(false, Ordering::Relaxed);
+                self.saves.failures.fetch_add(1, Ordering::Relaxed);
                 self.note_failure(error);
             }
         }
@@ -191,6 +192,7 @@ impl SnapshotService {
         let saves = &self.saves;
         saves.has_dump_failed.store(false, Ordering::Relaxed);
         saves.last_bgsave_ok.store(true, Ordering::Relaxed);
+        saves.failures.store(0, Ordering::Relaxed);
         saves.saves.fetch_add(1, Ordering::Relaxed);
         saves.changes_at_save.store(changes, Ordering::Relaxed);
         saves.last_save_ms.store(clock::now_ms(), Ordering::Relaxed);

@@ -150,8 +150,12 @@ impl Acceptor<'_> {
             && let (Some(name), Some(certificate)) = (settings.tls.user_name, tls.lock().peer_certificate())
         {
             // If the certificate names no enabled user, the client remains the default user, as in Valkey.
-            let users = name.of(certificate).into_iter().filter_map(|name| server.acl.user(name.as_bytes()));
-            users.filter(|user| user.rules().is_on).take(1).for_each(|user| _ = session.log_in(user));
+            let mut users =
+                name.of(certificate).into_iter().filter_map(|name| server.acl.user(name.as_bytes()));
+            match users.find(|user| user.rules().is_on) {
+                Some(user) => _ = session.log_in(user),
+                None => _ = server.stats.unknown_certificates.fetch_add(1, Ordering::Relaxed),
+            }
         }
         Some(Box::new(Conn::accepted(socket, session, admission.address_count)))
     }

@@ -78,6 +78,9 @@ impl InputReader {
         let counter = if conn.is_master() { &stats.repl_in_bytes } else { &stats.net_in_bytes };
         counter.add(bytes as u64);
         stats.reads.add(1);
+        if guard.server.gate.threads() > 1 {
+            stats.threaded_reads.add(1);
+        }
         conn.note_received(bytes, guard.batch.real_ms);
         guard.server.data.limits().note_input(bytes as u64);
         if conn.input().is_empty() {

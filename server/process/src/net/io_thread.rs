@@ -404,6 +404,7 @@ impl IoThread {
         // Refresh the permissions: the ACL rules may have changed since the connection was accepted.
         conn.session_mut().refresh_permissions(&guard.server.acl);
         guard.state().reserve(&mut conn);
+        self.worker.executor.stats.clients.set(guard.state().len() as u64);
         if self.watch_socket(&mut conn).is_err() {
             return self.close(guard, conn);
         }
@@ -430,6 +431,7 @@ impl IoThread {
         self.worker.outbox.close(guard, &mut self.worker.meter, conn);
         let _ = self.poll.registry().deregister(conn.source());
         guard.state().release(conn);
+        self.worker.executor.stats.clients.set(guard.state().len() as u64);
         server.data.forget_waiter(conn.session_mut());
         if self
             .waits

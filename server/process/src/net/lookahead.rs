@@ -4,6 +4,7 @@ use keyspace::Db;
 use keyspace::hash::hash;
 use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{Argv, Slot};
+use stats::ThreadStats;
 
 /// The maximum number of commands parsed ahead. A core can handle about this many cache misses in parallel.
 const DEPTH: usize = 16;
@@ -67,7 +68,14 @@ impl LookaheadQueue {
 
     /// Parses up to `DEPTH` commands from the start of `data`, and prefetches their keys. Stops at anything that is not
     /// a complete RESP command. `key_index` is the index of the argument most likely to be a key.
-    pub(super) fn fill(&mut self, data: &[u8], limits: &RequestLimits, db: Option<&Db>, key_index: usize) {
+    pub(super) fn fill(
+        &mut self,
+        data: &[u8],
+        limits: &RequestLimits,
+        db: Option<&Db>,
+        key_index: usize,
+        stats: &ThreadStats,
+    ) {
         self.clear();
         let mut at = 0;
         while self.len < DEPTH && at < data.len() {
@@ -92,6 +100,8 @@ impl LookaheadQueue {
             && let Some(db) = db
         {
             self.prefetch(data, db, key_index);
+            stats.prefetch_batches.add(1);
+            stats.prefetched_keys.add(self.keys.len() as u64);
         }
     }
 

@@ -249,12 +249,14 @@ impl IoThread {
         let must_leave = |conn: &Conn| is_gone && is_waiting_on_node(conn);
         let is_down = guard.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok);
         let mut to_check = Vec::new();
+        let mut active = 0;
         for (token, conn) in guard.cell.iter_mut().flat_map(|state| state.iter_mut()) {
             if conn.session().is(SessionFlags::LIMITED) {
                 self.worker.memory.note_user(conn.session());
             }
             limits::shrink_if_idle(conn, now_ms);
             conn.age_work();
+            active += u64::from(now_ms - conn.session().last_used_ms() < 1000);
             if !conn.output().is_empty()
                 || must_leave(conn)
                 || limits::has_timed_out(&guard.batch, conn, is_full)
@@ -288,6 +290,9 @@ impl IoThread {
             });
         }
         guard.state().shrink();
+        self.worker.executor.stats.active_clients.set(active);
+        // Other threads may have moved connections to or from this one.
+        self.worker.executor.stats.clients.set(guard.state().len() as u64);
         self.worker.shrink(!guard.state().is_empty());
         server.client_memory.count_all(guard.index, guard.state(), now_ms);
         self.worker.memory.enforce(guard);

@@ -354,6 +354,9 @@ impl Outbox {
             return Ok(());
         }
         self.stats.writes.add(1);
+        if guard.server.gate.threads() > 1 {
+            self.stats.threaded_writes.add(1);
+        }
         loop {
             let written = conn.send(&mut self.replies.bytes, max_bytes, guard.batch.real_ms)?;
             self.spare.set(counted(self.replies.bytes.capacity()).saturating_sub(counted(REPLIES_BYTES)));

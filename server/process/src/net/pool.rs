@@ -75,6 +75,7 @@ impl IoPool {
             })?;
             self.server.mailboxes.open(index, mailbox);
             self.server.client_memory.add_thread(index);
+            self.server.stats.add_io_thread(stats.clone());
             self.threads.push(IoThreadHandle {
                 stats,
                 before: LoadCounters::default(),

@@ -194,6 +194,7 @@ impl RequestProcessor {
         data: &[u8],
     ) -> Result<usize, ConnectionClosed> {
         let mut at = 0;
+        self.executor.stats.pipelines.add(1);
         let mut limit = PipelineLimit::new(conn, data.len());
         // Do not apply this node's `proto-max-bulk-len` to replicated commands: the master has already accepted them.
         let bulk_max =
@@ -221,7 +222,7 @@ impl RequestProcessor {
                     // In EVAL and FCALL, the first key follows the script and `numkeys`.
                     let key_index = if runs_scripts(conn.session()) { 3 } else { 1 };
                     let db = guard.server.data.keyspace().db(conn.session().db());
-                    ahead.fill(buf, &limits(conn.session()), db, key_index);
+                    ahead.fill(buf, &limits(conn.session()), db, key_index, &self.executor.stats);
                     ahead.pop()
                 }
                 parsed => parsed,
@@ -235,6 +236,7 @@ impl RequestProcessor {
             };
             let Some(consumed) = consumed else { break };
             at += consumed;
+            self.executor.stats.pipelined_requests.add(1);
         }
         Ok(at)
     }

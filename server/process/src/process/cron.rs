@@ -48,7 +48,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         let now_ms = clock::now_ms();
         let data_ms = data_clock::now_ms();
         server.stats.sample(now_ms);
-        server.stats.peak_memory_bytes.fetch_max(os::memory::used_bytes(), Ordering::Relaxed);
+        server.stats.note_memory(os::memory::used_bytes());
         if let Err(error) = web::start_if_needed(server) {
             os::log::warning(&format!("Can't serve the HTTP port: {error}"));
         }
@@ -124,7 +124,7 @@ fn expire(
         return false;
     }
     let outcome = data.expire(cycles, length);
-    stats.expired.add(outcome.expired_keys);
+    stats.expired_actively.add(outcome.expired_keys);
     outcome.is_behind
 }
 

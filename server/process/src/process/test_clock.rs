@@ -83,7 +83,7 @@ fn apply(server: &Server, request: ClockShiftRequest, stats: &ThreadStats) -> Cl
 fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
     let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
     let outcome = server.data.expire_all(now_ms);
-    stats.expired.add(outcome.expired_keys);
+    stats.expired_actively.add(outcome.expired_keys);
     outcome.is_behind
 }
 

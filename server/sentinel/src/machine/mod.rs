@@ -95,6 +95,8 @@ struct PeerSentinel {
 /// but does not act.
 #[derive(Default)]
 struct TiltState {
+    /// The number of times that TILT mode was entered or prolonged.
+    count: u64,
     /// Unix time of the last tick.
     ticked_ms: Option<i64>,
     since_ms: Option<i64>,

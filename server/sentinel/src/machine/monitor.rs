@@ -140,6 +140,7 @@ impl SentinelGlobals {
         };
         if !(0..=cx.timing.tilt_trigger_ms).contains(&passed_ms) {
             self.tilt.since_ms = Some(cx.steady_ms);
+            self.tilt.count += 1;
             emit("+tilt", "#tilt mode entered");
         } else if self.tilt.since_ms.is_some_and(|since_ms| cx.steady_ms - since_ms >= cx.timing.tilt_ms) {
             self.tilt.since_ms = None;

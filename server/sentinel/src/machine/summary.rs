@@ -8,6 +8,8 @@ use crate::settings::Epoch;
 pub struct SentinelSummary {
     /// How long the Sentinel has been in TILT mode, or `None` if it is not in TILT mode.
     pub tilt_ms: Option<i64>,
+    /// The number of `+tilt` events.
+    pub tilts: u64,
     pub simulated: SimulatedFailures,
     pub masters: Vec<MasterSummary>,
 }
@@ -60,6 +62,7 @@ impl FailoverStats {
 impl SentinelMachine {
     pub fn summary(&self, cx: &Cx<'_>) -> SentinelSummary {
         SentinelSummary {
+            tilts: self.shared.tilt.count,
             tilt_ms: self.shared.tilt.since_ms.map(|since_ms| cx.steady_ms - since_ms),
             simulated: self.shared.simulated,
             masters: self.masters.values().map(|master| master.summary(cx)).collect(),

@@ -51,6 +51,8 @@ pub struct IndexContents {
     /// Copies of `index`'s metrics, readable without its lock.
     documents: AtomicUsize,
     memory_bytes: AtomicUsize,
+    vector_bytes: AtomicUsize,
+    failures: AtomicU64,
     orphan_bytes: AtomicUsize,
     released_bytes: AtomicU64,
     unlinked_vectors: AtomicUsize,
@@ -94,6 +96,8 @@ impl IndexContents {
             readers: Mutex::new(ActiveSearches { snapshots: Vec::new(), kept: QUEUED.charge(0) }),
             documents: AtomicUsize::new(0),
             memory_bytes: AtomicUsize::new(0),
+            vector_bytes: AtomicUsize::new(0),
+            failures: AtomicU64::new(0),
             orphan_bytes: AtomicUsize::new(0),
             released_bytes: AtomicU64::new(0),
             unlinked_vectors: AtomicUsize::new(0),
@@ -112,6 +116,20 @@ impl IndexContents {
 
     pub fn memory_bytes(&self) -> usize {
         self.memory_bytes.load(Relaxed)
+    }
+
+    /// Returns the part of [`IndexContents::memory_bytes`] that vector fields use.
+    pub fn vector_bytes(&self) -> usize {
+        self.vector_bytes.load(Relaxed)
+    }
+
+    /// Returns the number of times a document was rejected.
+    pub fn failures(&self) -> u64 {
+        self.failures.load(Relaxed)
+    }
+
+    pub fn running_searches(&self) -> usize {
+        self.readers.lock().snapshots.len()
     }
 
     pub fn unlinked_vectors(&self) -> usize {
@@ -279,6 +297,8 @@ impl IndexContents {
         let orphan_bytes = index.orphan_bytes();
         self.documents.store(index.len(), Relaxed);
         self.memory_bytes.store(memory_bytes, Relaxed);
+        self.vector_bytes.store(index.vector_bytes(), Relaxed);
+        self.failures.store(index.failures(), Relaxed);
         self.orphan_bytes.store(orphan_bytes, Relaxed);
         self.released_bytes.store(index.released_bytes(), Relaxed);
         self.unlinked_vectors.store(index.unlinked_vectors(), Relaxed);

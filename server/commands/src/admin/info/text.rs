@@ -49,8 +49,8 @@ impl InfoWriter {
             return self.text.push_str("\r\n");
         };
         self.text.push_str(separator);
-        // Each percentile is written with its own name, such as `p50=`, so omit the metric's name.
-        if !matches!(value, MetricValue::Percentiles(_)) {
+        // These values consist of parts with their own names, such as `p50=`, so omit the metric's name.
+        if !matches!(value, MetricValue::Percentiles(_) | MetricValue::Named(_)) {
             self.text.extend([name, "="]);
         }
         self.value(value);
@@ -67,7 +67,12 @@ impl InfoWriter {
                     let _ = write!(self.text, "{}p{percentile}={micros:.3}", if at > 0 { "," } else { "" });
                 }
             }
-            MetricValue::Named(_) | MetricValue::Histogram(_) => {
+            MetricValue::Named(counts) => {
+                for (at, (name, count)) in counts.iter().enumerate() {
+                    let _ = write!(self.text, "{}{name}={count}", if at > 0 { "," } else { "" });
+                }
+            }
+            MetricValue::Histogram(_) => {
                 debug_assert!(false, "INFO has no form for this value")
             }
         }
