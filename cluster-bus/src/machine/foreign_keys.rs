@@ -8,7 +8,7 @@
 //! only if the reply says that it is. Without either, the keys stay and the slot stays closed, as in Redis 7.2 after a
 //! promotion: the keys may be the only copy, or stale ones that a repair tool would take for an import.
 //!
-//! Stock masters do not tell their replicas about migrations. If both ends of one are replaced, neither successor knows
+//! Redis masters do not tell their replicas about migrations. If both ends of one are replaced, neither successor knows
 //! about it, so the owner's reply alone proves nothing. This node must also *know its imports*: it is new, has found only
 //! its own keys in an earlier check, or replicates a master that knows them. It saves that fact in nodes.conf, from which
 //! any other server removes it when it saves the file.

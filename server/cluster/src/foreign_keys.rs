@@ -131,7 +131,10 @@ impl Cluster {
         // A slot that has just been opened for an import is not in `state` afterward, but is covered if it was before.
         let is_known = slots.iter().all(|slot| state.bytes.contains_key(slot));
         self.update_foreign_keys(state, slots);
-        if let Some(preserved) = state.preserved.clone().filter(|_| is_known) {
+        // An operator may have deleted the file.
+        let is_present = |preserved: &Preserved| preserved.dir().is_none_or(|dir| dir.exists());
+        if let Some(preserved) = state.preserved.clone().filter(|preserved| is_known && is_present(preserved))
+        {
             return Ok(preserved);
         }
         let all = SlotSet::from_iter(state.bytes.keys().chain(slots).copied());

@@ -70,6 +70,22 @@ fn a_master_keeps_foreign_keys_in_a_closed_slot_until_it_can_preserve_them() {
 }
 
 #[test]
+fn foreign_keys_are_preserved_again_if_their_file_was_deleted() {
+    let mut cluster = Cluster::start(&[Kind::Balas; 3], &[&format!("cluster-node-timeout {NO_TIMEOUT_MS}")]);
+    cluster.form(3);
+    let [node, _, owner] = &mut cluster.nodes[..] else { unreachable!() };
+    node.kill();
+    owner.kill();
+    insert_dump(node, &["a", "b", "c"]);
+    node.restart();
+    wait_until("the key of the running master is deleted", SOON, || node.ask_line("DBSIZE") == "2");
+    fs::remove_dir_all(node.dir.join(format!("replaced-data-{}", node.port))).unwrap();
+    owner.restart();
+    wait_until("the other key is deleted", SOON, || node.ask_line("DBSIZE") == "1");
+    assert_eq!(kept_keys(node, SAVES)[0], "a");
+}
+
+#[test]
 fn the_advice_for_deleted_keys_restores_them_and_keeps_newer_writes() {
     let check = |directive, is_promoted| {
         let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, directive);
