@@ -2,8 +2,7 @@
 //!
 //! A server with an AOF keeps a *dump note*: the file `APPENDFILENAME.dump-id`, which identifies the RDB file that the
 //! server last saved or started with. The note goes by content, so it stays valid in a copy of the whole directory. It
-//! also records the end of the AOF, because it says nothing about an AOF that was replaced, or that another server has
-//! continued.
+//! also identifies the AOF, because it says nothing about an AOF that was replaced, or that another server has continued.
 //!
 //! **Invariant:** the result never decides which file is loaded. It only causes a warning, or a refusal to start.
 
@@ -17,8 +16,8 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// The digest in the note of a server that has no RDB file of its own.
-const NO_DUMP: &str = "none";
+/// The [`FileId`] of a missing file.
+const NO_FILE: &str = "none@0";
 /// How far apart two file times of the same moment can be, in seconds.
 const SAME_MOMENT_S: u64 = 2;
 
@@ -35,10 +34,13 @@ impl CopiedDump {
     /// Returns the RDB file in `dir`, if it was copied there and the AOF would be loaded instead.
     pub fn find(settings: &Settings) -> Option<CopiedDump> {
         let aof = AofFiles::read(settings)?;
-        let digest = dump_digest(settings)?;
+        let (dump, base) = (FileId::of(&dump_path(settings))?, FileId::of(&aof.first)?);
         let is_copied = match DumpNote::read(settings) {
-            Some(note) if note.digest == digest => false,
-            Some(note) if note.describes(&aof) => true,
+            // The server's last save was put back, unless the AOF was copied too.
+            Some(note) if note.dump.digest == dump.digest => {
+                note.dump != dump && note.base == base && note.describes(&aof, &base)
+            }
+            Some(note) if note.describes(&aof, &base) => true,
             _ => has_times_of_copy(&dump_path(settings), &aof).unwrap_or(false),
         };
         is_copied.then(|| CopiedDump {
@@ -67,29 +69,37 @@ impl CopiedDump {
 /// Updates the note once the files are loaded. `copied` is the result of [`CopiedDump::find`] before the load. A copied
 /// file does not become the server's own, so it is reported at each start.
 pub fn note_dump_at_start(settings: &Settings, copied: Option<&CopiedDump>) {
-    update(settings, false, |noted| if copied.is_some() { noted } else { dump_digest(settings) });
+    update(settings, false, |noted| if copied.is_some() { noted } else { FileId::of(&dump_path(settings)) });
 }
 
 /// Updates the note after this server has replaced its RDB file.
 pub(crate) fn note_new_dump(settings: &Settings) {
-    update(settings, false, |_| dump_digest(settings));
+    update(settings, false, |_| FileId::of(&dump_path(settings)));
+}
+
+/// Updates the note after an AOF rewrite.
+pub(crate) fn note_new_aof(settings: &Settings) {
+    update(settings, false, |noted| noted.or_else(|| FileId::of(&dump_path(settings))));
 }
 
 /// Updates the note after the last write to the AOF.
 pub fn note_dump_at_shutdown(settings: &Settings) {
-    update(settings, true, |noted| noted.or_else(|| dump_digest(settings)));
+    update(settings, true, |noted| noted.or_else(|| FileId::of(&dump_path(settings))));
 }
 
-/// Writes the note, or removes it if the AOF is off. `own_digest` receives the digest in the previous note.
-fn update(settings: &Settings, is_final: bool, own_digest: impl FnOnce(Option<String>) -> Option<String>) {
+/// Writes the note, or removes it if the AOF is off. `own_dump` receives the RDB file in the previous note.
+fn update(settings: &Settings, is_final: bool, own_dump: impl FnOnce(Option<FileId>) -> Option<FileId>) {
     let _updating = UPDATING.lock();
     let path = note_path(settings);
     let is_written = settings.appendonly && {
-        let digest = own_digest(DumpNote::read(settings).map(|note| note.digest));
-        let (increment, bytes) = AofFiles::read(settings).map_or((0, 0), |aof| aof.end);
+        let aof = AofFiles::read(settings);
+        let dump = own_dump(DumpNote::read(settings).map(|note| note.dump));
+        let [dump, base] = [dump, aof.as_ref().and_then(|aof| FileId::of(&aof.first))]
+            .map(|id| id.map_or(NO_FILE.to_owned(), |id| format!("{}@{}", id.digest, id.modified)));
+        let (increment, bytes) = aof.map_or((0, 0), |aof| aof.end);
         let state = if is_final { "stopped" } else { "running" };
-        let digest = digest.as_deref().unwrap_or(NO_DUMP);
-        fs::write(&path, format!("{digest} {increment} {bytes} {state} {}\n", settings.dbfilename)).is_ok()
+        fs::write(&path, format!("{dump} {base} {increment} {bytes} {state} {}\n", settings.dbfilename))
+            .is_ok()
     };
     if !is_written {
         // Ignore errors: there is usually no note, and an outdated one cannot cause data loss.
@@ -97,8 +107,29 @@ fn update(settings: &Settings, is_final: bool, own_digest: impl FnOnce(Option<St
     }
 }
 
-struct DumpNote {
+/// A file's [content](digest) and modification time.
+#[derive(PartialEq, Eq)]
+struct FileId {
     digest: String,
+    modified: String,
+}
+
+impl FileId {
+    fn of(path: &Path) -> Option<FileId> {
+        let file = path.metadata().ok()?;
+        Some(FileId { digest: digest(path)?, modified: format!("{}.{}", file.mtime(), file.mtime_nsec()) })
+    }
+
+    fn parse(word: &str) -> Option<FileId> {
+        let (digest, modified) = word.split_once('@')?;
+        Some(FileId { digest: digest.to_owned(), modified: modified.to_owned() })
+    }
+}
+
+struct DumpNote {
+    dump: FileId,
+    /// The first file of the AOF.
+    base: FileId,
     aof_end: (u64, u64),
     /// The note was written during a shutdown.
     is_final: bool,
@@ -108,19 +139,17 @@ impl DumpNote {
     /// Returns `None` if the note is missing, is damaged, or is about another `dbfilename`.
     fn read(settings: &Settings) -> Option<DumpNote> {
         let text = fs::read_to_string(note_path(settings)).ok()?;
-        let words = Vec::from_iter(text.strip_suffix('\n')?.splitn(5, ' '));
-        let [digest, increment, bytes, state, name] = words[..] else { return None };
+        let words = Vec::from_iter(text.strip_suffix('\n')?.splitn(6, ' '));
+        let [dump, base, increment, bytes, state, name] = words[..] else { return None };
         let aof_end = (increment.parse().ok()?, bytes.parse().ok()?);
-        (name == settings.dbfilename).then(|| DumpNote {
-            digest: digest.to_owned(),
-            aof_end,
-            is_final: state == "stopped",
-        })
+        let (dump, base) = (FileId::parse(dump)?, FileId::parse(base)?);
+        (name == settings.dbfilename).then(|| DumpNote { dump, base, aof_end, is_final: state == "stopped" })
     }
 
-    /// Whether the writer of this note can have left `aof` behind.
-    fn describes(&self, aof: &AofFiles) -> bool {
-        if self.is_final { aof.end == self.aof_end } else { aof.end >= self.aof_end }
+    /// Whether the writer of this note can have left `aof` behind, whose first file is `base`.
+    fn describes(&self, aof: &AofFiles, base: &FileId) -> bool {
+        self.base.digest == base.digest
+            && if self.is_final { aof.end == self.aof_end } else { aof.end >= self.aof_end }
     }
 }
 
@@ -169,8 +198,11 @@ fn is_original(path: &Path) -> Option<bool> {
 
 /// Returns the length of the RDB file and a checksum of its last bytes, which include its own CRC.
 pub fn dump_digest(settings: &Settings) -> Option<String> {
+    digest(&dump_path(settings))
+}
+
+fn digest(path: &Path) -> Option<String> {
     const TAIL_BYTES: u64 = 4096;
-    let path = dump_path(settings);
     let file = path.is_file().then(|| File::open(path).ok())??;
     let len = file.metadata().ok()?.len();
     let mut tail = vec![0; len.min(TAIL_BYTES) as usize];

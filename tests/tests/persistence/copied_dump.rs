@@ -93,6 +93,31 @@ fn with_the_marker_a_copied_dump_is_refused_until_one_dataset_is_moved_away() {
 }
 
 #[test]
+fn the_last_save_is_reported_if_it_is_put_back() {
+    let (mut server, _) = after_accident(Kind::Balas, &["appendonly yes", "save \"\""]);
+    server.ok(&["SET", "later", "1"]);
+    server.terminate();
+    put_dump(&server, &fs::read(server.dir.join("dump.rdb")).expect("a dump"));
+    assert_output(check_config(&server), 0, REPORT);
+}
+
+#[test]
+fn the_note_of_a_killed_server_does_not_apply_to_another_aof() {
+    let (mut original, _) = after_accident(Kind::Balas, &DIRECTIVES);
+    original.ask_line("BGREWRITEAOF");
+    for field in ["aof_rewrite_scheduled", "aof_rewrite_in_progress"] {
+        wait_for(&original, field, "0");
+    }
+    original.terminate();
+    let mut copy = Server::start(Kind::Balas, &DIRECTIVES);
+    copy.kill();
+    let mut command = Command::new("cp");
+    command.args(["-R", "appendonlydir", "dump.rdb"]).arg(copy.dir.as_os_str()).current_dir(&original.dir);
+    assert!(command.status().expect("cp runs").success());
+    assert_no_report(&mut copy, "1");
+}
+
+#[test]
 fn the_own_dump_is_not_reported() {
     let (mut server, _) = after_accident(Kind::Balas, &DIRECTIVES);
     for commands in [

@@ -92,6 +92,7 @@ impl Aof {
         }
         match result {
             Ok(()) => {
+                crate::own_dump::note_new_aof(&self.config.settings_shared());
                 self.rewrites.fetch_add(1, Ordering::Relaxed);
                 log::event!(Notice, "rewrite_succeeded", "Background AOF rewrite finished successfully");
             }
