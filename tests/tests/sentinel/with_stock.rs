@@ -119,7 +119,10 @@ fn commands_reply_as_those_of_a_stock_sentinel() {
         let text = sentinel.ask(&["INFO", section]);
         text.lines().map(|line| line.split(':').next().unwrap_or_default().to_owned()).collect()
     };
-    assert_eq!(info(balas, "sentinel"), info(stock, "sentinel"));
+    let mut fields = info(stock, "sentinel");
+    // Redis 8 adds this field.
+    fields.insert(4, "sentinel_total_tilt".to_owned());
+    assert_eq!(info(balas, "sentinel"), fields);
     assert!(info(balas, "keyspace").is_empty() && info(balas, "memory").is_empty());
 
     let hello = [stock, balas].map(|sentinel| names(&sentinel.call(&["HELLO"])));
