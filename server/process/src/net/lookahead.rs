@@ -142,7 +142,7 @@ mod tests {
     fn read_ahead(data: &[u8]) -> (Vec<Vec<Vec<u8>>>, usize) {
         let keyspace = keyspace::Keyspace::new(1);
         let mut ahead = LookaheadQueue::default();
-        ahead.fill(data, &LIMITS, keyspace.db(0), 1);
+        ahead.fill(data, &LIMITS, keyspace.db(0), 1, &ThreadStats::default());
         let (mut commands, mut at) = (Vec::new(), 0);
         while let Some(command) = ahead.pop() {
             let argv = command.argv(&data[at..]);
