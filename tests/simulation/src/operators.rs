@@ -316,7 +316,9 @@ impl Operator<'_, '_> {
         };
         let sets =
             self.shard.nodes.iter().flat_map(sets).map(|(node, set)| (node, files::keys_in(&set), set));
-        let Some((node, keys, set)) = sets.rev().find(|(_, keys, _)| !keys.is_empty()) else { return };
+        let Some((node, mut keys, set)) = sets.rev().find(|(_, keys, _)| !keys.is_empty()) else { return };
+        // Its slot has returned to the shard since.
+        keys.extend(files::has_key(&set, recoveries::MOVED_KEY).then(|| recoveries::MOVED_KEY.to_owned()));
         files::touch(&set.join(BACKUP_MARK));
         self.shard.stop(node, Cause::Shutdown);
         self.shard.start(node);

@@ -77,6 +77,19 @@ pub(super) fn truncate_dump(dir: &Path) {
 
 /// Returns the keys that a server would load from a directory.
 pub(super) fn keys_in(dir: &Path) -> Keys {
+    text_in(dir).split(PREFIX).skip(1).filter_map(|rest| Some(key(rest.get(..4)?.parse().ok()?))).collect()
+}
+
+/// Whether the files in a directory have a key that [`keys_in`] does not list, and that can have been deleted.
+pub(super) fn has_key(dir: &Path, name: &str) -> bool {
+    let is_deletion = |before: &str| {
+        ["DEL", "UNLINK"].iter().any(|verb| before.ends_with(&format!("{verb}\r\n${}\r\n", name.len())))
+    };
+    text_in(dir).rsplit_once(name).is_some_and(|(before, _)| !is_deletion(before))
+}
+
+/// Returns the content of the data files in a directory, after the last FLUSHALL.
+fn text_in(dir: &Path) -> String {
     let mut paths = entries(&dir.join(AOF));
     // The base is the first file, and `10` comes after `9`.
     paths.sort_by_key(|path| (!path.to_string_lossy().contains(".base."), path.as_os_str().len()));
@@ -85,9 +98,7 @@ pub(super) fn keys_in(dir: &Path) -> Keys {
         paths.push(dir.join("dump.rdb"));
     }
     let bytes: Vec<u8> = paths.iter().flat_map(fs::read).flatten().collect();
-    let text = String::from_utf8_lossy(&bytes).into_owned();
-    let since_flush = text.rsplit("FLUSHALL").next().unwrap_or_default();
-    since_flush.split(PREFIX).skip(1).filter_map(|rest| Some(key(rest.get(..4)?.parse().ok()?))).collect()
+    String::from_utf8_lossy(&bytes).rsplit("FLUSHALL").next().unwrap_or_default().to_owned()
 }
 
 /// Returns the directories with files that a server has set aside.

@@ -9,7 +9,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 /// A key of the shard, in another slot than all its other keys.
-const MOVED_KEY: &str = "{f}moved";
+pub(super) const MOVED_KEY: &str = "{f}moved";
 const MOVED_SLOT: &str = "3168";
 
 impl Operator<'_, '_> {
