@@ -7,8 +7,8 @@
 //! * `marker-wins`: a replica with the newest restore marker refuses its master.
 //! * `only-copy-is-kept`: a replica preserves the writes that its master lacks, and does not label them superseded.
 //!
-//! A crash can come before the record is saved. Two gaps that follow from this are exempt, and are listed in
-//! `docs/internals/restart-model.md`: writes before a promotion is recorded, and before the end of a restore is.
+//! Three gaps are exempt, and are listed in `docs/internals/restart-model.md`: a crash before a promotion is recorded, a
+//! crash before the end of a restore is, and a backup that a replica loads for the second time.
 //!
 //! Elections and confirmations can happen whenever the cluster or the Sentinels might allow them. `BALAS_SEQUENCE_LENGTH`
 //! sets the number of events. `old-bugs`, beside this file, checks that the test finds the bugs of earlier releases.
@@ -85,6 +85,8 @@ struct Node {
     intended: Writes,
     /// The writes that the node need not preserve, until its record says that it is a master.
     exempt: Writes,
+    /// An earlier process has had exactly the backup's writes.
+    had_backup: bool,
     /// This process has been elected or chosen, or has accepted a write.
     has_led: bool,
     /// This process has synced, and has been a replica since.
@@ -163,6 +165,7 @@ impl Shard {
             file: None,
             intended: 0,
             exempt: 0,
+            had_backup: false,
             has_led: false,
             is_copy: false,
             chosen_ms: None,
@@ -292,7 +295,7 @@ impl Shard {
     fn start(&mut self, at: usize, is_replica: bool, dir: Dir) {
         let marker_ms = (dir == Dir::MarkedBackup).then(|| self.pass_time());
         let node = &mut self.nodes[at];
-        let had_backup = node.writes == self.backup.writes;
+        node.had_backup |= node.writes == self.backup.writes;
         match dir {
             Dir::Untouched | Dir::FirstConfig => {}
             Dir::FilesLost => node.file = None,
@@ -317,8 +320,8 @@ impl Shard {
         if !node.server.record.as_ref().is_some_and(is_settled) {
             node.intended = node.writes;
         }
-        // A replica that is restarted again before it syncs forgets that its files are a backup. The operator has a copy.
-        if is_replica && had_backup && node.writes == self.backup.writes {
+        // A replica whose record already describes the backup does not preserve it. The operator has a copy.
+        if node.writes == self.backup.writes && std::mem::replace(&mut node.had_backup, true) && is_replica {
             node.exempt |= node.writes;
         }
         let has_foreign_keys = node.file.as_ref().is_some_and(|file| file.is_other_shard);
@@ -356,7 +359,10 @@ impl Shard {
         }
         let (unique, missing) = (replica.writes & !master.writes, master.writes & !replica.writes);
         let Some(lineage) = replica.server.check(&mut master.server) else {
-            let is_import = self.is_new && master.writes == 0 && master.chosen_ms.is_none() && unique != 0;
+            let is_import = self.is_new
+                && master.writes == 0
+                && master.chosen_ms.is_none()
+                && replica.server.facts.has_data;
             // Under Sentinel, a successor without writes of its own also refuses its predecessor.
             let is_only_behind = self.is_cluster && unique == 0 && missing != 0;
             let may_have_lost = !master.has_led && master.chosen_ms.is_none() && !is_only_behind;
