@@ -397,7 +397,9 @@ mod tests {
     fn frequent_polls_keep_a_short_history() {
         let mut history = CounterHistory::default();
         (0..100).for_each(|n| history.push(counters(n * 100, "a", n, &[])));
-        assert_eq!(history.interval().map(|interval| interval.seconds()), Some(0.4));
+        // Every second poll is retained, so the interval begins at 9400 ms.
+        assert_eq!(history.interval().map(|interval| interval.seconds()), Some(0.5));
+        assert!(history.0.len() as u64 <= WINDOW_MS / SPACING_MS + 2);
     }
 
     #[test]
