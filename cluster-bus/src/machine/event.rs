@@ -144,6 +144,12 @@ impl ReplicationStatus {
             ..ReplicationStatus::default()
         }
     }
+
+    /// Stops waiting for a predecessor that replicates this node, because it has accepted its data.
+    pub fn with_replicas(mut self, is_replica: impl FnOnce(NodeId) -> bool) -> ReplicationStatus {
+        self.predecessor.take_if(|(id, _)| is_replica(*id));
+        self
+    }
 }
 
 /// The state of a replica's replication link to its master.

@@ -143,7 +143,7 @@ impl World {
         let server = &self.nodes[host].server;
         let is_replacing_data = server.streams.full_sync_ms.is_some();
         let linked = self.linked_replicas(host);
-        let mut status = ReplicationStatus {
+        let status = ReplicationStatus {
             repl_offset: if is_replacing_data { 0 } else { server.offset() },
             acknowledged_offset: server.offset(),
             master_link: server.link,
@@ -153,9 +153,7 @@ impl World {
             is_applying: self.is_busy(host),
             ..ReplicationStatus::of(&server.process.recovery, self.now_ms, server.process.facts.changes)
         };
-        // A predecessor that replicates this node has accepted its data.
-        status.predecessor.take_if(|(id, _)| linked.iter().any(|replica| self.nodes[*replica].id == *id));
-        status
+        status.with_replicas(|id| linked.iter().any(|replica| self.nodes[*replica].id == id))
     }
 
     pub(super) fn linked_replicas(&self, master: Host) -> Vec<Host> {

@@ -116,12 +116,10 @@ impl Replication {
     /// [`Facts`], which can wait for a slow command.
     pub fn recovery_status(&self) -> ReplicationStatus {
         let changes = self.data.changes();
-        let mut status = ReplicationStatus::of(&self.recovery(), clock::steady_ms(), changes);
-        // A predecessor that replicates this node has accepted its data.
-        status.predecessor.take_if(|(id, _)| {
+        let status = ReplicationStatus::of(&self.recovery(), clock::steady_ms(), changes);
+        status.with_replicas(|id| {
             self.replicas.lock().values().any(|replica| replica.name.as_bytes() == id.as_bytes())
-        });
-        status
+        })
     }
 
     /// See [`Recovery::is_leftover_dump`].
