@@ -139,7 +139,8 @@ fn each_loss_of_nodes_is_one_problem() {
     let at: Vec<String> = cluster.nodes.iter().map(Server::address).collect();
     cluster.kill_in_view_of_all(0);
     cluster.wait_promoted(3, SOON);
-    wait_for_one_problem(&cluster.nodes[1], &[&format!("former master {} has failed", at[0])]);
+    let effect = "has no replica: see docs/alerts.md#balasmasterwithoutreplica";
+    wait_for_one_problem(&cluster.nodes[1], &[&format!("former master {} has failed", at[0]), effect]);
     let (overview, problems) = top(&cluster.nodes[1], || ());
     assert_eq!(problems.len(), 1, "{problems:?}");
     for event in [format!("{} has become master", at[3]), format!("{} has stopped answering", at[0])] {

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 
 /// The replication lag that triggers a warning.
 const LAG_BYTES_MAX: u64 = 64 << 20;
+const NO_REPLICA_RUNBOOK: &str = "docs/alerts.md#balasmasterwithoutreplica";
 
 pub(super) fn problems(
     overview: &DeploymentOverview,
@@ -49,6 +50,9 @@ pub(super) fn problems(
         let mut text = describe(role, predicate, &nodes);
         if serves_clients && is_cut_off(nodes[0]) {
             text += ". Clients in this network cannot follow redirects there";
+        }
+        if let Some(effect) = lack_of_replicas(&left_alone_by(&nodes, overview)) {
+            text += &format!(". As a result, {effect}: see {NO_REPLICA_RUNBOOK}");
         }
         problems.push(severity.problem(text).on(addresses(nodes)).with(verdict));
     }
@@ -194,9 +198,25 @@ fn without_replica(overview: &DeploymentOverview) -> Option<HealthProblem> {
         shard.nodes.len() == 1 && !shard.slots.is_empty() && !is_lost(shard, overview.kind)
     };
     let nodes = addresses(overview.shards.iter().filter(is_alone).flat_map(|shard| &shard.nodes));
-    let text = match &nodes[..] {
-        [only] => format!("master {only} has no replica"),
-        _ => format!("masters {} have no replica", listed(&nodes)),
-    };
-    (is_replicated && !nodes.is_empty()).then(|| Severity::Warning.problem(text).on(nodes))
+    let text = lack_of_replicas(&nodes).filter(|_| is_replicated)?;
+    Some(Severity::Warning.problem(text).on(nodes))
+}
+
+/// Returns the masters whose replicas are all gone, and include one of `nodes`.
+fn left_alone_by(nodes: &[&NodeOverview], overview: &DeploymentOverview) -> Vec<String> {
+    let is_named = |replica: &NodeOverview| nodes.iter().any(|node| node.address == replica.address);
+    let shards = overview.shards.iter().filter(|shard| has_data(shard, overview.kind));
+    addresses(shards.filter_map(|shard| {
+        let (master, replicas) = shard.nodes.split_first()?;
+        let is_alone = replicas.iter().all(is_gone) && replicas.iter().any(is_named);
+        (master.role == NodeRole::Master && is_alone).then_some(master)
+    }))
+}
+
+fn lack_of_replicas(masters: &[String]) -> Option<String> {
+    match masters {
+        [] => None,
+        [only] => Some(format!("master {only} has no replica")),
+        _ => Some(format!("masters {} have no replica", listed(masters))),
+    }
 }
