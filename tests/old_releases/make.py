@@ -28,6 +28,33 @@ JSON.SET cart $ [1]
 JSON.DEL cart $[0]
 """
 JSON_READS = ["JSON.GET events", "JSON.GET session", "PEXPIRETIME session", "EXISTS cart", "DBSIZE"]
+# For each of the types and stream features of Redis 8: the writes, and a read with a reply of one line.
+REDIS_8_VALUES = [
+    (["ARSET {0}array 0 1 text", "ARSET {0}array 1000000 2.5"], "ARGET {0}array 1000000"),
+    (["CF.ADD {0}cuckoo ada", "CF.ADD {0}cuckoo ada"], "CF.COUNT {0}cuckoo ada"),
+    (["CMS.INITBYDIM {0}count-min 20 3", "CMS.INCRBY {0}count-min ada 7"], "CMS.QUERY {0}count-min ada"),
+    (["TOPK.RESERVE {0}top 1", "TOPK.ADD {0}top ada bob ada ada"], "TOPK.LIST {0}top"),
+    (["TDIGEST.CREATE {0}digest", "TDIGEST.ADD {0}digest 12 15 11 240"], "TDIGEST.QUANTILE {0}digest 0.5"),
+    (
+        ["VADD {0}vectors VALUES 2 1 0 east", "VADD {0}vectors VALUES 2 0 1 north"],
+        "VSIM {0}vectors VALUES 2 1 9 COUNT 1",
+    ),
+    (["VADD {0}floats VALUES 2 1 0 east NOQUANT SETATTR [1]"], "VGETATTR {0}floats east"),
+    (
+        [
+            "TS.CREATE {0}series LABELS name {0}",
+            "TS.CREATE {0}sums",
+            "TS.CREATERULE {0}series {0}sums AGGREGATION sum 10",
+            "TS.MADD {0}series 1 1.5 {0}series 2 2 {0}series 11 4",
+        ],
+        "EVAL return(redis.call(unpack(ARGV))[2]) 0 TS.GET {0}sums",
+    ),
+    ([], "TS.QUERYINDEX name={0}"),
+    (
+        ["XADD {0}stream IDMP producer first * name ada", "XCFGSET {0}stream IDMP-DURATION 777"],
+        "EVAL return(redis.call(unpack(ARGV))[16]) 0 XINFO STREAM {0}stream",
+    ),
+]
 KILLED_SERVERS = {
     "valkey-9": ["rdb-dialect valkey-9"],
     "valkey-9-identity": ["rdb-dialect valkey-9", "server-identity valkey"],
@@ -156,6 +183,20 @@ def killed_with_dictionaries(group: Group, port: int) -> None:
     record_replies("dictionaries", port, ["GET base", "GET increment"])
 
 
+def killed_with_redis_8_types(group: Group, name: str, port: int, *lines: str) -> None:
+    """Each value is in the base of the AOF, and under another name in its increment."""
+    group.start(f"killed/{name}/redis.conf", port, "appendonly yes", "appendfsync always", *lines, is_killed=True)
+    prefixes = ("base-", "increment-")
+    for prefix in prefixes:
+        for writes, _ in REDIS_8_VALUES:
+            for write in writes:
+                cli(f"-p {port} {write.format(prefix)}")
+        if prefix == prefixes[0]:
+            cli(f"-p {port} bgrewriteaof")
+            wait_for("aof_rewrite_in_progress:0", f"-p {port} info persistence")
+    record_replies(name, port, [read.format(prefix) for prefix in prefixes for _, read in REDIS_8_VALUES])
+
+
 def killed(group: Group) -> None:
     """Servers with other settings, killed while they run. replies.txt has what each one last served."""
     with Group(group.balas) as earlier:
@@ -165,7 +206,10 @@ def killed(group: Group) -> None:
         group.start(f"killed/{name}/redis.conf", port, "appendonly yes", "appendfsync always", *lines, is_killed=True)
         cli(f"-p {port}", JSON_WRITES)
         record_replies(name, port, JSON_READS)
-    killed_with_dictionaries(group, 6379 + len(KILLED_SERVERS))
+    port = 6379 + len(KILLED_SERVERS)
+    killed_with_dictionaries(group, port)
+    killed_with_redis_8_types(group, "types", port + 1)
+    killed_with_redis_8_types(group, "types-no-preamble", port + 2, "aof-use-rdb-preamble no")
 
 
 if __name__ == "__main__":

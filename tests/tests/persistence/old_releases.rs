@@ -267,7 +267,7 @@ fn old_documents_filters_and_indexes_open_from_an_aof_a_dump_and_a_backup() {
 }
 
 #[test]
-fn a_killed_server_with_other_settings_keeps_its_documents() {
+fn a_killed_server_with_other_settings_keeps_its_values() {
     for entry in of_all_builds("killed").iter().flat_map(|dir| fs::read_dir(dir).expect("a folder")) {
         let dir = entry.expect("an entry").path();
         let mut server = server_with(&dir, "redis.conf");
