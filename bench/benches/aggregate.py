@@ -1,4 +1,8 @@
-"""Compares GROUPBY with COUNT and SUM in Balas and in SQLite in memory. It needs `pip install redis`."""
+"""Compares GROUPBY with COUNT and SUM in Balas and in SQLite in memory. It needs `pip install redis`.
+
+It groups a million hashes by a sortable tag, into 10 and into 10,000 groups. SQLite's table has no index. It prints CPU
+times and the growth in peak resident memory. The results must be equal.
+"""
 
 import argparse
 import random

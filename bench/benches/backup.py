@@ -1,4 +1,8 @@
-"""Measures how long `balas backup` and `balas restore` take for a local cluster of six nodes."""
+"""Measures how long `balas backup` and `balas restore` take for a local cluster of six nodes.
+
+The values are random. The backup goes to a directory, and the restore into the emptied cluster. The tool and all nodes
+share the cores.
+"""
 
 import argparse
 import os

@@ -1,6 +1,9 @@
 """Measures the time and the memory of `balas diff` against `balas restore`, and checks what it finds.
 
 The keys are strings of 32 bytes. Each tenth key is a hash instead, and each tenth has a TTL.
+
+It restores the backup of one server into another, and plants one difference of each kind. It compares servers, backups,
+and a master with its replica under writes, and fails unless the tool finds exactly the planted differences.
 """
 
 import argparse

@@ -1,5 +1,6 @@
 """Adds a shard to a cluster with indexed texts, while a client looks up tags. It needs `pip install redis`.
 
+The shard receives 100,000 texts, and the client sends 50 lookups per second.
 It exits with 1 if a lookup fails, or if more than 1 % take 50 ms or longer.
 """
 

@@ -1,4 +1,13 @@
-"""Measures the CPU time of queries, quiet and under writes. Exits with 1 if writes make a query too dear."""
+"""Measures the CPU time of queries, quiet and under writes.
+
+It runs 13 kinds of queries on hashes with 12 words, three tags and a number. One hash in 100 has a vector. Each of
+three rounds measures 2,000 writes per second alone, the query alone, and both. The writes increment a field outside the
+schema, change the number, replace a document, or delete and insert one.
+
+The ratio is the median time under writes, minus the cost of the writes themselves, divided by the time without writes.
+The exit code is 1 if it exceeds 1.5, or if the machine cannot sustain the writes. Writes alone wake more threads than
+writes mixed with queries, so a ratio can be below 1. The time including the writes is an upper bound.
+"""
 
 import argparse
 import itertools
