@@ -21,7 +21,10 @@ impl BusStateMachine {
     ) {
         self.update_supported_extensions(sender, extensions);
         self.note_valkey_extensions(cx, link, header);
-        if let Some(entry) = self.links.get_mut(link).filter(|_| kind == HeartbeatKind::Pong) {
+        // An unsolicited PONG may be older than the last PING, so it does not show that its sender is still running.
+        let is_reply =
+            kind == HeartbeatKind::Pong && !header.balas.is_some_and(|fields| fields.is_unsolicited);
+        if let Some(entry) = self.links.get_mut(link).filter(|_| is_reply) {
             entry.note_pong();
         }
         if kind != HeartbeatKind::Pong {
@@ -29,7 +32,7 @@ impl BusStateMachine {
             if sender.is_none() && kind == HeartbeatKind::Meet {
                 self.accept_meet(cx, link, header);
             }
-            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
+            self.answer_ping(cx, link);
         }
         if !link.is_incoming() && !self.check_peer(cx, link, sender, header, extensions) {
             return;

@@ -7,7 +7,7 @@
 
 use super::node::NodeIdx;
 use super::{BusAction, BusStateMachine, Cx, LinkId};
-use crate::wire::{HeartbeatKind, MessageHeader};
+use crate::wire::MessageHeader;
 use std::ops::RangeInclusive;
 
 /// Idle links are used only if the number of masters is in this range. Failover needs at least three masters. With more
@@ -71,7 +71,7 @@ impl BusStateMachine {
                 self.close_link(cx, old);
             }
             self.nodes[idx].idle_link = Some(link);
-            self.send_heartbeat(cx, link, HeartbeatKind::Pong);
+            self.answer_ping(cx, link);
         }
     }
 }

@@ -36,7 +36,7 @@ pub(crate) struct Link {
     pub is_retired: bool,
     /// The number of pings without a reply.
     pings_pending: u32,
-    /// The number of PONGs received on this link. Wraps on overflow.
+    /// The number of pings on this link that have been answered. Wraps on overflow.
     pongs: u32,
     /// The number of PONGs still needed to confirm that the peer has received all Pub/Sub messages.
     pongs_until_drained: u32,

@@ -53,6 +53,7 @@ impl BusStateMachine {
                 knows_transfers: true,
                 reports_migrations: true,
                 knows_imports: self.knows_imports,
+                is_unsolicited: false,
                 is_starting: self.replication.is_starting,
                 is_rescuer: self.replication.master_lost_data
                     && self.replication.provenance != DatasetOrigin::Restored,
@@ -96,6 +97,22 @@ impl BusStateMachine {
         kind: HeartbeatKind,
         more: Vec<PingExtension<'static>>,
     ) {
+        self.post_heartbeat(cx, link, kind, more, kind == HeartbeatKind::Pong);
+    }
+
+    /// Sends the PONG that answers a PING or MEET.
+    pub(super) fn answer_ping(&mut self, cx: &mut Cx<'_>, link: LinkId) {
+        self.post_heartbeat(cx, link, HeartbeatKind::Pong, Vec::new(), false);
+    }
+
+    fn post_heartbeat(
+        &mut self,
+        cx: &mut Cx<'_>,
+        link: LinkId,
+        kind: HeartbeatKind,
+        more: Vec<PingExtension<'static>>,
+        is_unsolicited: bool,
+    ) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.up) else { return };
         // Omit the socket addresses for an unknown peer. With them, the peer would treat a close of this link as
         // evidence that this process has exited, and could support an early failover. That is safe only if this node
@@ -121,6 +138,7 @@ impl BusStateMachine {
         let mut header = self.header(self.heartbeat_flags(peer), endpoints);
         if let Some(fields) = &mut header.balas {
             fields.is_on_idle_link = is_idle;
+            fields.is_unsolicited = is_unsolicited;
         }
         let frame = Message { header, body }.encode_shared();
         self.post(cx, link, message_type, frame);

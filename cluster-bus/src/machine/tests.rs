@@ -1,3 +1,4 @@
+mod duplicates;
 mod elections;
 mod in_sync;
 mod lost_slots;

@@ -108,6 +108,8 @@ pub struct BalasHeaderFields {
     pub reports_migrations: bool,
     /// The sender's dataset contains no keys from a migration that the sender does not know about.
     pub knows_imports: bool,
+    /// This PONG is not the reply to a PING or MEET.
+    pub is_unsolicited: bool,
 }
 
 impl BalasHeaderFields {
@@ -123,6 +125,7 @@ impl BalasHeaderFields {
     const STARTING: u8 = 1;
     const REPORTS_MIGRATIONS: u8 = 2;
     const KNOWS_IMPORTS: u8 = 4;
+    const UNSOLICITED: u8 = 8;
 
     fn decode(frame: &[u8]) -> Result<Option<BalasHeaderFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
@@ -142,6 +145,7 @@ impl BalasHeaderFields {
             is_starting: status & Self::STARTING != 0,
             reports_migrations: status & Self::REPORTS_MIGRATIONS != 0,
             knows_imports: status & Self::KNOWS_IMPORTS != 0,
+            is_unsolicited: status & Self::UNSOLICITED != 0,
         };
         Ok((u16_at(frame, BALAS)? == HAS_BALAS_FIELDS).then_some(fields))
     }
@@ -161,6 +165,7 @@ impl BalasHeaderFields {
         u8::from(self.is_starting) * Self::STARTING
             + u8::from(self.reports_migrations) * Self::REPORTS_MIGRATIONS
             + u8::from(self.knows_imports) * Self::KNOWS_IMPORTS
+            + u8::from(self.is_unsolicited) * Self::UNSOLICITED
     }
 }
 
