@@ -145,7 +145,7 @@ impl ReplicationStatus {
         }
     }
 
-    /// Stops waiting for a predecessor that replicates this node, because it has accepted its data.
+    /// Stops waiting for the former master if it is now a replica of this node, and so has accepted this node's data.
     pub fn with_replicas(mut self, is_replica: impl FnOnce(NodeId) -> bool) -> ReplicationStatus {
         self.predecessor.take_if(|(id, _)| is_replica(*id));
         self

@@ -202,7 +202,7 @@ fn without_replica(overview: &DeploymentOverview) -> Option<HealthProblem> {
     Some(Severity::Warning.problem(text).on(nodes))
 }
 
-/// Returns the masters whose replicas are all gone, and include one of `nodes`.
+/// Returns the masters that have no running replica left because one of `nodes` is down.
 fn left_alone_by(nodes: &[&NodeOverview], overview: &DeploymentOverview) -> Vec<String> {
     let is_named = |replica: &NodeOverview| nodes.iter().any(|node| node.address == replica.address);
     let shards = overview.shards.iter().filter(|shard| has_data(shard, overview.kind));
