@@ -49,12 +49,12 @@ impl BusStateMachine {
         }
     }
 
-    /// Updates the sender's address, unless the sender is reachable at its known address. Called when a node replies on
-    /// a link that was not opened to reach that node.
+    /// Records that the sender is alive, and updates its address unless it is reachable at its known address. Called
+    /// when a node replies on a link that was not opened to reach that node.
     pub(super) fn locate_sender(&mut self, cx: &mut Cx<'_>, link: LinkId, header: &MessageHeader<'_>) {
-        if let Some(idx) = self.nodes.find(&header.sender).filter(|idx| self.answered_link_to(*idx).is_none())
-        {
-            self.nodes[idx].data_received_ms = cx.now_ms;
+        let Some(idx) = self.nodes.find(&header.sender) else { return };
+        self.nodes[idx].data_received_ms = cx.now_ms;
+        if self.answered_link_to(idx).is_none() {
             self.update_address(cx, idx, link, header);
         }
     }

@@ -44,3 +44,15 @@ fn a_late_pong_of_a_crashed_process_does_not_make_its_successor_a_copy() {
     ping_from_another_process(&mut cluster);
     assert!(!cluster.logged(0, REJECTED));
 }
+
+#[test]
+fn a_reply_to_a_probe_restarts_the_node_timeout() {
+    let mut cluster = Cluster::connected(3, 3);
+    let peer = cluster.machines[0].nodes.find(&cluster.machines[1].my_id()).unwrap();
+    // Node 1 also answers at a second address, while its link at the known address still looks good.
+    let ip = NodeIp::new("127.0.0.2").unwrap();
+    cluster.now_ms += 50;
+    cluster.call(0, |m, cx| m.step(cx, BusEvent::Resolved { ip, bus_port: 17001 }));
+    assert_eq!(cluster.machines[0].nodes[peer].data_received_ms, cluster.now_ms);
+    assert!(!cluster.logged(0, "Address updated"));
+}
