@@ -32,7 +32,7 @@ const BYTES_PER_COMMAND: u64 = 1024;
 pub struct Conn {
     socket: Socket,
     pub(crate) session: Box<Session>,
-    /// The connection's index in its thread's [`ConnectionTable`](crate::ConnectionTable), also used as its poll token.
+    /// The connection's index in its thread's [`ConnectionTable`](crate::ConnectionTable). Reused after it closes.
     pub(crate) token: usize,
     /// The query buffer: input that has been read but not yet executed.
     pub(crate) input: Vec<u8>,

@@ -8,7 +8,7 @@ use threads::ProvesExclusive;
 /// The connections of one IO thread, protected by that thread's lock in the exclusive-access [`IoThreadGate`](crate::IoThreadGate).
 #[derive(Default)]
 pub struct ConnectionTable {
-    /// The connections, indexed by poll token. An entry is `None` if it is free or its connection is being served.
+    /// The connections, indexed by token. An entry is `None` if it is free or its connection is being served.
     conns: Vec<Option<Box<Conn>>>,
     free: Vec<usize>,
     by_id: HashMap<u64, usize>,

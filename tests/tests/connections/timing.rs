@@ -216,6 +216,26 @@ fn clients_are_listed_and_killed() {
 
 /// Commands of one pipeline that stop it, change what comes next, or end it.
 #[test]
+fn a_new_client_does_not_inherit_the_close_of_a_killed_one() {
+    let server = Server::start(Kind::Balas, &["io-threads 1"]);
+    let [mut admin, mut killed] = [(); 2].map(|()| server.accepted_client());
+    let id = killed.ask(&["CLIENT", "ID"]);
+    // During the script, the kill, the close and the new connection all queue up for the next batch.
+    let slow = "redis.log(redis.LOG_WARNING, 'the script runs')
+        local began = os.clock()
+        while os.clock() - began < 0.3 do end";
+    admin.send_all(&[&["CLIENT", "KILL", "ID", &id][..], &["EVAL", slow, "0"]]);
+    wait_until("the script runs", SOON, || server.log().contains("the script runs"));
+    drop(killed);
+    let mut client = server.client();
+    // Like a slot import, a debugging session ends as soon as its client counts as closed.
+    client.ok(&["SCRIPT", "DEBUG", "YES"]);
+    client.call(&["EVAL", "return 7", "0"]);
+    client.call(&["continue"]);
+    assert_eq!(client.receive().as_i64(), Some(7));
+}
+
+#[test]
 fn a_pipeline_is_answered_as_its_commands_would_be_one_by_one() {
     let server = Server::start(Kind::Balas, &[]);
     let mut client = server.client();

@@ -168,26 +168,27 @@ impl IoThread {
         let mut unread = std::mem::take(&mut self.processor.input.unread);
         let link = match guard.server.replication.link() {
             0 => None,
-            client => guard.state().token_of(client).map(Token),
+            client => guard.state().token_of(client),
         };
         // Serve the master link first. The master sends a write to its replicas before replying to its client, so that
         // client may expect to read the write here.
-        let behind_since = link.and_then(|Token(link)| {
+        let behind_since = link.and_then(|link| {
             if unread.remove(&link) {
                 self.serve(guard, link, Readiness::READABLE);
             }
-            for event in events.iter().filter(|event| event.token().0 == link) {
-                self.serve(guard, link, Readiness::from(event));
+            for event in events.iter().filter(|event| table_token(event) == link) {
+                self.serve_event(guard, event);
             }
             self.processor.input.unread.contains(&link).then(clock::monotonic)
         });
         while let Some(token) = unread.pop_first() {
             self.serve(guard, token, Readiness::READABLE);
         }
-        for event in events.iter().filter(|event| event.token() != WAKER && Some(event.token()) != link) {
-            self.serve(guard, event.token().0, Readiness::from(event));
+        for event in events.iter().filter(|event| event.token() != WAKER && Some(table_token(event)) != link)
+        {
+            self.serve_event(guard, event);
         }
-        if let Some((Token(link), since)) = link.zip(behind_since) {
+        if let Some((link, since)) = link.zip(behind_since) {
             self.catch_up(guard, link, since.elapsed());
         }
     }
@@ -198,6 +199,15 @@ impl IoThread {
         let begin = clock::monotonic();
         while begin.elapsed() < clients_took.min(MAX_CATCH_UP) && self.processor.input.unread.remove(&link) {
             self.serve(guard, link, Readiness::READABLE);
+        }
+    }
+
+    /// Ignores the event if its connection has left since the poll. Another connection may have its token by now.
+    #[inline]
+    fn serve_event(&mut self, guard: &mut BatchGuard<'_>, event: &Event) {
+        let token = table_token(event);
+        if guard.state().get(token).is_some_and(|conn| poll_token(conn) == event.token()) {
+            self.serve(guard, token, Readiness::from(event));
         }
     }
 
@@ -420,7 +430,7 @@ impl IoThread {
     /// Registers a connection's socket with the poller. A socket that is already ready triggers an event.
     pub(super) fn watch_socket(&self, conn: &mut Conn) -> io::Result<()> {
         let interest = Interest::READABLE | Interest::WRITABLE;
-        let token = Token(conn.token());
+        let token = poll_token(conn);
         self.poll.registry().register(conn.source(), token, interest)
     }
 
@@ -455,6 +465,18 @@ impl IoThread {
             server.data.log().trim();
         }
     }
+}
+
+/// Identifies a connection to the poller: the low half is its token in the table, and the high half is from its client ID.
+#[inline]
+fn poll_token(conn: &Conn) -> Token {
+    Token((conn.session().id() as usize) << u32::BITS | conn.token())
+}
+
+/// Returns the low half of an event's [`poll_token`].
+#[inline]
+fn table_token(event: &Event) -> usize {
+    event.token().0 & u32::MAX as usize
 }
 
 /// The readiness flags of a socket event.
