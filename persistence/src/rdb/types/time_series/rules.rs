@@ -102,6 +102,7 @@ pub(super) fn read(input: &mut ChecksumReader<impl Read>, version: u64) -> Resul
             let area = input.module_double()?;
             let previous = Sample { time: input.module_unsigned()?, value: input.module_double()? };
             let [_, _, begin, _, lacks_predecessor, samples, _] = input.module_numbers()?;
+            let samples = if has_samples { samples } else { 0 };
             totals.count = count(samples as f64);
             let previous = (samples > 0 || lacks_predecessor == 0).then_some(previous);
             weighted = WeightedMean { area, begin: (samples > 0).then_some(begin), previous };
@@ -110,4 +111,21 @@ pub(super) fn read(input: &mut ChecksumReader<impl Read>, version: u64) -> Resul
     let totals = if has_samples { totals } else { Totals::default() };
     let open = (start != NOT_OPEN).then(|| OpenBucket { times: buckets.around(start), totals, weighted });
     Ok(Rule { destination, aggregator, buckets, open })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_that_is_saved_as_empty_has_no_weighted_samples() {
+        let numbers = |all: &[u8]| Vec::from_iter(all.iter().flat_map(|&number| [2, number]));
+        let double = [&[4][..], &1.5f64.to_le_bytes()].concat();
+        // The rule says that the bucket from 20 has no samples, but its state counts two.
+        let head = [&b"\x05\x01d"[..], &numbers(&[10, 0, Twa as u8 + 1, 20, 0])].concat();
+        let state = [&double[..], &numbers(&[25]), &double, &numbers(&[20, 30, 21, 25, 1, 2, 0])].concat();
+        let rule = read(&mut ChecksumReader::new(&[head, state].concat()[..]), WITH_NAN).unwrap();
+        let open = rule.open.unwrap();
+        assert_eq!((open.totals.count, open.weighted.begin, open.weighted.previous), (0, None, None));
+    }
 }
