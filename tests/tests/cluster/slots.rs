@@ -621,20 +621,24 @@ fn debug_drop_cluster_packet_filter_drops_received_messages() {
     let cluster = Cluster::of_six(&["enable-debug-command yes", "cluster-replica-no-failover yes"]);
     cluster.wait_ok();
     let filtered = &cluster.nodes[5];
-    let has_flag = |flag: &str| {
+    // Both flags come from one reply, because `fail?` can turn into `fail` between two.
+    let is_reported = || {
         let id = filtered.id();
-        cluster.nodes[0].view().into_iter().any(|line| line.id == id && line.has(flag))
+        cluster.nodes[0]
+            .view()
+            .into_iter()
+            .any(|line| line.id == id && (line.has("fail") || line.has("fail?")))
     };
     let received = || filtered.info_number("cluster_stats_messages_received");
     // Otherwise it connects again after each node timeout, and its first ping is a sign of life.
     filtered.ok(&["CONFIG", "SET", "cluster-node-timeout", "600000"]);
     filtered.ok(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-2"]);
-    wait_until("another node reports a failure", SOON, || has_flag("fail") || has_flag("fail?"));
+    wait_until("another node reports a failure", SOON, is_reported);
     let before = received();
     wait_until("dropped messages are counted, as in stock", SOON, || received() > before);
-    assert!(has_flag("fail") || has_flag("fail?"));
+    assert!(is_reported());
     filtered.ok(&["DEBUG", "DROP-CLUSTER-PACKET-FILTER", "-1"]);
-    wait_until("no failure is reported", SOON, || !has_flag("fail") && !has_flag("fail?"));
+    wait_until("no failure is reported", SOON, || !is_reported());
     cluster.wait_ok();
 }
 
