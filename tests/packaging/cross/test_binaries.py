@@ -201,4 +201,6 @@ class GivenSystem(EmptySystem):
     """The root folder is a copy of that of another distribution."""
 
     def install_system(self) -> None:
-        shutil.copytree(os.environ["BALAS_SYSTEM"], self.root, symlinks=True, dirs_exist_ok=True)
+        # A device would be copied by reading it, and /dev/full has no end.
+        devices = shutil.ignore_patterns("dev")
+        shutil.copytree(os.environ["BALAS_SYSTEM"], self.root, symlinks=True, ignore=devices, dirs_exist_ok=True)
