@@ -55,6 +55,22 @@ fn acknowledged_writes_survive_a_killed_process() {
 }
 
 #[test]
+fn waitaof_returns_only_after_the_first_rewrite_has_ended() {
+    let server = Server::start(Kind::Balas, &["appendfsync always"]);
+    let mut client = server.client();
+    for round in 1..=30 {
+        client.send_bytes(b"CONFIG SET appendonly yes\nSET key value\nWAITAOF 1 0 0\nINFO persistence\n");
+        let [_, _, synced, info] = [(); 4].map(|()| client.receive());
+        assert_eq!(synced.texts(), ["1", "0"]);
+        for line in ["aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0", &format!("aof_rewrites:{round}")]
+        {
+            assert!(info.to_string().lines().any(|found| found == line), "{line} is missing in {info}");
+        }
+        client.ok(&["CONFIG", "SET", "appendonly", "no"]);
+    }
+}
+
+#[test]
 fn with_everysec_writes_are_answered_however_long_a_sync_takes() {
     let mut server = Server::start(Kind::Balas, &["appendonly yes", "enable-debug-command yes"]);
     server.ok(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]);

@@ -6,6 +6,7 @@ use super::rewrite_state::RewritePhase;
 use super::seal::SealWriter;
 use super::writing::OpenAof;
 use super::{Aof, aof_names, remove_temporary};
+use crate::own_dump::note_new_aof;
 use crate::snapshot::SnapshotFormat;
 use crate::write_back::{WriteBackFile, drop_cache};
 use config::{Settings, strerror};
@@ -84,31 +85,42 @@ impl Aof {
         }
         let pid = std::process::id();
         log::event!(Notice, "rewrite_started", "Background append only file rewriting started by pid {pid}");
-        let result = self.rewrite(number);
-        let is_wanted = self.rewrite.is_wanted(number);
-        if result.is_ok() || is_wanted {
-            self.last_rewrite_failed.store(result.is_err(), Ordering::Relaxed);
-            self.stats.count_rewrite(result.is_err());
+        if let Err(error) = self.rewrite(number) {
+            self.note_failure(number, &error);
         }
-        match result {
-            Ok(()) => {
-                crate::own_dump::note_new_aof(&self.config.settings_shared());
-                self.rewrites.fetch_add(1, Ordering::Relaxed);
-                log::event!(Notice, "rewrite_succeeded", "Background AOF rewrite finished successfully");
+        self.rewrite.end(number);
+    }
+
+    /// Records that a rewrite has installed its base. Clients see it as finished from now on.
+    fn note_success(&self, number: u64, core: Option<&OpenAof>) {
+        self.last_rewrite_failed.store(false, Ordering::Relaxed);
+        self.stats.count_rewrite(false);
+        self.rewrites.fetch_add(1, Ordering::Relaxed);
+        log::event!(Notice, "rewrite_succeeded", "Background AOF rewrite finished successfully");
+        // These are one step. Otherwise, WAITAOF could return during the rewrite, or `cron` could start another one.
+        self.rewrite.complete(number, || {
+            if core.is_some_and(|core| !core.writer.is_waiting()) {
+                self.waits_for_base.store(false, Ordering::Relaxed);
             }
-            Err(_) if !is_wanted => log::event!(
+        });
+    }
+
+    /// Records that a rewrite has failed or was canceled.
+    fn note_failure(&self, number: u64, error: &io::Error) {
+        if self.rewrite.is_wanted(number) {
+            self.last_rewrite_failed.store(true, Ordering::Relaxed);
+            self.stats.count_rewrite(true);
+            self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
+            self.make_room_after(error);
+            let error = strerror(error);
+            log::event!(Warning, "rewrite_failed", "Background AOF rewrite terminated with error: {error}", %error);
+        } else {
+            log::event!(
                 Notice,
                 "rewrite_cancelled",
                 "Background AOF rewrite canceled: it is no longer needed"
-            ),
-            Err(error) => {
-                self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
-                self.make_room_after(&error);
-                let error = strerror(&error);
-                log::event!(Warning, "rewrite_failed", "Background AOF rewrite terminated with error: {error}", %error);
-            }
+            );
         }
-        self.rewrite.end(number);
     }
 
     /// Tries to free disk space for a rewrite if `error` was caused by a full disk.
@@ -118,7 +130,7 @@ impl Aof {
 
     /// Whether another snapshot must end before a rewrite can start.
     fn must_wait(&self) -> bool {
-        // If a rewrite is still running, it has been canceled and is about to end, so it does not count.
+        // If a rewrite is still running, it is complete or canceled and is about to end, so it does not count.
         !self.rewrite.is_running() && self.snapshots.is_busy_or_saving()
     }
 
@@ -130,6 +142,7 @@ impl Aof {
             .ok_or_else(|| io::Error::other("the AOF was switched off"))
     }
 
+    /// Writes and installs a new base. On success, it has called [`Aof::note_success`].
     fn rewrite(&self, number: u64) -> io::Result<()> {
         if !self.config.settings_shared().appendonly {
             return self.rewrite_once(number);
@@ -160,12 +173,15 @@ impl Aof {
             // If the AOF is being enabled concurrently, `switch_on` cancels this rewrite under the `core` lock, and
             // then opens the same files. Hold that lock, so that this cannot happen between the check and the
             // installation of the base.
-            let _core = self.core.lock();
+            let core = self.core.lock();
             if !is_wanted() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             writer.set_rdb_base(!format.is_commands);
-            writer.finish_rewrite(None).map(|_| ())
+            writer.finish_rewrite(None)?;
+            note_new_aof(&self.config.settings_shared());
+            self.note_success(number, core.as_ref());
+            Ok(())
         })();
         if result.is_err() {
             let core = self.core.lock();
@@ -219,7 +235,8 @@ impl Aof {
         let mut switch = core.writer.begin_switch()?;
         core.gets_new_base = true;
         drop(locked);
-        let removed = self.switch_files(|| switch.run(None));
+        let removed =
+            self.switch_files(|| switch.run(None).inspect(|_| note_new_aof(&self.config.settings_shared())));
         let mut locked = self.core.lock();
         let core = locked.as_mut().expect("the file is closed only with `lock_idle`");
         core.writer.end_switch(switch);
@@ -254,7 +271,7 @@ impl Aof {
         core.replaces_failed = false;
         self.mark.advance(&core.writer);
         self.write_wakeup.notify();
-        self.waits_for_base.store(false, Ordering::Relaxed);
+        self.note_success(number, Some(core));
         // Wake the clients in WAITAOF, which cannot complete before the first base exists.
         self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         Ok(())

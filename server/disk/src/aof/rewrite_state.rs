@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 /// so rewrites are numbered.
 ///
 /// ```text
-///            request               begin                end
+///            request               begin           complete, end
 ///  (none) ────┬──────▶ Scheduled ───────▶ InProgress ─────────▶ (none)
 ///             └───────────────────────────────▲
 /// ```
@@ -52,6 +52,14 @@ impl RewriteTracker {
             state.running = Some(number);
         }
         is_wanted
+    }
+
+    /// Stops wanting the running rewrite, because it has succeeded. Other threads see that and the effect of `publish`
+    /// as one step.
+    pub(super) fn complete(&self, number: u64, publish: impl FnOnce()) {
+        let mut state = self.0.lock();
+        publish();
+        state.wanted.take_if(|(wanted, _)| *wanted == number);
     }
 
     /// Marks the running rewrite as finished.
