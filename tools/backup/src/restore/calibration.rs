@@ -21,8 +21,8 @@ const SCRIPT: &[u8] = include_bytes!("calibration.lua");
 const PROBE_BYTES_MAX: u64 = 2 << 20;
 pub(super) const LONG_PROBE_BYTES_MAX: u64 = 16 << 20;
 const PROBE_BYTES_MIN: u64 = 16 << 10;
-/// The result is the median, because the first round also allocates statistics, and other threads allocate meanwhile.
-const ROUNDS: usize = 3;
+/// How often the script runs for each kind.
+const ROUNDS: usize = 4;
 
 /// The memory that the keys need on one master, without its key tables.
 #[derive(Default)]
@@ -116,8 +116,14 @@ fn probe(
             reply => *bytes = reply?.integer().unwrap_or(0),
         }
     }
-    results.sort_unstable();
-    Ok(Ok(results[ROUNDS / 2].max(0) as f64 / base_bytes as f64))
+    Ok(Ok(typical_bytes(results) as f64 / base_bytes as f64))
+}
+
+/// Returns the median of the rounds after the first, which also allocates the statistics of its commands. Any later
+/// round can be off as well, because latency histograms grow, and other threads allocate and free memory.
+fn typical_bytes([_, mut later @ ..]: [i64; ROUNDS]) -> i64 {
+    later.sort_unstable();
+    later[later.len() / 2].max(0)
 }
 
 /// Returns the payload and the base size of a sample, or of its first elements if it exceeds `limit_bytes`.
@@ -141,4 +147,20 @@ fn payload(
     value.read_to_end(&mut bytes).ok()?;
     kind.form.append_payload_for(server, &mut payload, &bytes, &sample.supplement).ok()?;
     Some((payload, sample.base_bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_disturbed_round_does_not_change_the_result() {
+        for round in 0..ROUNDS {
+            for error in [-32_768, 32_768] {
+                let mut results = [63_136, 35_872, 35_872, 35_872];
+                results[round] += error;
+                assert_eq!(typical_bytes(results), 35_872, "{results:?}");
+            }
+        }
+    }
 }
