@@ -157,9 +157,7 @@ impl<S: Storage> AofWriter<S> {
     /// Creates an AOF while the server runs. Writes go to a temporary increment until the first rewrite has created a
     /// base.
     pub fn open_waiting(storage: S, names: AofFileNames, manifest: Manifest) -> io::Result<Self> {
-        storage.create_dir(&names.dir)?;
-        storage.sync_dir("")?;
-        let file = storage.create(&names.path(&names.temporary_incr()))?;
+        let file = Self::create_temporary_incr(&storage, &names)?;
         Ok(AofWriter {
             storage,
             names,
@@ -172,6 +170,12 @@ impl<S: Storage> AofWriter<S> {
             is_waiting: true,
             is_poisoned: false,
         })
+    }
+
+    fn create_temporary_incr(storage: &S, names: &AofFileNames) -> io::Result<S::File> {
+        storage.create_dir(&names.dir)?;
+        storage.sync_dir("")?;
+        storage.create(&names.path(&names.temporary_incr()))
     }
 
     pub fn manifest(&self) -> &Manifest {
@@ -292,9 +296,10 @@ impl<S: Storage> AofWriter<S> {
         Ok(())
     }
 
-    /// Empties the temporary increment, because the rewrite's snapshot will include those writes.
+    /// Empties the temporary increment, because the rewrite's snapshot will include those writes. The file is created
+    /// again, because it may have been removed: a canceled rewrite cleans up a file of the same name.
     fn restart_waiting(&mut self) -> io::Result<()> {
-        self.file.truncate(0)?;
+        self.file = Self::create_temporary_incr(&self.storage, &self.names)?;
         self.checksum = AofChecksum::default();
         self.size_bytes = 0;
         self.synced_bytes = 0;

@@ -71,6 +71,45 @@ fn waitaof_returns_only_after_the_first_rewrite_has_ended() {
 }
 
 #[test]
+fn an_aof_that_is_enabled_during_a_single_rewrite_gets_all_writes() {
+    let mut server = Server::start(Kind::Balas, &["appendfsync always", "enable-debug-command yes"]);
+    let mut client = server.client();
+    client.ok(&["DEBUG", "POPULATE", "20000"]);
+    for round in 1..=20 {
+        client.ok(&["CONFIG", "SET", "appendonly", "no"]);
+        let started = || server.log().matches("rewriting started by pid").count();
+        let before = started();
+        client.call(&["BGREWRITEAOF"]);
+        wait_until("the rewrite runs", SOON, || started() > before);
+        client.ok(&["CONFIG", "SET", "appendonly", "yes"]);
+        client.call(&["INCR", "rounds"]);
+        wait_for_disk(&mut client);
+        assert!(!server.log().contains("terminated with error"), "round {round}");
+    }
+    server.kill();
+    server.launch_with(AOF);
+    server.wait_until_ready();
+    assert_eq!(server.ask(&["GET", "rounds"]), "20");
+}
+
+#[test]
+fn a_first_rewrite_that_is_retried_needs_no_file_of_the_failed_one() {
+    let mut server = Server::start(Kind::Balas, &["appendfsync always"]);
+    let directory = server.dir.join("appendonlydir");
+    fs::create_dir_all(directory.join("temp-appendonly.aof.base.rdb")).unwrap();
+    let mut client = server.client();
+    client.ok(&["CONFIG", "SET", "appendonly", "yes"]);
+    wait_until("the rewrite fails", SOON, || server.info_number("aof_rewrites_consecutive_failures") > 0);
+    fs::rename(directory, server.dir.join("moved")).unwrap();
+    client.ok(&["SET", "key", "value"]);
+    wait_for_disk(&mut client);
+    server.kill();
+    server.launch_with(AOF);
+    server.wait_until_ready();
+    assert_eq!(server.ask(&["GET", "key"]), "value");
+}
+
+#[test]
 fn with_everysec_writes_are_answered_however_long_a_sync_takes() {
     let mut server = Server::start(Kind::Balas, &["appendonly yes", "enable-debug-command yes"]);
     server.ok(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]);
