@@ -110,6 +110,16 @@ fn a_first_rewrite_that_is_retried_needs_no_file_of_the_failed_one() {
 }
 
 #[test]
+fn disabling_the_aof_starts_no_rewrite() {
+    let server = Server::start(Kind::Balas, &["appendonly yes", "hz 1"]);
+    server.ok(&["SET", "key", "value"]);
+    // The save shows that the periodic jobs have run.
+    server.ok(&["CONFIG", "SET", "appendonly", "no", "save", "1 1"]);
+    wait_until("the dataset is saved", SOON, || server.log().contains("DB saved on disk"));
+    assert!(!server.log().contains("rewriting started"));
+}
+
+#[test]
 fn with_everysec_writes_are_answered_however_long_a_sync_takes() {
     let mut server = Server::start(Kind::Balas, &["appendonly yes", "enable-debug-command yes"]);
     server.ok(&["DEBUG", "AOF-FLUSH-SLEEP", STUCK]);

@@ -26,8 +26,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
     let mut second = 0;
     let is_paused = || server.config.switches.cron_paused.load(Ordering::Relaxed);
     loop {
-        let settings = server.settings();
-        let period = Duration::from_millis(1000 / settings.hz);
+        let period = Duration::from_millis(1000 / server.settings().hz);
         let left = catch_up_within(period, std::mem::take(&mut is_behind), || {
             if is_paused() {
                 return false;
@@ -44,6 +43,8 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
         if is_paused() {
             continue;
         }
+        // Read the settings after the wait, so that a job does not start once CONFIG SET has turned it off.
+        let settings = server.settings();
         let began = clock::monotonic();
         let now_ms = clock::now_ms();
         let data_ms = data_clock::now_ms();
