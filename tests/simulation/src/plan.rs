@@ -210,6 +210,14 @@ impl Plan {
             .any(|timed| matches!(timed.fault, Fault::Migrate { key: tag, .. } if key.starts_with(tag)))
     }
 
+    /// Whether the slot of this key may move atomically to the shard of a server.
+    pub(crate) fn imports(&self, node: usize, key: &str) -> bool {
+        self.faults.iter().any(|timed| match timed.fault {
+            Fault::Migrate { key: tag, to } => key.starts_with(tag) && to % MASTERS == node % MASTERS,
+            _ => false,
+        })
+    }
+
     fn add_faults(&mut self, rng: &mut Rng) {
         // Chance would seldom give the faults that test the promise, or the lease of a master.
         let at_ms = rng.u64(0..self.duration_ms);

@@ -86,12 +86,12 @@ impl NewKeys {
         while actor.next_step() {
             let mut keys = Vec::new();
             let now = receive_keys(&mut client, &mut keys);
-            // Replicas tell of writes that are not committed. But messages always come from a master.
+            // Replicas and the target of a migration tell of writes that are not committed. But messages always come
+            // from the master that ran the command.
             let was_master = history.is_some() && now.as_ref().is_ok_and(|now| *now == history);
-            if was_master || words.contains(&CHANNEL) {
-                keys.retain(|key| prefixes.iter().any(|prefix| key.starts_with(prefix)));
-                keys.into_iter().for_each(|key| self.show(key, sort));
-            }
+            keys.retain(|key| prefixes.iter().any(|prefix| key.starts_with(prefix)));
+            keys.retain(|key| words.contains(&CHANNEL) || was_master && !actor.run.plan.imports(node, key));
+            keys.into_iter().for_each(|key| self.show(key, sort));
             history = now?;
         }
         Ok(())
