@@ -21,6 +21,8 @@ pub struct Connection {
     received: BytesMut,
     decoder: Decoder,
     has_received: bool,
+    /// The number of replies that are still due, but that nobody waits for anymore.
+    late_replies: usize,
     reply_limit: Option<ReplyLimit>,
 }
 
@@ -33,6 +35,7 @@ impl Connection {
             received: BytesMut::new(),
             decoder: Decoder::new(DecodeLimits::CLIENT),
             has_received: false,
+            late_replies: 0,
             reply_limit: options.reply_limit,
         })
     }
@@ -50,8 +53,14 @@ impl Connection {
     /// Sends a command and returns its reply, which can be [`Value::Error`]. Ignores pushes.
     pub fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, ClientError> {
         self.queue(args);
+        Ok(self.exchange(1)?.remove(0))
+    }
+
+    /// Sends the `count` queued commands, and returns their replies. After a timeout, the missing replies are skipped
+    /// when they arrive, so that they are not taken for those of later commands.
+    pub fn exchange(&mut self, count: usize) -> Result<Vec<Value>, ClientError> {
         self.flush()?;
-        self.reply()
+        (0..count).map(|done| self.reply().inspect_err(|_| self.late_replies += count - done)).collect()
     }
 
     /// Queues a command for the next [`Connection::flush`].
@@ -119,10 +128,17 @@ impl Connection {
 
     /// Returns the next reply or push if it has arrived completely. Does not use the socket.
     pub fn decode(&mut self) -> Result<Option<Value>, ClientError> {
-        let mut rest = &self.received[..];
-        let decoded = self.decoder.decode(&mut rest);
-        self.received.advance(self.received.len() - rest.len());
-        decoded.map_err(ClientError::Protocol)
+        loop {
+            let mut rest = &self.received[..];
+            let decoded = self.decoder.decode(&mut rest);
+            self.received.advance(self.received.len() - rest.len());
+            match decoded.map_err(ClientError::Protocol)? {
+                Some(value) if self.late_replies > 0 && !matches!(value, Value::Push(_)) => {
+                    self.late_replies -= 1
+                }
+                value => return Ok(value),
+            }
+        }
     }
 
     /// Reads from the socket once, and appends the bytes to [`Connection::received`]. Reads nothing if a signal
@@ -170,6 +186,23 @@ mod tests {
         });
         let options = SocketOptions { reply_limit: Some(limit), ..SocketOptions::default() };
         Connection::open(&endpoint, &options).unwrap().call(&["INFO"]).unwrap_err()
+    }
+
+    #[test]
+    fn a_late_reply_is_not_taken_for_that_of_the_next_command() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = Endpoint::Tcp(Address::local(listener.local_addr().unwrap().port()));
+        let mut connection = Connection::open(&endpoint, &SocketOptions::default()).unwrap();
+        let (mut peer, _) = listener.accept().unwrap();
+        connection.socket().set_timeout(Some(Duration::from_millis(20))).unwrap();
+        peer.write_all(b":1\r\n").unwrap();
+        (0..3).for_each(|_| connection.queue(&["INCR", "key"]));
+        assert!(matches!(connection.exchange(3), Err(ClientError::NoAnswer { .. })));
+        assert!(matches!(connection.call(&["INCR", "key"]), Err(ClientError::NoAnswer { .. })));
+
+        connection.socket().set_timeout(None).unwrap();
+        peer.write_all(b":2\r\n>1\r\n:0\r\n:3\r\n:4\r\n:5\r\n").unwrap();
+        assert_eq!(connection.call(&["INCR", "key"]).unwrap().integer(), Some(5));
     }
 
     #[test]

@@ -238,8 +238,7 @@ impl Client {
     /// Requires: the replies are short. They are read only after all commands are sent.
     pub fn pipeline(&mut self, commands: &[u8], count: usize) -> Result<Vec<Value>, ClientError> {
         self.connection.queue_encoded(commands);
-        self.connection.flush()?;
-        (0..count).map(|_| self.connection.reply()).collect()
+        self.connection.exchange(count)
     }
 
     /// Like [`Client::call`], but errors contain the address of the node.

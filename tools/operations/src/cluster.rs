@@ -144,10 +144,7 @@ impl ConnectedNode {
                 connection.queue(command.as_ref());
                 count += 1;
             }
-            connection.flush().map_err(|error| error.at(address))?;
-            for _ in 0..count {
-                replies.push(connection.reply().map_err(|error| error.at(address))?);
-            }
+            replies.extend(connection.exchange(count).map_err(|error| error.at(address))?);
         }
         Ok(replies)
     }
