@@ -1,15 +1,17 @@
-//! `--data`: measures operations on data of all types: the server's CPU time, and the longest pause that another client
-//! notices.
+//! `--data`, `--types` and `--interfaces`: measure the server's CPU time for operations, and the longest pause that another
+//! client notices.
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
-use crate::operations::{GROUPS, Group, Operation};
+use crate::interface::{Interface, Listener};
+use crate::operations::{self, Group, Operation};
 use crate::proc;
 use crate::script::Script;
 use crate::server::Server;
 use crate::stats::median;
-use crate::table;
+use crate::{table, types};
 use client::Client;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -24,7 +26,7 @@ struct Sample {
 
 /// All measurements of an operation, by server.
 struct Row {
-    name: &'static str,
+    name: String,
     samples: Vec<Vec<Sample>>,
 }
 
@@ -44,37 +46,110 @@ impl Row {
     }
 }
 
+/// A group of operations, with one kind of input.
+pub struct Workload {
+    group: &'static Group,
+    /// Follows the name of each operation.
+    suffix: String,
+    interface: Interface,
+    seed: u64,
+    size: u64,
+}
+
+impl Workload {
+    fn new(group: &'static Group, seed: u64) -> Workload {
+        Workload { group, suffix: String::new(), interface: Interface::Tcp, seed, size: 1 }
+    }
+
+    pub fn of_data(seed: u64) -> Vec<Workload> {
+        Vec::from_iter(operations::GROUPS.iter().map(|group| Workload::new(group, seed)))
+    }
+
+    /// The seed changes each size by up to a quarter.
+    pub fn of_types(seed: u64) -> Vec<Workload> {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let sizes = types::GROUPS
+            .iter()
+            .flat_map(|it| [("small", it.small), ("large", it.large)].map(|size| (&it.group, size)));
+        Vec::from_iter(sizes.map(|(group, (name, typical))| Workload {
+            suffix: format!(", {name}"),
+            size: rng.u64(typical * 3 / 4..=typical * 5 / 4),
+            ..Workload::new(group, seed)
+        }))
+    }
+
+    pub fn of_interfaces(seed: u64) -> Vec<Workload> {
+        Vec::from_iter(Interface::ALL.map(|interface| Workload {
+            suffix: format!(", {}", interface.name()),
+            interface,
+            ..Workload::new(&operations::MAIN_COMMANDS, seed)
+        }))
+    }
+
+    fn name_of(&self, operation: &Operation) -> String {
+        format!("{}{}", operation.name, self.suffix)
+    }
+
+    /// Each purpose has its own random numbers, so that no operation repeats those of the fill.
+    fn script<'s>(&self, listener: &'s Listener, purpose: &str) -> Result<Script<'s>, BenchError> {
+        let mut script = Script::through(listener)?;
+        script.rng.seed(BuildHasherDefault::<DefaultHasher>::default().hash_one((self.seed, purpose)));
+        script.size = self.size;
+        Ok(script)
+    }
+
+    fn start(&self, program: &Path) -> Result<Listener, BenchError> {
+        let listener = Listener::start(program, self.interface)?;
+        let mut script = self.script(&listener, "fill")?;
+        match self.group.fill.iter().try_for_each(|&fill| script.repeat(fill)) {
+            // The server lacks a module, so its operations will fail in the same way.
+            Err(BenchError::Failed(text)) if is_unsupported(&text) => Ok(listener),
+            other => other.map(|()| listener),
+        }
+    }
+}
+
 /// Measures each operation whose name contains one of `only`, or all if `only` is empty. Prints those first in which the
 /// first program is slowest in comparison.
-pub fn compare_speed(programs: &[&Path], only: &[String], rounds: u32) -> Result<(), BenchError> {
+pub fn compare_speed(
+    programs: &[&Path],
+    workloads: &[Workload],
+    only: &[String],
+    rounds: u32,
+) -> Result<(), BenchError> {
     let mut names = vec![String::new(); programs.len()];
     let mut rows = Vec::new();
-    for group in GROUPS {
-        let chosen: Vec<_> =
-            group.operations.iter().filter(|operation| is_chosen(operation.name, only)).collect();
+    for workload in workloads {
+        let operations = workload.group.operations.iter();
+        let chosen = Vec::from_iter(operations.filter(|it| is_chosen(&workload.name_of(it), only)));
         if chosen.is_empty() {
             continue;
         }
-        let row =
-            |operation: &&Operation| Row { name: operation.name, samples: vec![Vec::new(); programs.len()] };
         let first = rows.len();
-        rows.extend(chosen.iter().map(row));
+        rows.extend(
+            chosen
+                .iter()
+                .map(|it| Row { name: workload.name_of(it), samples: vec![Vec::new(); programs.len()] }),
+        );
         for round in 0..rounds as usize {
             let servers =
-                programs.iter().map(|program| Server::start(program)).collect::<Result<Vec<_>, _>>()?;
-            servers.iter().try_for_each(|server| fill(server, group))?;
+                programs.iter().map(|program| workload.start(program)).collect::<Result<Vec<_>, _>>()?;
             for (operation, row) in chosen.iter().zip(&mut rows[first..]) {
-                for (samples, sample) in row.samples.iter_mut().zip(measure(&servers, operation, round)?) {
+                for (samples, sample) in
+                    row.samples.iter_mut().zip(measure(&servers, workload, operation, round)?)
+                {
                     samples.extend(sample);
                 }
             }
-            names = servers.iter().map(|server| server.name.clone()).collect();
+            names = servers.iter().map(|listener| listener.server.name.clone()).collect();
         }
         eprint!(".");
     }
     eprintln!();
     println!("\nOperations on data, medians of {rounds} rounds");
     print_rows(&names, &mut rows);
+    let ratios = Vec::from_iter(rows.iter().filter_map(Row::ratio));
+    println!("\nThe median of {} ratios is {}.", ratios.len(), table::number(median(&ratios), 2));
     Ok(())
 }
 
@@ -87,7 +162,7 @@ fn print_rows(names: &[String], rows: &mut [Row]) {
     head.extend(names.iter().map(|name| format!("{name}: pause ms")));
     let cells = |row: &Row| {
         let servers = 0..names.len();
-        let mut cells = vec![row.name.to_owned()];
+        let mut cells = vec![row.name.clone()];
         cells.extend(servers.clone().map(|server| table::number(row.cpu_us(server), 2)));
         cells.push(table::number(row.ratio(), 2));
         cells.extend(servers.map(|server| table::number(row.pause_ms(server), 1)));
@@ -101,27 +176,21 @@ pub fn is_chosen(name: &str, only: &[String]) -> bool {
     only.is_empty() || only.iter().any(|part| name.contains(&part.to_ascii_lowercase()))
 }
 
-fn fill(server: &Server, group: &Group) -> Result<(), BenchError> {
-    let mut script = Script::new(server)?;
-    match group.fill.iter().try_for_each(|&fill| script.repeat(fill)) {
-        // The server lacks a module, so its operations will fail in the same way.
-        Err(BenchError::Failed(text)) if is_unsupported(&text) => Ok(()),
-        other => other,
-    }
-}
-
 /// The commands of an operation are divided into this many parts, and the servers take turns. So a machine whose speed
 /// changes from second to second affects all of them equally.
 const TURNS: u64 = 12;
 
 /// Returns a sample for each server, or `None` if it does not know the command. The table then has a dash.
 fn measure(
-    servers: &[Server],
+    servers: &[Listener],
+    workload: &Workload,
     operation: &Operation,
     round: usize,
 ) -> Result<Vec<Option<Sample>>, BenchError> {
-    let mut runs =
-        servers.iter().map(|server| Run::begin(server, operation)).collect::<Result<Vec<_>, _>>()?;
+    let mut runs = servers
+        .iter()
+        .map(|server| Run::begin(server, workload, operation))
+        .collect::<Result<Vec<_>, _>>()?;
     let per_turn = operation.times.div_ceil(TURNS).next_multiple_of(operation.pipeline as u64);
     for (turn, first) in (0..operation.times).step_by(per_turn as usize).enumerate() {
         for i in 0..servers.len() {
@@ -144,8 +213,13 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn begin(server: &'a Server, operation: &'a Operation) -> Result<Run<'a>, BenchError> {
-        let (mut script, mut pinger) = (Script::new(server)?, server.client()?);
+    fn begin(
+        listener: &'a Listener,
+        workload: &Workload,
+        operation: &'a Operation,
+    ) -> Result<Run<'a>, BenchError> {
+        let server = &listener.server;
+        let (mut script, mut pinger) = (workload.script(listener, operation.name)?, server.client()?);
         script.set_window(operation.pipeline);
         // Accepting the connections must not count.
         pinger.call(&["PING"]).map_err(BenchError::client(&server.name))?;

@@ -1,5 +1,6 @@
 //! `balas-bench`, the command line of this crate. The doc comments of the arguments are the text of `--help`.
 
+use balas_bench::data::Workload;
 use balas_bench::metrics::{Metric, Metrics};
 use balas_bench::server::{self, Server, Setup};
 use balas_bench::{BenchError, bgsave, chart, data, deployed, failover, memory, proc, serving, speed, table};
@@ -65,6 +66,15 @@ struct Cli {
     /// Measure commands on data of all types instead of speed
     #[arg(long)]
     data: bool,
+    /// Measure commands on the types of Redis 8, with small and large keys, instead of speed
+    #[arg(long)]
+    types: bool,
+    /// Measure the main commands over TLS, a Unix socket and RESP3, and in scripts, instead of speed
+    #[arg(long)]
+    interfaces: bool,
+    /// Of --data, --types and --interfaces: chooses the random inputs
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// Measure the memory of data of all types instead of speed
     #[arg(long)]
     shapes: bool,
@@ -104,7 +114,7 @@ struct Cli {
     /// Of --failover and --sync: cluster-node-timeout
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     node_timeout: u64,
-    /// Of --data, --shapes, --churn, --latency and --migration: only what has one of these in its name
+    /// Of --data, --types, --interfaces, --shapes, --churn, --latency and --migration: only what has one of these in its name
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Keep the results of --deployed, --latency, --memory, --bgsave, --restart and --failover in this file, beside its other ones
@@ -186,8 +196,13 @@ fn run(args: &Cli) -> Result<(), BenchError> {
     if args.bgsave {
         print_and_record(bgsave::measure(&programs, args.keys.unwrap_or(2_000_000), args.rounds)?)?;
     }
-    if args.data {
-        data::compare_speed(&programs, &args.only, args.rounds)?;
+    let workloads = [
+        args.data.then(|| Workload::of_data(args.seed)),
+        args.types.then(|| Workload::of_types(args.seed)),
+        args.interfaces.then(|| Workload::of_interfaces(args.seed)),
+    ];
+    for workloads in workloads.iter().flatten() {
+        data::compare_speed(&programs, workloads, &args.only, args.rounds)?;
     }
     if args.shapes {
         shapes::compare(&programs, &args.only)?;
@@ -220,6 +235,8 @@ fn run(args: &Cli) -> Result<(), BenchError> {
         || args.fragmentation
         || args.bgsave
         || args.data
+        || args.types
+        || args.interfaces
         || args.shapes
         || args.churn
         || args.restart

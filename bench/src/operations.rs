@@ -1,4 +1,4 @@
-//! The operations that `--data` measures, with the data that they need.
+//! The operations that `--data` and `--interfaces` measure, with the data that they need.
 
 use crate::documents;
 use crate::error::BenchError;
@@ -35,14 +35,15 @@ macro_rules! words {
         }
     };
 }
+pub(crate) use words;
 
 /// An operation: its name, the number of commands, how many are sent at once, and the step.
-const fn op(name: &'static str, times: u64, pipeline: usize, step: Step) -> Operation {
+pub(crate) const fn op(name: &'static str, times: u64, pipeline: usize, step: Step) -> Operation {
     Operation { name, times, pipeline, step }
 }
 
 /// Returns a random number less than `below`.
-fn random(s: &mut Script<'_>, below: u64) -> u64 {
+pub(crate) fn random(s: &mut Script<'_>, below: u64) -> u64 {
     s.rng.u64(..below)
 }
 
@@ -325,46 +326,6 @@ pub const GROUPS: &[Group] = &[
         op("JSON.NUMINCRBY, 1 KB", KEYS, 16, words!(|s, n| "JSON.NUMINCRBY 1kb:{} $.visits 1", n % 1000)),
         op("JSON.GET with a filter, 100 KB", 2000, 16, words!(|s, n| "JSON.GET 100kb:{} $.items[?(@.price>99)].id", n % 100)),
     ] },
-    Group { fill: &[(1, words!(|s, _| "BF.RESERVE filter 0.001 2000000"))], operations: &[
-        op("BF.ADD", MILLION, 16, words!(|s, n| "BF.ADD filter item:{n}")),
-        op("BF.EXISTS", MILLION, 16, words!(|s, n| "BF.EXISTS filter item:{}", 2 * n)),
-    ] },
-    Group { fill: &[], operations: &[
-        op("ARINSERT", MILLION, 100, words!(|s, n| "ARINSERT array value:{n:014}")),
-        op("ARGET", MILLION, 100, words!(|s, _| "ARGET array {}", random(s, MILLION))),
-        op("ARSET", MILLION, 100, words!(|s, n| "ARSET array {} other:{n:014}", random(s, MILLION))),
-        op("ARGETRANGE of 100", HUNDRED_THOUSAND, 100, words!(|s, n| "ARGETRANGE array {} {}", 9 * n, 9 * n + 99)),
-        op("ARGREP of 1,000", 5000, 10, words!(|s, n| "ARGREP array {} {} RE :0+7[0-4]", 99 * n, 99 * n + 999)),
-        op("ARDEL", MILLION, 100, words!(|s, _| "ARDEL array {}", random(s, MILLION))),
-        op("ARRING", MILLION, 100, words!(|s, n| "ARRING ring 1000 line:{n}")),
-    ] },
-    Group { fill: &[], operations: &[
-        op("ARSET, scattered", MILLION, 100, words!(|s, n| "ARSET array {} {n}", n * 7919 % MILLION * 5000)),
-        op("ARGET, scattered", MILLION, 100, words!(|s, _| "ARGET array {}", random(s, MILLION) * 5000)),
-    ] },
-    Group { fill: &[(MILLION, words!(|s, n| "ARINSERT array {n}"))], operations: &[
-        op("AROP SUM of 1,000", 20_000, 10, words!(|s, n| "AROP array {} {} SUM", 40 * n, 40 * n + 999)),
-    ] },
-    Group { fill: &[(1, words!(|s, _| "CF.RESERVE filter 2000000"))], operations: &[
-        op("CF.ADD", MILLION, 100, words!(|s, n| "CF.ADD filter item:{n}")),
-        op("CF.EXISTS", MILLION, 100, words!(|s, n| "CF.EXISTS filter item:{}", 2 * n)),
-    ] },
-    Group { fill: &[(1, words!(|s, _| "CMS.INITBYPROB sketch 0.0001 0.01"))], operations: &[
-        op("CMS.INCRBY", MILLION, 100, words!(|s, n| "CMS.INCRBY sketch item:{n} 1")),
-        op("CMS.QUERY", MILLION, 100, words!(|s, n| "CMS.QUERY sketch item:{n}")),
-    ] },
-    Group { fill: &[(1, words!(|s, _| "TOPK.RESERVE top 100 2000 7 0.925"))], operations: &[
-        op("TOPK.ADD", MILLION, 100, words!(|s, _| "TOPK.ADD top item:{}", MILLION / (1 + random(s, MILLION)))),
-        op("TOPK.ADD of rare items", MILLION, 100, words!(|s, n| "TOPK.ADD top other:{n}")),
-        op("TOPK.QUERY", MILLION, 100, words!(|s, n| "TOPK.QUERY top item:{}", n % 200)),
-        op("TOPK.LIST", HUNDRED_THOUSAND, 100, words!(|s, _| "TOPK.LIST top")),
-    ] },
-    Group { fill: &[(1, words!(|s, _| "TDIGEST.CREATE digest"))], operations: &[
-        op("TDIGEST.ADD", MILLION, 100, words!(|s, _| "TDIGEST.ADD digest {}.5", random(s, MILLION))),
-        op("TDIGEST.QUANTILE", MILLION, 100, words!(|s, n| "TDIGEST.QUANTILE digest 0.{}", n % 100)),
-        op("TDIGEST.ADD and CDF in turn", MILLION, 100,
-            words!(|s, n| "TDIGEST.{} digest {}", ["ADD", "CDF"][n as usize % 2], random(s, MILLION))),
-    ] },
     Group { fill: &[
         (1, words!(|s, _| "FT.CREATE small PREFIX 1 small: SCHEMA tag TAG number NUMERIC")),
         (1, words!(|s, _| "FT.CREATE large PREFIX 1 large: SCHEMA tag TAG number NUMERIC")),
@@ -390,3 +351,27 @@ pub const GROUPS: &[Group] = &[
         op("FLUSHALL, 4 M keys", 1, 1, words!(|s, _| "FLUSHALL")),
     ] },
 ];
+
+/// Commands with one key, so that a script can call each of them.
+#[rustfmt::skip]
+pub const MAIN_COMMANDS: Group = Group {
+    fill: &[
+        (RECORDS, words!(|s, n| "SET key:{n} value:{n}")),
+        (RECORDS, records::store_session),
+        (RECORDS, words!(|s, n| "ZADD z {}.5 member:{n}", random(s, MILLION))),
+        (RECORDS, words!(|s, n| "RPUSH l element:{n}")),
+        (100, |s, n| store(s, &format!("page:{n}"), 30_000)),
+    ],
+    operations: &[
+        op("SET", RECORDS, 16, words!(|s, n| "SET key:{} value:{n} EX 1000", random(s, RECORDS))),
+        op("GET", RECORDS, 16, words!(|s, _| "GET key:{}", random(s, RECORDS))),
+        op("GET, no pipeline", 5000, 1, words!(|s, _| "GET key:{}", random(s, RECORDS))),
+        op("SET 30 KB", 3000, 4, |s, n| store(s, &format!("page:{}", n % 100), 30_000)),
+        op("GET 30 KB", 3000, 4, words!(|s, _| "GET page:{}", random(s, 100))),
+        op("HSET", RECORDS, 16, words!(|s, n| "HSET session:{} count {n}", random(s, RECORDS))),
+        op("HGETALL", 20_000, 16, words!(|s, _| "HGETALL session:{}", random(s, RECORDS))),
+        op("ZRANGE 10 WITHSCORES", 20_000, 16, words!(|s, n| "ZRANGE z {n} {} WITHSCORES", n + 9)),
+        op("LRANGE 100", 5000, 16, words!(|s, _| "LRANGE l 0 99")),
+        op("XADD", RECORDS, 16, words!(|s, n| "XADD x MAXLEN ~ 10000 * id {n} type order")),
+    ],
+};

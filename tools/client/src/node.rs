@@ -231,6 +231,10 @@ impl Client {
         &mut self.connection
     }
 
+    pub fn into_connection(self) -> Connection {
+        self.connection
+    }
+
     /// Sets the time to wait for each reply. `None` means no limit.
     pub fn set_timeout(&mut self, timeout: Option<Duration>) -> Result<(), NodeError> {
         let set = self.connection.socket().set_timeout(timeout);
