@@ -1,5 +1,5 @@
-//! `--data`, `--types` and `--interfaces`: measure the server's CPU time for operations, and the longest pause that another
-//! client notices.
+//! `--data`, `--types` and `--interfaces`: measure the server's CPU time for operations. `--data` also measures the longest
+//! pause that another client notices.
 
 use crate::clock::{Stopwatch, sleep_ms};
 use crate::error::BenchError;
@@ -21,7 +21,7 @@ use std::thread;
 #[derive(Clone, Copy)]
 struct Sample {
     cpu_us: Option<f64>,
-    pause_ms: f64,
+    pause_ms: Option<f64>,
 }
 
 /// All measurements of an operation, by server.
@@ -36,7 +36,7 @@ impl Row {
     }
 
     fn pause_ms(&self, server: usize) -> Option<f64> {
-        median(&self.samples[server].iter().map(|sample| sample.pause_ms).collect::<Vec<_>>())
+        median(&self.samples[server].iter().filter_map(|sample| sample.pause_ms).collect::<Vec<_>>())
     }
 
     /// The CPU time of the first server, divided by that of the best other one.
@@ -54,15 +54,28 @@ pub struct Workload {
     interface: Interface,
     seed: u64,
     size: u64,
+    /// The client that measures pauses adds to the CPU time of all servers, which brings their ratio closer to 1.
+    measures_pauses: bool,
 }
 
 impl Workload {
     fn new(group: &'static Group, seed: u64) -> Workload {
-        Workload { group, suffix: String::new(), interface: Interface::Tcp, seed, size: 1 }
+        Workload {
+            group,
+            suffix: String::new(),
+            interface: Interface::Tcp,
+            seed,
+            size: 1,
+            measures_pauses: false,
+        }
     }
 
     pub fn of_data(seed: u64) -> Vec<Workload> {
-        Vec::from_iter(operations::GROUPS.iter().map(|group| Workload::new(group, seed)))
+        Vec::from_iter(
+            operations::GROUPS
+                .iter()
+                .map(|group| Workload { measures_pauses: true, ..Workload::new(group, seed) }),
+        )
     }
 
     /// The seed changes each size by up to a quarter.
@@ -159,13 +172,13 @@ fn print_rows(names: &[String], rows: &mut [Row]) {
     let mut head = vec!["operation".to_owned()];
     head.extend(names.iter().map(|name| format!("{name}: CPU µs")));
     head.push("first / best other".to_owned());
-    head.extend(names.iter().map(|name| format!("{name}: pause ms")));
+    let with_pauses = if rows.iter().any(|row| row.pause_ms(0).is_some()) { names } else { &[] };
+    head.extend(with_pauses.iter().map(|name| format!("{name}: pause ms")));
     let cells = |row: &Row| {
-        let servers = 0..names.len();
         let mut cells = vec![row.name.clone()];
-        cells.extend(servers.clone().map(|server| table::number(row.cpu_us(server), 2)));
+        cells.extend((0..names.len()).map(|server| table::number(row.cpu_us(server), 2)));
         cells.push(table::number(row.ratio(), 2));
-        cells.extend(servers.map(|server| table::number(row.pause_ms(server), 1)));
+        cells.extend((0..with_pauses.len()).map(|server| table::number(row.pause_ms(server), 1)));
         cells
     };
     table::print(&head, &rows.iter().map(cells).collect::<Vec<_>>());
@@ -206,10 +219,10 @@ struct Run<'a> {
     operation: &'a Operation,
     /// `None` if the server does not know the command.
     script: Option<Script<'a>>,
-    pinger: Client,
+    pinger: Option<Client>,
     /// `None` if the system does not tell.
     cpu_ns: Option<u64>,
-    pause_ms: f64,
+    pause_ms: Option<f64>,
 }
 
 impl<'a> Run<'a> {
@@ -223,7 +236,8 @@ impl<'a> Run<'a> {
         script.set_window(operation.pipeline);
         // Accepting the connections must not count.
         pinger.call(&["PING"]).map_err(BenchError::client(&server.name))?;
-        Ok(Run { server, operation, script: Some(script), pinger, cpu_ns: Some(0), pause_ms: 0.0 })
+        let pinger = workload.measures_pauses.then_some(pinger);
+        Ok(Run { server, operation, script: Some(script), pinger, cpu_ns: Some(0), pause_ms: None })
     }
 
     /// Sends the commands with these numbers.
@@ -231,13 +245,17 @@ impl<'a> Run<'a> {
         let Some(script) = &mut self.script else { return Ok(()) };
         let (has_ended, before_ns) = (AtomicBool::new(false), proc::cpu_ns(self.server.pid()));
         let (result, pause_ms) = thread::scope(|scope| {
-            let pinger = scope.spawn(|| longest_pause_ms(self.server, &mut self.pinger, &has_ended));
+            let (server, has_ended) = (self.server, &has_ended);
+            let pinger = self
+                .pinger
+                .as_mut()
+                .map(|client| scope.spawn(move || longest_pause_ms(server, client, has_ended)));
             let result =
                 numbers.try_for_each(|n| (self.operation.step)(script, n)).and_then(|()| script.flush());
             has_ended.store(true, Relaxed);
-            (result, pinger.join().expect("it does not panic"))
+            (result, pinger.map(|thread| thread.join().expect("it does not panic")))
         });
-        self.pause_ms = self.pause_ms.max(pause_ms?);
+        self.pause_ms = pause_ms.transpose()?.map(|ms| ms.max(self.pause_ms.unwrap_or_default()));
         let after_ns = cpu_ns_when_idle(self.server);
         self.cpu_ns = self.cpu_ns.and_then(|sum| Some(sum + after_ns?.saturating_sub(before_ns?)));
         match result {
