@@ -75,6 +75,19 @@ impl ElementChunk {
         chunk
     }
 
+    /// Returns a chunk with the elements of all `parts`.
+    pub(super) fn concat(parts: &[Iter<'_>]) -> ElementChunk {
+        let mut chunk =
+            ElementChunk::with_capacity(parts.iter().map(|it| it.data.len() + it.headers.len()).sum());
+        for Iter { data, headers } in parts {
+            chunk.bytes[chunk.data.end as usize..][..data.len()].copy_from_slice(data);
+            chunk.data.end += data.len() as u32;
+            chunk.headers.start -= headers.len() as u32;
+            chunk.bytes[chunk.headers.start as usize..][..headers.len()].copy_from_slice(headers);
+        }
+        chunk
+    }
+
     /// Returns the encoded size of all elements in bytes.
     pub(super) fn byte_len(&self) -> usize {
         self.end().0.total()
@@ -193,7 +206,16 @@ impl<'a> Iterator for Iter<'a> {
     #[inline(always)]
     fn next(&mut self) -> Option<Element<'a>> {
         let header = take_first(&mut self.headers)?;
-        Some(decode(header, self.data.split_off(..data_len(header))?))
+        let word = self.data.first_chunk();
+        let data = self.data.split_off(..data_len(header))?;
+        Some(match word {
+            // Reading beyond the integer avoids a branch on its length, which the processor cannot predict.
+            Some(&word) if header < EMPTY_STRING => {
+                let excess_bits = 64 - 8 * header as u32;
+                Element::Int(i64::from_le_bytes(word).unbounded_shl(excess_bits).wrapping_shr(excess_bits))
+            }
+            _ => decode(header, data),
+        })
     }
 }
 

@@ -2,7 +2,11 @@
 
 use crate::defragmenter::Defragmenter;
 use blocks::shrink::Buffer;
+use std::hint::select_unpredictable;
 use std::ops::Range;
+
+/// The maximum number of elements in a leaf. A lookup reads the lengths of up to half of them.
+pub(super) const LEN_MAX: usize = 128;
 
 #[derive(Clone, Default, Debug)]
 pub(super) struct LeafIndexes {
@@ -27,9 +31,11 @@ impl LeafIndexes {
         let width = if last - base == indexes.len() as u64 - 1 { 0 } else { width_of(last - base) };
         let mut offsets = Vec::new();
         offsets.grow_for(indexes.len() * width as usize);
-        offsets.extend(
-            indexes.iter().flat_map(|index| (index - base).to_le_bytes().into_iter().take(width as usize)),
-        );
+        offsets.resize(indexes.len() * width as usize, 0);
+        for byte in 0..width as usize {
+            let places = offsets[byte..].iter_mut().step_by(width as usize);
+            places.zip(indexes).for_each(|(place, index)| *place = ((index - base) >> (8 * byte)) as u8);
+        }
         LeafIndexes { base, len: indexes.len() as u32, width, offsets }
     }
 
@@ -52,7 +58,10 @@ impl LeafIndexes {
         let offset = match self.width as usize {
             0 => rank as u64,
             width => {
-                self.offsets[rank * width..][..width].iter().rfold(0, |sum, &byte| sum << 8 | u64::from(byte))
+                let rest = &self.offsets[rank * width..];
+                let by_byte = || rest[..width].iter().rfold(0, |sum, &byte| sum << 8 | u64::from(byte));
+                rest.first_chunk()
+                    .map_or_else(by_byte, |&word| u64::from_le_bytes(word) & u64::MAX >> (64 - 8 * width))
             }
         };
         self.base + offset
@@ -67,7 +76,7 @@ impl LeafIndexes {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
-            if self.get(middle) < index { low = middle + 1 } else { high = middle }
+            (low, high) = select_unpredictable(self.get(middle) < index, (middle + 1, high), (low, middle));
         }
         low
     }
@@ -79,7 +88,7 @@ impl LeafIndexes {
         if rank < self.len() && self.get(rank) == index { Ok(rank) } else { Err(rank) }
     }
 
-    fn to_vec(&self) -> Vec<u64> {
+    pub(super) fn to_vec(&self) -> Vec<u64> {
         (0..self.len()).map(|rank| self.get(rank)).collect()
     }
 
@@ -93,8 +102,10 @@ impl LeafIndexes {
             self.len += 1;
         } else if let Some(offset) = offset.filter(|&offset| width > 0 && width_of(offset) <= self.width) {
             self.offsets.grow_for(width);
-            self.offsets.extend_from_slice(&offset.to_le_bytes()[..width]);
-            self.offsets[rank * width..].rotate_right(width);
+            let (start, end) = (rank * width, self.offsets.len());
+            self.offsets.resize(end + width, 0);
+            self.offsets.copy_within(start..end, start + width);
+            self.offsets[start..][..width].copy_from_slice(&offset.to_le_bytes()[..width]);
             self.len += 1;
             self.narrow();
         } else {
@@ -116,9 +127,11 @@ impl LeafIndexes {
         } else if ranks.start == 0 {
             (self.base, self.len) = (self.base + u64::from(count), self.len - count);
         } else {
-            let mut all = self.to_vec();
-            all.drain(ranks);
-            *self = LeafIndexes::of(&all);
+            const { assert!(LEN_MAX <= u8::MAX as usize) };
+            self.offsets.grow_for(self.len() - ranks.len());
+            self.offsets.extend(0..ranks.start as u8);
+            self.offsets.extend(ranks.end as u8..self.len as u8);
+            (self.width, self.len) = (1, self.len - count);
         }
     }
 

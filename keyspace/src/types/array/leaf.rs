@@ -1,6 +1,6 @@
 //! `Leaf`: a run of an array's elements, however far apart their indexes are.
 
-use super::indexes::LeafIndexes;
+use super::indexes::{LEN_MAX, LeafIndexes};
 use crate::defragmenter::Defragmenter;
 use crate::types::chunk::{self, ChunkPosition, ElementChunk, element_len};
 use crate::types::counted;
@@ -8,8 +8,6 @@ use crate::types::listpack::Element;
 use blocks::shrink::with_room;
 use std::ops::{Range, RangeInclusive};
 
-/// The maximum number of elements. A lookup reads the lengths of up to half of them.
-const LEN_MAX: usize = 128;
 /// The maximum size of the values, unless there is only one. A write moves up to this many bytes.
 const BYTES_MAX: usize = 8 << 10;
 
@@ -25,15 +23,24 @@ pub(super) struct Leaf {
 }
 
 impl Leaf {
-    /// Requires: the indexes ascend.
-    pub(super) fn of(elements: &[(u64, Element<'_>)]) -> Leaf {
-        let mut values = ElementChunk::with_capacity(elements.iter().map(|it| element_len(it.1)).sum());
-        elements.iter().for_each(|&(_, value)| values.push_back(value));
-        Leaf { indexes: LeafIndexes::of(&Vec::from_iter(elements.iter().map(|it| it.0))), values }
+    pub(super) fn of(index: u64, value: Element<'_>) -> Leaf {
+        let mut values = ElementChunk::with_capacity(element_len(value));
+        values.push_back(value);
+        Leaf { indexes: LeafIndexes::of(&[index]), values }
     }
 
-    pub(super) fn can_hold(elements: &[(u64, Element<'_>)]) -> bool {
-        !exceeds_limits(elements.len(), elements.iter().map(|it| element_len(it.1)).sum())
+    /// Requires: the indexes of `right` are greater.
+    pub(super) fn merged_with(&self, right: &Leaf) -> Leaf {
+        let indexes = LeafIndexes::of(&[self.indexes.to_vec(), right.indexes.to_vec()].concat());
+        Leaf { indexes, values: ElementChunk::concat(&[self.values.iter(), right.values.iter()]) }
+    }
+
+    pub(super) fn halves(&self) -> [Leaf; 2] {
+        let (indexes, middle) = (self.indexes.to_vec(), self.len() / 2);
+        [0..middle, middle..self.len()].map(|ranks| Leaf {
+            indexes: LeafIndexes::of(&indexes[ranks.clone()]),
+            values: ElementChunk::concat(&[self.values(ranks)]),
+        })
     }
 
     #[inline]
@@ -96,9 +103,12 @@ impl Leaf {
         self.indexes.rank(*indexes.start())..self.indexes.rank(indexes.end().saturating_add(1))
     }
 
+    pub(super) fn values(&self, ranks: Range<usize>) -> chunk::Iter<'_> {
+        self.values.range(self.position(ranks.start)..self.position(ranks.end))
+    }
+
     pub(super) fn elements(&self, ranks: Range<usize>) -> LeafIter<'_> {
-        let values = self.values.range(self.position(ranks.start)..self.position(ranks.end));
-        LeafIter { indexes: &self.indexes, ranks, values }
+        LeafIter { indexes: &self.indexes, values: self.values(ranks.clone()), ranks }
     }
 
     pub(super) fn iter(&self) -> LeafIter<'_> {
@@ -123,7 +133,8 @@ impl Leaf {
 
     pub(super) fn remove(&mut self, ranks: Range<usize>) {
         let start = self.position(ranks.start);
-        self.values.remove(start..self.values.after(start, ranks.len()));
+        let end = if ranks.len() == 1 { self.values.after(start, 1) } else { self.position(ranks.end) };
+        self.values.remove(start..end);
         self.values.shrink();
         self.indexes.remove(ranks);
     }

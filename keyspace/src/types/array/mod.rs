@@ -19,7 +19,7 @@ use super::ordered::OrderedMap;
 use super::value_type::ValueType;
 use crate::defragmenter::Defragmenter;
 use leaf::Leaf;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use triomphe::Arc;
 
 pub const INDEX_MAX: u64 = u64::MAX - 1;
@@ -58,13 +58,26 @@ impl ArrayValue {
         self.0.leaves.first_from(index)?.1.get(index)
     }
 
-    /// Returns the elements with these indexes. Requires: the range is not inverted.
-    pub fn range(&self, indexes: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = (u64, Element<'_>)> {
+    /// Returns the leaves that can have these indexes, and the ranks of the elements that do.
+    fn parts(&self, indexes: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = (&Leaf, Range<usize>)> {
         let leaves = &self.0.leaves;
         let ranks = leaves.rank(*indexes.start())..leaves.rank(*indexes.end()) + 1;
-        ranks
-            .filter_map(|rank| leaves.item_at(rank))
-            .flat_map(move |(_, leaf)| leaf.elements(leaf.ranks(&indexes)))
+        ranks.filter_map(|rank| leaves.item_at(rank)).map(move |(_, leaf)| (&**leaf, leaf.ranks(&indexes)))
+    }
+
+    /// Returns the elements with these indexes. Requires: the range is not inverted.
+    pub fn range(&self, indexes: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = (u64, Element<'_>)> {
+        self.parts(indexes).flat_map(|(leaf, ranks)| leaf.elements(ranks))
+    }
+
+    /// Like [`ArrayValue::range`], without the indexes.
+    pub fn values(&self, indexes: RangeInclusive<u64>) -> impl DoubleEndedIterator<Item = Element<'_>> {
+        self.parts(indexes).flat_map(|(leaf, ranks)| leaf.values(ranks))
+    }
+
+    /// Returns the length of [`ArrayValue::range`].
+    pub fn count(&self, indexes: RangeInclusive<u64>) -> usize {
+        self.parts(indexes).map(|(_, ranks)| ranks.len()).sum()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (u64, Element<'_>)> {
@@ -131,8 +144,8 @@ impl ArrayValue {
             }
         };
         if leaf.is_oversized() {
-            let whole = std::mem::take(leaf);
-            self.store_split(bound, &Vec::from_iter(whole.iter()));
+            let halves = leaf.halves();
+            self.store_halves(bound, halves);
         } else if is_shorter && leaf.is_underfull() {
             self.merge_around(index);
         }
@@ -140,7 +153,7 @@ impl ArrayValue {
     }
 
     fn add_leaf(&mut self, bound: u64, index: u64, value: Element<'_>) {
-        self.0.leaves.insert(bound, Arc::new(Leaf::of(&[(index, value)])));
+        self.0.leaves.insert(bound, Arc::new(Leaf::of(index, value)));
         self.0.count += 1;
     }
 
@@ -162,14 +175,14 @@ impl ArrayValue {
         self.add_leaf(bound, index, value);
     }
 
-    /// Stores elements in as many leaves as they need. The last gets `bound`.
-    fn store_split(&mut self, bound: u64, elements: &[(u64, Element<'_>)]) {
-        if Leaf::can_hold(elements) {
-            self.0.leaves.insert(bound, Arc::new(Leaf::of(elements)));
-        } else {
-            let (left, right) = elements.split_at(elements.len() / 2);
-            self.store_split(right[0].0 - 1, left);
-            self.store_split(bound, right);
+    /// Stores two leaves, and splits them further if necessary. The last gets `bound`.
+    fn store_halves(&mut self, bound: u64, [left, right]: [Leaf; 2]) {
+        for (bound, leaf) in [(right.indexes().get(0) - 1, left), (bound, right)] {
+            if leaf.is_oversized() {
+                self.store_halves(bound, leaf.halves());
+            } else {
+                self.0.leaves.insert(bound, Arc::new(leaf));
+            }
         }
     }
 
@@ -182,7 +195,7 @@ impl ArrayValue {
                 (leaves.item_at(left), leaves.item_at(left + 1))
                 && left.fits_with(right)
             {
-                let merged = Leaf::of(&Vec::from_iter(left.iter().chain(right.iter())));
+                let merged = left.merged_with(right);
                 leaves.insert(bound, Arc::new(merged));
                 leaves.remove(left_bound);
             }

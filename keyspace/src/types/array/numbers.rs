@@ -31,6 +31,7 @@ impl ElementNumber {
         }
     }
 
+    #[inline]
     fn float(self) -> Option<LongDouble> {
         match self {
             ElementNumber::Int(value) => Some(LongDouble::from_i64(value)),

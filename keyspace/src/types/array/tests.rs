@@ -47,6 +47,8 @@ fn check(array: &ArrayValue, model: &Model) {
     }
     let expected = model.range(130..=700).rev().map(|(index, text)| (*index, text.clone()));
     assert!(texts(array.range(130..=700).rev()) == Vec::from_iter(expected));
+    assert!(array.values(130..=700).eq(array.range(130..=700).map(|(_, value)| value)));
+    assert_eq!(array.count(130..=700), model.range(130..=700).count());
 }
 
 proptest! {

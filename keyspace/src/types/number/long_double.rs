@@ -187,6 +187,7 @@ fn append_fixed(out: &mut Vec<u8>, mantissa: u64, shift: u32) {
 
 /// Returns `value` / 2^`shift`, rounded to the nearest integer, ties to even. `sticky` means that nonzero low bits were
 /// already dropped from `value`, so an apparent tie rounds up.
+#[inline]
 fn round_shift(value: u128, sticky: bool, shift: u32) -> u128 {
     match shift {
         0 => value,
@@ -200,6 +201,7 @@ fn round_shift(value: u128, sticky: bool, shift: u32) -> u128 {
 }
 
 /// Rounds `value` × 2^`exponent` to the 80-bit format.
+#[inline]
 fn round(value: u128, sticky: bool, exponent: i32) -> Magnitude {
     let top = 128 - value.leading_zeros() as i32;
     let shift = (top - 64).max(MIN_EXPONENT.saturating_sub(exponent)).max(0);
@@ -279,16 +281,17 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
 /// `u128` (about 38 digits) and there are 0 to 18 decimal places, which covers typical counters.
 fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> Option<Magnitude> {
     let dividend =
-        digits.try_fold(0u128, |n, digit| n.checked_mul(10)?.checked_add(u128::from(digit - b'0')))?;
+        digits.try_fold(0u128, |n, digit| (n < u128::MAX / 10).then(|| n * 10 + u128::from(digit - b'0')))?;
     if dividend == 0 || !(-18..=0).contains(&exponent) {
         return None;
     }
     // The scaled dividend has 128 bits and the divisor at most 60, so the quotient has enough bits to round correctly
     // to a 64-bit mantissa.
-    let divisor = 10u128.pow(exponent.unsigned_abs());
+    let divisor = u128::from(10u64.pow(exponent.unsigned_abs()));
     let shift = dividend.leading_zeros();
     let scaled = dividend << shift;
-    Some(round(scaled / divisor, !scaled.is_multiple_of(divisor), -(shift as i32)))
+    let quotient = scaled / divisor;
+    Some(round(quotient, quotient * divisor != scaled, -(shift as i32)))
 }
 
 /// Returns the rounded quotient of two nonzero numbers.

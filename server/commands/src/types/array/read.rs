@@ -104,7 +104,9 @@ enum Aggregate<'a> {
     Sum,
     Min,
     Max,
-    Bitwise(fn(i64, i64) -> i64),
+    And,
+    Or,
+    Xor,
     Match(&'a [u8]),
     Used,
 }
@@ -121,9 +123,9 @@ impl<'a> Aggregate<'a> {
             ("SUM", Aggregate::Sum),
             ("MIN", Aggregate::Min),
             ("MAX", Aggregate::Max),
-            ("AND", Aggregate::Bitwise(|left, right| left & right)),
-            ("OR", Aggregate::Bitwise(|left, right| left | right)),
-            ("XOR", Aggregate::Bitwise(|left, right| left ^ right)),
+            ("AND", Aggregate::And),
+            ("OR", Aggregate::Or),
+            ("XOR", Aggregate::Xor),
             ("USED", Aggregate::Used),
         ];
         let found = named.into_iter().find(|(name, _)| args.flag(name));
@@ -131,27 +133,42 @@ impl<'a> Aggregate<'a> {
         if args.is_empty() { Ok(aggregate) } else { Err(ReplyError::arity("arop")) }
     }
 
-    fn reply<'v>(self, reply: &mut ReplyWriter<'_>, values: impl Iterator<Item = Element<'v>>) {
+    fn reply(self, reply: &mut ReplyWriter<'_>, array: Option<&ArrayValue>, range: IndexRange) {
+        let values = || array.into_iter().flat_map(|array| array.values(range.ascending()));
+        let numbers = || values().filter_map(ElementNumber::of);
+        let integers = || numbers().filter_map(ElementNumber::truncated);
         let number = match self {
             Aggregate::Match(text) => {
-                return reply.integer(values.filter(|value| value.is(text)).count() as i64);
+                let wanted = Element::of(text);
+                return reply.integer(values().filter(|&value| value == wanted).count() as i64);
             }
-            Aggregate::Used => return reply.integer(values.count() as i64),
-            Aggregate::Bitwise(combine) => {
-                match values.filter_map(|value| ElementNumber::of(value)?.truncated()).reduce(combine) {
-                    Some(bits) => return reply.integer(bits),
-                    None => None,
-                }
+            Aggregate::Used => {
+                return reply.integer(array.map_or(0, |array| array.count(range.ascending())) as i64);
             }
-            Aggregate::Sum => values.filter_map(ElementNumber::of).reduce(ElementNumber::plus),
-            Aggregate::Min => {
-                values.filter_map(ElementNumber::of).reduce(|min, it| if it.is_below(min) { it } else { min })
-            }
-            Aggregate::Max => {
-                values.filter_map(ElementNumber::of).reduce(|max, it| if max.is_below(it) { it } else { max })
-            }
+            Aggregate::And => return integer_or_null(reply, integers().reduce(|all, it| all & it)),
+            Aggregate::Or => return integer_or_null(reply, integers().reduce(|all, it| all | it)),
+            Aggregate::Xor => return integer_or_null(reply, integers().reduce(|all, it| all ^ it)),
+            Aggregate::Sum => reduce(numbers(), range, ElementNumber::plus),
+            Aggregate::Min => reduce(numbers(), range, |min, it| if it.is_below(min) { it } else { min }),
+            Aggregate::Max => reduce(numbers(), range, |max, it| if max.is_below(it) { it } else { max }),
         };
         reply.bulk_or_null(number.map(ElementNumber::text).as_deref().map(str::as_bytes));
+    }
+}
+
+/// Combines numbers in the direction of the range, which affects how a sum is rounded, and the sign of an extreme of 0.
+fn reduce(
+    ascending: impl DoubleEndedIterator<Item = ElementNumber>,
+    range: IndexRange,
+    combine: impl Fn(ElementNumber, ElementNumber) -> ElementNumber,
+) -> Option<ElementNumber> {
+    if range.end < range.start { ascending.rev().reduce(combine) } else { ascending.reduce(combine) }
+}
+
+fn integer_or_null(reply: &mut ReplyWriter<'_>, integer: Option<i64>) {
+    match integer {
+        Some(integer) => reply.integer(integer),
+        None => reply.null(),
     }
 }
 
@@ -159,12 +176,7 @@ fn arop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, range) = (args.key()?, IndexRange::parse(args)?);
     let aggregate = Aggregate::parse(args)?;
     let array = cx.keys.typed::<ArrayValue>(key)?;
-    match array.as_deref().map(|array| array.range(range.ascending()).map(|(_, value)| value)) {
-        // The direction affects how a sum is rounded.
-        Some(values) if range.end < range.start => aggregate.reply(&mut cx.reply, values.rev()),
-        Some(values) => aggregate.reply(&mut cx.reply, values),
-        None => aggregate.reply(&mut cx.reply, std::iter::empty()),
-    }
+    aggregate.reply(&mut cx.reply, array.as_deref(), range);
     Ok(())
 }
 
