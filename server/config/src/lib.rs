@@ -6,8 +6,8 @@
 //! - [`ParamValues`]: one value per row, as read from the file, the command line or CONFIG SET;
 //! - [`Settings`]: the values that the server uses, converted from `ParamValues` to typed fields.
 //!
-//! The server loads the current `Settings` once per batch of commands. CONFIG SET builds new `ParamValues`, converts them to
-//! `Settings`, and then installs both, or neither if it fails.
+//! The server loads the current `Settings` once per batch of commands. CONFIG SET collects new values in a
+//! [`ConfigChange`], and then installs them with their `Settings`, or none if it fails.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod container;
@@ -32,11 +32,13 @@ mod types;
 mod value;
 mod directive;
 mod number_file;
+mod change;
 pub mod test_clock;
 pub mod test_faults;
 
 pub use apply_action::ApplyAction;
 pub use bytes::{bytes_of, path_of, quoted, text_of};
+pub use change::ConfigChange;
 pub use custom::strerror;
 pub use directive::{Directive, DirectiveSupport, directives};
 pub use events::EventClasses;
@@ -77,12 +79,28 @@ pub struct ParamValues {
     pub arguments: CommandLineDirectives,
     /// Whether a `loadmodule` line refers to valkey-json.
     pub loads_valkey_json: bool,
-    /// `None` until the whole configuration is read, and in a Sentinel.
-    persistence: Option<PersistenceChoice>,
     /// Whether the configuration names `appendfilename`.
     names_aof: bool,
+    implied: ImpliedValues,
+}
+
+/// The values that mean something else until their directive is set.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct ImpliedValues {
+    /// `None` until the whole configuration is read, and in a Sentinel.
+    persistence: Option<PersistenceChoice>,
     /// Whether `protected-mode no` is only the container image's preset, which does not admit public addresses.
     admits_only_private: bool,
+}
+
+impl ImpliedValues {
+    fn note_set(&mut self, row: usize) {
+        match PARAMS[row].name {
+            "appendonly" => self.persistence = self.persistence.and(Some(PersistenceChoice::Named)),
+            "protected-mode" => self.admits_only_private = false,
+            _ => {}
+        }
+    }
 }
 
 /// Who has decided whether the AOF is on.
@@ -121,9 +139,8 @@ impl Default for ParamValues {
             included: IncludedDirectives::default(),
             arguments: CommandLineDirectives::default(),
             loads_valkey_json: false,
-            persistence: None,
             names_aof: false,
-            admits_only_private: false,
+            implied: ImpliedValues::default(),
         }
     }
 }
@@ -136,10 +153,7 @@ impl ParamValues {
     /// Parses `words` and stores the value in `row`. On failure, the error message describes the allowed values.
     pub fn set(&mut self, row: usize, words: &[String]) -> Result<(), String> {
         self.rows[row] = PARAMS[row].parse(words, &self.rows[row])?;
-        if self.is_implied(row) {
-            self.persistence = Some(PersistenceChoice::Named);
-        }
-        self.admits_only_private &= PARAMS[row].name != "protected-mode";
+        self.implied.note_set(row);
         Ok(())
     }
 
@@ -147,17 +161,17 @@ impl ParamValues {
     pub fn imply_aof(&mut self, is_set: impl Fn(usize) -> bool) {
         let is_named = |name| row_of(name).is_some_and(&is_set);
         self.names_aof = is_named("appendfilename");
-        self.persistence = Some(PersistenceChoice::Named);
+        self.implied.persistence = Some(PersistenceChoice::Named);
         if !is_named("save") && !is_named("appendonly") {
             self.set_word("appendonly", "yes");
-            self.persistence = Some(PersistenceChoice::Implied);
+            self.implied.persistence = Some(PersistenceChoice::Implied);
         }
     }
 
     /// Turns the implied AOF off for this process. CONFIG REWRITE does not save that.
     pub fn give_up_implied_aof(&mut self) {
         self.set_word("appendonly", "no");
-        self.persistence = Some(PersistenceChoice::Implied);
+        self.implied.persistence = Some(PersistenceChoice::Implied);
     }
 
     pub fn set_aof_name(&mut self, name: &str) {
@@ -166,11 +180,6 @@ impl ParamValues {
 
     fn set_word(&mut self, name: &str, word: &str) {
         self.set(row_of(name).expect("in the table"), &[word.to_owned()]).expect("a valid value");
-    }
-
-    /// Whether this is the row of `appendonly`, and nobody has set it.
-    fn is_implied(&self, row: usize) -> bool {
-        self.persistence == Some(PersistenceChoice::Implied) && PARAMS[row].name == "appendonly"
     }
 
     /// Overrides a parameter's default for this process. CONFIG REWRITE normally omits default values, but if this
@@ -185,7 +194,7 @@ impl ParamValues {
     /// Admits clients from private networks without a password, until `protected-mode` is set.
     pub fn preset_private_networks(&mut self) {
         self.preset("protected-mode", "no");
-        self.admits_only_private = true;
+        self.implied.admits_only_private = true;
     }
 
     pub fn identity(&self) -> Identity {
@@ -218,40 +227,32 @@ impl ParamValues {
     /// Returns the directives that have no effect and warrant a warning. A directive qualifies if it is not marked
     /// harmless, and its value differs both from the one in `old` and from the Redis and Valkey defaults.
     pub fn ignored(&self, old: &ParamValues) -> Vec<&'static str> {
-        let is_ignored = |&row: &usize| {
-            let param = &PARAMS[row];
-            let value = &self.rows[row];
-            let is_default = Identity::VALUES.iter().any(|&identity| *value == param.default_of(identity));
-            params::FIELDS[row].is_empty() && !param.flags.harmless && !is_default && *value != old.rows[row]
-        };
         let changed = (0..PARAMS.len()).filter(|&row| self.rows[row] != old.rows[row]);
-        changed.filter(is_ignored).map(|row| PARAMS[row].name).collect()
-    }
-
-    /// Returns a warning that names the [ignored](ParamValues::ignored) directives.
-    pub fn warning_of_ignored(&self, old: &ParamValues) -> Option<String> {
-        no_effect_warning(&self.ignored(old))
+        changed.filter(|&row| is_ignored(row, &self.rows[row])).map(|row| PARAMS[row].name).collect()
     }
 
     /// Clamps integer values to their supported range, which can be narrower than the range that the parser accepts.
     pub fn normalise(&mut self) {
-        for (param, value) in PARAMS.iter().zip(&mut self.rows) {
-            if let (Some((min, max)), ParamValue::Int(n)) = (param.supported, value) {
-                *n = (*n).clamp(min, max);
-            }
-        }
-    }
-
-    /// Returns the actions needed to apply the changes from `old` to these values.
-    pub fn reactions_since(&self, old: &ParamValues) -> BTreeSet<ApplyAction> {
-        let changed = (0..PARAMS.len()).filter(|&row| self.rows[row] != old.rows[row]);
-        changed.flat_map(|row| PARAMS[row].on_change).copied().collect()
+        PARAMS.iter().zip(&mut self.rows).for_each(|(param, value)| clamp(param, value));
     }
 
     /// Returns the value of a string parameter.
     pub fn text(&self, name: &str) -> &str {
         self.rows[row_of(name).unwrap_or_else(|| panic!("no parameter named {name}"))].text()
     }
+}
+
+fn clamp(param: &Param, value: &mut ParamValue) {
+    if let (Some((min, max)), ParamValue::Int(n)) = (param.supported, value) {
+        *n = (*n).clamp(min, max);
+    }
+}
+
+/// Whether a value has no effect, although its directive is not harmless and no server has it as its default.
+fn is_ignored(row: usize, value: &ParamValue) -> bool {
+    let param = &PARAMS[row];
+    let is_default = || Identity::VALUES.iter().any(|&identity| *value == param.default_of(identity));
+    params::FIELDS[row].is_empty() && !param.flags.harmless && !is_default()
 }
 
 /// Returns a warning that the named directives have no effect, or `None` if `names` is empty.
@@ -377,14 +378,6 @@ impl Config {
         self.values.lock().clone()
     }
 
-    /// Whether setting a row to `word` would change nothing.
-    pub fn has(&self, row: usize, word: String) -> bool {
-        let values = self.values.lock();
-        let present = values.get(row);
-        let ends_preset = values.admits_only_private && PARAMS[row].name == "protected-mode";
-        !values.is_implied(row) && !ends_preset && PARAMS[row].parse(&[word], present).as_ref() == Ok(present)
-    }
-
     /// Whether the configuration names `appendfilename`.
     pub fn names_aof(&self) -> bool {
         self.values.lock().names_aof
@@ -423,9 +416,12 @@ impl Config {
     /// Updates `dir` for CONFIG GET and CONFIG REWRITE, because the working directory may have been renamed.
     pub fn note_dir(&self) {
         let Ok(dir) = std::env::current_dir() else { return };
-        let mut values = self.values();
         let dir = bytes::text_of(dir.as_os_str().as_encoded_bytes());
-        if values.text("dir") != dir && values.set(row_of("dir").expect("in the table"), &[dir]).is_ok() {
+        if self.values.lock().text("dir") == dir {
+            return;
+        }
+        let mut values = self.values();
+        if values.set(row_of("dir").expect("in the table"), &[dir]).is_ok() {
             self.store(values);
         }
     }

@@ -96,7 +96,7 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
         // a preset, do not save it: Redis and Valkey reject that value, so they could no longer use the file.
         let is_preset_auto = values.presets.get(&row) == Some(&ParamValue::Text(io_threads::AUTO.into()));
         // Saving the preset `protected-mode no` would admit public addresses after a restart.
-        let is_preset_open = values.admits_only_private && PARAMS[row].name == "protected-mode";
+        let is_preset_open = values.implied.admits_only_private && PARAMS[row].name == "protected-mode";
         differs_from(&values.default_of(row)) && !is_preset_auto && !is_preset_open
             || values.presets.get(&row).is_some_and(differs_from)
             || overrides_include(row, values)
@@ -105,7 +105,7 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
     let [save, appendonly] = ["save", "appendonly"].map(|name| row_of(name).expect("in the table"));
     let is_named = |row: usize| written.contains(&row) || values.included.rows.contains_key(&row);
     let has_chosen = is_named(save) || is_needed(save) || is_named(appendonly);
-    let is_needed = |row: usize| match values.persistence.filter(|_| row == appendonly) {
+    let is_needed = |row: usize| match values.implied.persistence.filter(|_| row == appendonly) {
         Some(PersistenceChoice::Implied) => has_chosen && is_needed(row),
         Some(PersistenceChoice::Named) => !has_chosen || is_needed(row),
         None => is_needed(row),

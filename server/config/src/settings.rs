@@ -3,7 +3,7 @@
 use crate::params::Settings;
 use crate::slot_metrics::SlotMetrics;
 use crate::types::{AppendFsync, Identity, PubsubDefault};
-use crate::{ParamValues, PersistenceChoice};
+use crate::{ImpliedValues, ParamValues, PersistenceChoice};
 use keyspace::access::LfuConfig;
 use keyspace::compression::CompressionMode;
 use std::net::IpAddr;
@@ -54,6 +54,12 @@ macro_rules! table {
                 )*
                 Settings { $($shared,)* $($($field,)?)* }
             }
+
+            /// For each row, a function that stores a value in its field.
+            pub(crate) const SETTERS: &[fn(&mut Settings, &super::ParamValue)] = &[$(|_settings: &mut Settings, _value: &super::ParamValue| {
+                $(_settings.$field = super::field::SettingType::of(_value);)?
+                $(_settings.$($part).+ = super::field::SettingType::of(_value);)?
+            }),*];
         }
     };
 }
@@ -74,13 +80,18 @@ fn is_private(ip: IpAddr) -> bool {
 
 impl Settings {
     pub fn from_values(values: &ParamValues) -> Settings {
-        let mut settings = Settings::from_rows(&values.rows);
+        Settings::from_rows(&values.rows).completed(values.implied)
+    }
+
+    /// Computes the fields that have no row.
+    pub(crate) fn completed(self, implied: ImpliedValues) -> Settings {
+        let mut settings = self;
         settings.client_memory_limit_bytes =
             memory_limit(settings.maxmemory_clients, settings.maxmemory_bytes);
         settings.script_memory_limit_bytes =
             memory_limit(settings.maxmemory_scripts, settings.maxmemory_bytes);
-        settings.is_aof_implied = values.persistence == Some(PersistenceChoice::Implied);
-        settings.admits_only_private = values.admits_only_private;
+        settings.is_aof_implied = implied.persistence == Some(PersistenceChoice::Implied);
+        settings.admits_only_private = implied.admits_only_private;
         settings.limits.compresses_streams = settings.value_compression == CompressionMode::All;
         if settings.cluster_enabled {
             settings.databases = settings.cluster_databases;

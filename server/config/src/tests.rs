@@ -79,23 +79,49 @@ fn every_tls_setting_reloads_the_certificates() {
 
 #[test]
 fn reactions_run_once_in_their_order_and_only_for_changes() {
-    let old = ParamValues::default();
-    let mut new = old.clone();
+    let config = Config::new(ParamValues::default(), None);
+    let mut new = config.change();
     for (name, value) in [("port", "1"), ("tls-port", "2"), ("loglevel", "notice"), ("timeout", "3")] {
         new.set(row_of(name).unwrap(), &[value.into()]).unwrap();
     }
-    assert_eq!(Vec::from_iter(new.reactions_since(&old)), [ApplyAction::ReloadTls, ApplyAction::Listen]);
+    assert_eq!(Vec::from_iter(new.reactions()), [ApplyAction::ReloadTls, ApplyAction::Listen]);
+}
+
+#[test]
+fn a_change_updates_derived_settings_and_can_be_undone() {
+    let mut values = ParamValues::default();
+    values.preset_private_networks();
+    let (config, gate) = (Config::new(values, None), threads::IoThreadGate::<()>::new(1));
+    let exclusive = gate.enter_exclusive();
+    let state = || {
+        let settings = config.settings();
+        let maxmemory = config.text_of(row_of("maxmemory").unwrap());
+        (maxmemory, settings.client_memory_limit_bytes, settings.admits_only_private)
+    };
+    let mut change = config.change();
+    change.set(row_of("timeout").unwrap(), &["0".into()]).unwrap();
+    assert!(change.is_empty());
+    change.set(row_of("protected-mode").unwrap(), &["no".into()]).unwrap();
+    assert!(!change.is_empty(), "the same value ends the preset");
+    for (name, value) in [("maxmemory", "10000000"), ("maxmemory-clients", "10%")] {
+        change.set(row_of(name).unwrap(), &[value.into()]).unwrap();
+    }
+    assert_eq!(state(), ("0".into(), 0, true));
+    let (_, undo) = change.install(exclusive.proof());
+    assert_eq!(state(), ("10000000".into(), 1_000_000, false));
+    undo.install(exclusive.proof());
+    assert_eq!(state(), ("0".into(), 0, true));
 }
 
 #[test]
 fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
     for (row, (Directive { param, effect, .. }, field)) in directives().zip(FIELDS).enumerate() {
-        let (name, old) = (param.name, ParamValues::default());
+        let (name, config) = (param.name, Config::new(ParamValues::default(), None));
         let warns = ["yes", "no", "3", "65536", "best-effort", "return"].iter().any(|&value| {
-            let mut new = old.clone();
+            let mut new = config.change();
             field.is_empty()
                 && new.set(row, &[value.into()]).is_ok()
-                && new.warning_of_ignored(&old).is_some_and(|warning| warning.contains(name))
+                && new.warning_of_ignored().is_some_and(|warning| warning.contains(name))
         });
         assert_eq!(warns, effect == DirectiveSupport::IgnoredWithWarning, "{name}");
         let kinds = [!field.is_empty(), param.flags.harmless, warns, param.refusal.is_some()];

@@ -10,7 +10,6 @@ use config::{Access, PARAMS, bytes_of, row_of, text_of};
 use node::Server;
 use parking_lot::Mutex;
 use protocol::{Argv, glob};
-use std::collections::HashSet;
 use std::io;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -19,18 +18,19 @@ use std::time::Duration;
 use threads::LoadingMode;
 
 fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let mut seen = HashSet::new();
-    let mut found: Vec<(String, usize)> = Vec::new();
-    let mut add = |name: String, row: usize| {
-        if seen.insert(name.to_ascii_lowercase()) {
+    // Whether each row has been found under its name, and under its alias.
+    let mut seen = [[false; 2]; PARAMS.len()];
+    let mut found: Vec<(&[u8], usize)> = Vec::new();
+    let mut add = |name, row: usize| {
+        let is_alias = !PARAMS[row].name.as_bytes().eq_ignore_ascii_case(name);
+        if !std::mem::replace(&mut seen[row][usize::from(is_alias)], true) {
             found.push((name, row));
         }
     };
     while let Some(pattern) = args.next_opt() {
         if !pattern.iter().any(|b| b"[*?".contains(b)) {
-            let name = String::from_utf8_lossy(pattern).into_owned();
-            if let Some(row) = row_of(&name) {
-                add(name, row);
+            if let Some(row) = std::str::from_utf8(pattern).ok().and_then(row_of) {
+                add(pattern, row);
             }
             continue;
         }
@@ -38,7 +38,7 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             let alias = param.alias.filter(|_| shows_alias(cx, row));
             for name in [Some(param.name), alias].into_iter().flatten() {
                 if glob::matches_any_case(pattern, name.as_bytes()) {
-                    add(name.to_owned(), row);
+                    add(name.as_bytes(), row);
                 }
             }
         }
@@ -48,7 +48,7 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if PARAMS[row].name == "dir" {
             cx.server.config.note_dir();
         }
-        cx.reply.text(&name);
+        cx.reply.bulk(name);
         cx.reply.bulk(&bytes_of(&cx.server.config.text_of(row)));
     }
     Ok(())
@@ -65,33 +65,25 @@ fn shows_alias(cx: &Cx<'_>, row: usize) -> bool {
 /// CONFIG SET: sets all the given parameters, or none of them.
 fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let rows = rows_to_set(cx, args.clone())?;
-    // Return early if nothing changes, because operators and client libraries often set the same values repeatedly.
-    if rows
-        .iter()
-        .all(|&(row, _, value)| !PARAMS[row].flags.rereads_files && cx.server.config.has(row, text_of(value)))
-    {
-        cx.reply.ok();
-        return Ok(());
-    }
-    let old = cx.server.config.values();
-    let mut new = old.clone();
+    let mut change = cx.server.config.change();
     for &(row, name, value) in &rows {
-        let words = [text_of(value)];
-        new.set(row, &words).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
+        change.set(row, &[text_of(value)]).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
     }
-    if new.text("requirepass") != old.text("requirepass") {
+    if change.changes("requirepass") {
         // Changing `requirepass` revokes all other passwords of the default user, including the second password set by
         // `requirepass-extra`. Clear that setting too, or ACL LOAD or a restart would make the password valid again.
         let extra = row_of("requirepass-extra").expect("in the table");
-        new.set(extra, &[String::new()]).expect("a valid value");
+        change.set(extra, &[String::new()]).expect("a valid value");
     }
-    new.normalise();
-    let warning = new.warning_of_ignored(&old);
-    let mut reactions = new.reactions_since(&old);
+    let warning = change.warning_of_ignored();
+    let mut reactions = change.reactions();
     let files = rows.iter().map(|&(row, ..)| &PARAMS[row]).filter(|param| param.flags.rereads_files);
     reactions.extend(files.flat_map(|param| param.on_change));
-    apply::replace(cx, cx.proof(), old, new, reactions)
-        .map_err(|failure| failed(failure.name.as_bytes(), &failure.reason))?;
+    // Operators and client libraries often set the same values repeatedly.
+    if !change.is_empty() || !reactions.is_empty() {
+        apply::install(cx, cx.proof(), change, reactions)
+            .map_err(|failure| failed(failure.name.as_bytes(), &failure.reason))?;
+    }
     if let Some(warning) = &warning {
         os::log::warning(warning);
     }

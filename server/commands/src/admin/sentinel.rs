@@ -258,7 +258,7 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// SENTINEL CONFIG SET: applies all of the given settings, or none of them if any is invalid.
 fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let words = texts(args);
-    let mut values = cx.server.config.values();
+    let mut values = cx.server.config.change();
     let mut options = sentinel(cx).call(|machine, _| machine.options().clone());
     let mut seen = Vec::new();
     for pair in words.chunks(2) {
@@ -295,14 +295,13 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         _ => ApplyAction::ListenHttp,
     }));
     // Update the general configuration first, because `change` saves the config file.
-    let old = cx.server.config.values();
-    apply::replace(cx, proof, old.clone(), values.clone(), actions.clone()).map_err(|error| {
+    let undo = apply::install(cx, proof, values, actions.clone()).map_err(|error| {
         ReplyError::new(format!("ERR SENTINEL CONFIG SET '{}' failed: {}", error.name, error.reason))
     })?;
     let (result, saved) = sentinel(cx).change(|machine, cx| machine.set_options(cx, options));
     if let Err(UnresolvedMasterError) = result {
         // Ignore errors: the old HTTP port may have been taken in the meantime.
-        let _ = apply::replace(cx, proof, values, old, actions);
+        let _ = apply::install(cx, proof, undo, actions);
         return Err(ReplyError::fixed(
             "ERR resolve-hostnames cannot be disabled while a master's hostname is unresolved",
         ));

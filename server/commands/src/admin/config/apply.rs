@@ -3,7 +3,7 @@
 use crate::admin::acl::apply_to_sessions;
 use crate::exec::Cx;
 use cluster::Cluster;
-use config::{ApplyAction, Config, ParamValues, Settings, strerror};
+use config::{ApplyAction, Config, ConfigChange, Settings, strerror};
 use disk::Disk;
 use os::{ClientListeners, identity, limits, log, oom, title};
 use std::collections::BTreeSet;
@@ -25,15 +25,15 @@ fn failure(name: &'static str, reason: impl Into<String>) -> ApplyError {
     ApplyError { name, reason: reason.into() }
 }
 
-/// Replaces the configuration and performs the actions in `reactions`. If one fails, restores the old configuration.
-pub(crate) fn replace(
+/// Changes the configuration and performs the actions in `reactions`. If one fails, restores the old configuration.
+/// Returns the change that undoes this one.
+pub(crate) fn install<'c>(
     cx: &mut Cx<'_>,
     proof: ExclusiveProof<'_>,
-    old: ParamValues,
-    new: ParamValues,
+    change: ConfigChange<'c>,
     mut reactions: BTreeSet<ApplyAction>,
-) -> Result<(), ApplyError> {
-    let settings = Settings::from_values(&new);
+) -> Result<ConfigChange<'c>, ApplyError> {
+    let settings = change.settings();
     if let Some((name, reason)) = settings.conflict() {
         return Err(failure(name, reason));
     }
@@ -42,21 +42,19 @@ pub(crate) fn replace(
         reactions.contains(&ApplyAction::SetDefaultPassword) && !settings.requirepass.is_empty();
     let bus_conflict = |settings: &Settings| cx.server.acl.bus_conflict(settings);
     if let Some(reason) =
-        bus_conflict(&settings).filter(|_| !sets_password && bus_conflict(cx.settings).is_none())
+        bus_conflict(settings).filter(|_| !sets_password && bus_conflict(cx.settings).is_none())
     {
         return Err(failure("cluster-auth", reason));
     }
-    let config = &cx.server.config;
-    let before = config.settings_shared();
-    config.replace(proof, new);
-    let after = config.settings_shared();
+    let before = cx.server.config.settings_shared();
+    let (after, undo) = change.install(proof);
     if let Err(failure) = perform_all(cx, &reactions, &before, &after) {
         log::warning(&format!(
             "Failed applying new configuration. Possibly related to new {} setting. Restoring previous \
              settings.",
             failure.name
         ));
-        config.replace(proof, old);
+        undo.install(proof);
         // Roll back by rerunning the actions with the old settings, except for `SetDefaultPassword`. That action comes
         // last, so it has not run, and running it now would remove passwords added with ACL SETUSER.
         reactions.remove(&ApplyAction::SetDefaultPassword);
@@ -69,7 +67,7 @@ pub(crate) fn replace(
              over.",
         );
     }
-    Ok(())
+    Ok(undo)
 }
 
 fn perform_all(
