@@ -241,6 +241,13 @@ impl<T: Copy> MeteredVec<T> {
         Ok(())
     }
 
+    /// Like [`MeteredVec::push`], but returns `None` instead of growing. Without that call, the compiler builds the item in
+    /// place, rather than copying it from the stack.
+    #[inline]
+    pub(crate) fn push_within_capacity(&mut self, item: T) -> Option<()> {
+        (self.items.len() != self.items.capacity()).then(|| self.items.push(item))
+    }
+
     #[cold]
     #[inline(never)]
     fn grow_and_push(&mut self, item: T) -> Result<()> {

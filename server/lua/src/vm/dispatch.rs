@@ -395,7 +395,7 @@ impl Lua {
                         macro_rules! push_frame {
                             ($end:expr) => {
                                 or_slow_path!(frames.last_mut()).pc = pc as u32;
-                                attempt!(frames.push(Frame {
+                                or_slow_path!(frames.push_within_capacity(Frame {
                                     function,
                                     start: start as u32,
                                     base: start as u32 + 1,
