@@ -388,12 +388,13 @@ pub struct CompressionTotals {
 
 impl CompressionTotals {
     pub fn now() -> CompressionTotals {
-        let used = || DICTIONARY_SLOTS.iter().filter(|place| place.usage.iter().next().is_some());
+        let used =
+            Vec::from_iter(DICTIONARY_SLOTS.iter().filter(|place| place.usage.iter().next().is_some()));
         let sum = |types: &[StoredKind], bytes: fn(&DictionaryUsage) -> &AtomicI64| {
-            let all = used().flat_map(|place| types.iter().flat_map(|of| place.usage_of(*of)));
+            let all = used.iter().flat_map(|place| types.iter().flat_map(|of| place.usage_of(*of)));
             all.map(|usage| bytes(usage).load(Relaxed)).sum::<i64>().max(0) as u64
         };
-        let count = |of| used().map(|place| place.strings_of(of)).sum();
+        let count = |of| used.iter().map(|place| place.strings_of(of)).sum();
         let saved_list_bytes =
             SAVED_LIST_BYTES.iter().map(|bytes| bytes.load(Relaxed)).sum::<i64>().max(0) as u64;
         CompressionTotals {

@@ -38,7 +38,7 @@ pub fn text_of(bytes: &[u8]) -> String {
 
 /// Returns the original bytes. This is the inverse of [`text_of`].
 pub fn bytes_of(text: &str) -> Cow<'_, [u8]> {
-    if !text.chars().any(|c| escaped_byte(c).is_some()) {
+    if text.is_ascii() || !text.chars().any(|c| escaped_byte(c).is_some()) {
         return text.as_bytes().into();
     }
     let mut bytes = Vec::with_capacity(text.len());

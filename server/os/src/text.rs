@@ -9,7 +9,9 @@ pub fn breaks_line(c: char) -> bool {
 
 /// Makes `text` a single line by escaping the characters that match [`breaks_line`], for example as `\n` or `\u{1b}`.
 pub fn one_line(text: &str) -> Cow<'_, str> {
-    if !text.contains(breaks_line) {
+    // Without an early exit, the first check takes several bytes per instruction.
+    let is_printable = text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'));
+    if is_printable || !text.contains(breaks_line) {
         return Cow::Borrowed(text);
     }
     let mut line = String::with_capacity(text.len() + 8);

@@ -21,7 +21,7 @@ pub use histogram::MergedHistogram;
 pub use history::{HISTORY_PERIOD_MS, LoadSample, READINGS_MAX, TrafficCounters};
 pub use slots::SlotCounters;
 
-use command_table::table;
+use command_table::{Command, table};
 use histogram::Histogram;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
@@ -69,6 +69,14 @@ pub struct CommandStats {
     pub failed: Counter,
     /// The latency histogram, allocated on first use.
     times: OnceLock<Histogram>,
+}
+
+impl CommandStats {
+    /// Whether anything has been counted since the last reset.
+    #[inline]
+    fn is_used(&self) -> bool {
+        self.calls.get() | self.nanos.get() | self.rejected.get() | self.failed.get() != 0
+    }
 }
 
 /// Statistics on a thread's cycles. A cycle is one batch of commands, or one iteration of the `cron` thread.
@@ -169,7 +177,7 @@ impl ThreadStats {
     }
 
     fn reset(&self) {
-        for command in &self.commands {
+        for command in self.commands.iter().filter(|command| command.is_used()) {
             Counter::reset_all(&[&command.calls, &command.nanos, &command.rejected, &command.failed]);
             if let Some(times) = command.times.get() {
                 times.reset();
@@ -294,6 +302,15 @@ impl Stats {
     /// Returns the sum of a counter over all threads.
     pub fn sum(&self, counter: impl Fn(&ThreadStats) -> &Counter) -> u64 {
         self.threads.lock().iter().map(|thread| counter(thread).get()).sum()
+    }
+
+    /// Returns the commands for which anything has been counted since the last reset, in the order of the table.
+    pub fn used_commands(&self) -> impl Iterator<Item = &'static Command> + use<> {
+        let mut is_used = vec![false; table().id_count()];
+        for thread in self.threads.lock().iter() {
+            is_used.iter_mut().zip(&thread.commands).for_each(|(is_used, stats)| *is_used |= stats.is_used());
+        }
+        table().each().filter(move |command| is_used[command.id])
     }
 
     /// Returns a command's totals as `[calls, nanoseconds, rejected calls, failed calls]`.

@@ -81,8 +81,8 @@ pub(super) fn info<'a>(
     cx: &mut Cx<'_>,
     requested: impl Iterator<Item = &'a [u8]>,
 ) -> Result<String, ReplyError> {
-    let requested: Vec<Vec<u8>> = requested.map(<[u8]>::to_ascii_lowercase).collect();
-    let is_requested = |name: &str| requested.iter().any(|word| word == name.as_bytes());
+    let requested = Vec::from_iter(requested);
+    let is_requested = |name: &str| requested.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let least = match () {
         () if is_requested("everything") => Some(SectionInclusion::WithEverything),
         () if is_requested("all") => Some(SectionInclusion::WithAll),
@@ -101,7 +101,8 @@ pub(super) fn info<'a>(
         section.names.iter().any(|name| is_requested(name))
             || least.is_some_and(|least| inclusion(section) >= least)
     };
-    if SECTIONS.iter().filter(is_shown).any(|section| matches!(section.names[0], "keyspace" | "keysizes")) {
+    let shown = Vec::from_iter(SECTIONS.iter().filter(is_shown));
+    if shown.iter().any(|section| matches!(section.names[0], "keyspace" | "keysizes")) {
         cx.stop_other_threads()?;
     }
     let reader =
@@ -113,7 +114,7 @@ pub(super) fn info<'a>(
         loading: cx.batch.loading,
         reader,
     };
-    let mut text = InfoWriter::default();
+    let mut text = InfoWriter::new();
     let exists = |section: &&InfoSection| match cx.server.sentinel {
         Some(_) => SENTINEL_SECTIONS.contains(&section.names[0]),
         None => {
@@ -121,7 +122,7 @@ pub(super) fn info<'a>(
                 && (section.names[0] != "migration" || cx.server.migrations.is_some())
         }
     };
-    for section in SECTIONS.iter().filter(exists).filter(is_shown) {
+    for section in shown.into_iter().filter(exists) {
         text.title(section.title);
         (section.write)(&mut text, &source);
     }

@@ -142,7 +142,7 @@ fn doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn histogram(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut commands: Vec<&'static Command> = Vec::new();
     if args.is_empty() {
-        commands.extend(table().each());
+        commands.extend(cx.server.stats.used_commands());
     }
     for command in args.rest().filter_map(|name| table().find_full(name)) {
         commands.push(command);

@@ -66,9 +66,10 @@ fn memory_stats(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     for db in dbs {
         reply.text(&format!("db.{}", db.index()));
         reply.map(3);
-        for table in ["main", "expires", "slot-to-keys"] {
-            reply.text(&format!("overhead.hashtable.{table}"));
-            reply.integer(0);
+        for table in
+            ["overhead.hashtable.main", "overhead.hashtable.expires", "overhead.hashtable.slot-to-keys"]
+        {
+            integer(reply, table, 0);
         }
     }
     integer(reply, "overhead.total", usage.overhead as i64);
@@ -101,6 +102,10 @@ fn memory_doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     const LARGE_CLIENT_BYTES: u64 = 200 << 10;
     const LARGE_REPLICA_BYTES: u64 = 10 << 20;
     const MANY_SCRIPTS: usize = 1000;
+    if os::memory::used_bytes() < EMPTY_BYTES {
+        cx.reply.verbatim("txt", b"The dataset is nearly empty, so there is too little to analyze.\n");
+        return Ok(());
+    }
     let usage = MemoryBreakdown::now(cx.server);
     let connected = cx.server.stats.connected.load(Relaxed).max(1) as u64;
     let replicas = cx.server.replication.replicas().len().max(1) as u64;
@@ -130,13 +135,7 @@ fn memory_doctor(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         ),
     ];
     let found: Vec<&str> = findings.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text).collect();
-    let text = if usage.used < EMPTY_BYTES {
-        "The dataset is nearly empty, so there is too little to analyze.".into()
-    } else if found.is_empty() {
-        "No memory problem was found.".into()
-    } else {
-        found.join("\n")
-    };
+    let text = if found.is_empty() { "No memory problem was found.".into() } else { found.join("\n") };
     cx.reply.verbatim("txt", format!("{text}\n").as_bytes());
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use super::values::{CallTotals, Decimal, Histogram, Percentiles, safe_name};
 use super::{MetricsContext, RequesterKind};
-use command_table::{Command, table};
+use command_table::Command;
 use stats::latency::{LatencyEvent, LatencySample};
 use stats::{CommandLogKind, MergedHistogram};
 use std::collections::BTreeMap;
@@ -99,7 +99,7 @@ impl CommandCalls {
             let counts @ [calls, _, rejected, failed] = source.server.stats.command(command.id);
             (calls + rejected + failed > 0).then(|| CommandCalls::read(command, counts))
         };
-        table().each().filter_map(of_command).collect()
+        source.server.stats.used_commands().filter_map(of_command).collect()
     }
 }
 
@@ -113,7 +113,7 @@ impl Latency {
             let total = (source.reader == RequesterKind::Http).then(total);
             Some(Latency::read(command, &times, &source.settings.latency_percentiles, total))
         };
-        table().each().filter_map(of_command).collect()
+        stats.used_commands().filter_map(of_command).collect()
     }
 }
 

@@ -37,13 +37,38 @@ impl<const DECIMALS: usize> RowValue for Decimal<DECIMALS> {
     }
 }
 
+/// A number with a fixed count of decimal places. Integer arithmetic formats it several times faster than `{:.2}` does.
+pub(crate) struct Fixed {
+    pub number: f64,
+    pub decimals: usize,
+}
+
+impl Fixed {
+    pub(crate) fn write_to(self, out: &mut impl fmt::Write) -> fmt::Result {
+        /// Below this, the scaled number keeps enough of its fraction to be rounded.
+        const SCALED_MAX: f64 = 1e12;
+        let Fixed { number, decimals } = self;
+        let unit = 10_u64.pow(decimals as u32);
+        let scaled = (number * unit as f64).round_ties_even();
+        if decimals == 0 || !(0.0..SCALED_MAX).contains(&number) || scaled >= SCALED_MAX {
+            return write!(out, "{number:.decimals$}");
+        }
+        let mut digits = itoa::Buffer::new();
+        out.write_str(digits.format(scaled as u64 / unit))?;
+        out.write_char('.')?;
+        // The added unit keeps the leading zeros.
+        out.write_str(&digits.format(unit + scaled as u64 % unit)[1..])
+    }
+}
+
 /// A percentage, formatted like `12.50%`.
 #[derive(Clone, Copy, Serialize)]
 pub struct Percent(pub f64);
 
 impl Display for Percent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.2}%", self.0)
+        Fixed { number: self.0, decimals: 2 }.write_to(f)?;
+        f.write_str("%")
     }
 }
 
@@ -58,7 +83,8 @@ impl Display for HumanBytes {
             return write!(f, "{}B", self.0);
         }
         let power = (self.0.ilog2() / 10).min(UNITS.len() as u32);
-        write!(f, "{:.2}{}", self.0 as f64 / (1u64 << (10 * power)) as f64, UNITS[power as usize - 1])
+        Fixed { number: self.0 as f64 / (1u64 << (10 * power)) as f64, decimals: 2 }.write_to(f)?;
+        f.write_str(UNITS[power as usize - 1])
     }
 }
 
@@ -128,7 +154,18 @@ pub(crate) fn safe_name(text: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::HumanBytes;
+    use super::{Fixed, HumanBytes};
+
+    #[test]
+    fn fixed_numbers_are_rounded_as_by_printf() {
+        for number in [0.0, 0.004, 0.05, 1.125, 1.375, 9.999, 1234.5678, -2.5, 1e15, f64::INFINITY] {
+            for decimals in [0, 2, 3, 6] {
+                let mut text = String::new();
+                Fixed { number, decimals }.write_to(&mut text).unwrap();
+                assert_eq!(text, format!("{number:.decimals$}"));
+            }
+        }
+    }
 
     #[test]
     fn bytes_are_formatted_as_by_redis() {

@@ -1,12 +1,12 @@
 //! Formats metrics as INFO text.
 
 use crate::metrics::declare::{InfoExposure, MetricDescriptor, MetricGroup, MetricValue, MetricVisitor};
+use crate::metrics::values::Fixed;
 use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
 
 /// Builds the text of an INFO reply.
-#[derive(Default)]
 pub(super) struct InfoWriter {
     text: String,
     /// The separator to write before the next metric in a line of several, such as `db0:keys=1,expires=0`. `None`
@@ -15,11 +15,17 @@ pub(super) struct InfoWriter {
 }
 
 impl InfoWriter {
+    pub(super) fn new() -> InfoWriter {
+        /// Room for the default sections.
+        const USUAL_BYTES: usize = 8 << 10;
+        InfoWriter { text: String::with_capacity(USUAL_BYTES), separator: None }
+    }
+
     pub(super) fn title(&mut self, title: &str) {
         if !self.text.is_empty() {
             self.text.push_str("\r\n");
         }
-        let _ = write!(self.text, "# {title}\r\n");
+        self.text.extend(["# ", title, "\r\n"]);
     }
 
     pub(super) fn show(&mut self, groups: impl IntoIterator<Item = impl MetricGroup>) {
@@ -44,27 +50,35 @@ impl InfoWriter {
 
     fn field(&mut self, name: &str, value: MetricValue<'_>) {
         let Some(separator) = self.separator.as_mut().map(|next| std::mem::replace(next, ",")) else {
-            self.text.extend([name, ":"]);
+            self.text.push_str(name);
+            self.text.push(':');
             self.value(value);
             return self.text.push_str("\r\n");
         };
         self.text.push_str(separator);
         // These values consist of parts with their own names, such as `p50=`, so omit the metric's name.
         if !matches!(value, MetricValue::Percentiles(_) | MetricValue::Named(_)) {
-            self.text.extend([name, "="]);
+            self.text.push_str(name);
+            self.text.push('=');
         }
         self.value(value);
     }
 
     fn value(&mut self, value: MetricValue<'_>) {
         match value {
-            MetricValue::Integer(number) => self.text.push_str(itoa::Buffer::new().format(number)),
-            MetricValue::Decimal { number, decimals } => _ = write!(self.text, "{number:.decimals$}"),
+            MetricValue::Integer(number) => match i64::try_from(number) {
+                Ok(number) => self.text.push_str(itoa::Buffer::new().format(number)),
+                Err(_) => self.text.push_str(itoa::Buffer::new().format(number)),
+            },
+            MetricValue::Decimal { number, decimals } => {
+                _ = Fixed { number, decimals }.write_to(&mut self.text)
+            }
             MetricValue::Status { word, .. } => self.text.push_str(word),
             MetricValue::Text(text) => self.escaped(text),
             MetricValue::Percentiles(percentiles) => {
                 for (at, (percentile, micros)) in percentiles.usec.iter().enumerate() {
-                    let _ = write!(self.text, "{}p{percentile}={micros:.3}", if at > 0 { "," } else { "" });
+                    let _ = write!(self.text, "{}p{percentile}=", if at > 0 { "," } else { "" });
+                    let _ = Fixed { number: *micros, decimals: 3 }.write_to(&mut self.text);
                 }
             }
             MetricValue::Named(counts) => {
