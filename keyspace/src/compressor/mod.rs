@@ -171,7 +171,10 @@ impl StringCompressor {
 
     /// Replaces the dictionary for new strings. A dictionary that is still being trained will not be adopted.
     pub fn set_dictionary(&self, content: DictionaryContent) {
-        self.codec.store(Arc::new(DictionaryCodec::new(Dictionary::new(content).unwrap_or_default())));
+        // Each flush comes here. An unused codec without a dictionary has nothing to forget, and replacing it is slow.
+        if self.is_on() || !content.0.is_empty() || !self.codec.load().dictionary.content().is_empty() {
+            self.codec.store(Arc::new(DictionaryCodec::new(Dictionary::new(content).unwrap_or_default())));
+        }
         self.generation.store(next_generation(), Relaxed);
         self.end_tracking();
     }

@@ -209,7 +209,9 @@ impl Replication {
     pub fn all_flushed(&self, has_deleted: bool) {
         self.full_syncs.cancel();
         self.step(Event::Flushed { has_deleted });
-        self.recorder.notify();
+        if self.ask(recovery::Recovery::is_member) {
+            self.recorder.notify();
+        }
     }
 
     /// Marks this master's dataset as authoritative at an operator's request.

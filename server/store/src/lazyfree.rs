@@ -13,6 +13,9 @@ use std::time::Duration;
 
 /// Values whose free effort (roughly, their number of allocations) exceeds this are freed in the background.
 const MAX_FOREGROUND_EFFORT: usize = 64;
+/// Even FLUSHDB ASYNC frees a database in the foreground if it has at most that effort, and this size. Waking the thread
+/// would take longer.
+const MAX_FOREGROUND_BYTES: usize = 64 << 10;
 /// Databases whose total free effort exceeds this are freed in the background.
 const MAX_DATABASE_EFFORT: usize = 10_000;
 
@@ -119,25 +122,42 @@ pub fn drop_object(object: SharedObject) {
 
 /// Frees a database's tables, in the background if the database is large.
 pub fn drop_tables(tables: Vec<Table<Entry>>) {
-    let mut effort = 0;
-    let is_small = tables.iter().flat_map(Table::iter).all(|entry| {
-        effort += entry.object_arc().map_or(1, |object| object.free_effort());
-        effort <= MAX_DATABASE_EFFORT
-    });
-    if !is_small {
+    if !is_within(&tables, MAX_DATABASE_EFFORT, free_effort) {
         drop_tables_in_background(tables);
     }
 }
 
+/// Frees a database's tables, in the background unless the database is tiny. INFO counts the keys in either case.
 pub fn drop_tables_in_background(tables: Vec<Table<Entry>>) {
-    if !tables.is_empty() {
-        DATABASES.fetch_add(1, Ordering::Relaxed);
-        let keys = tables.iter().map(Table::len).sum();
-        send_or_free(keys, keys.max(MAX_DATABASE_EFFORT), move || {
-            tables.into_iter().for_each(Table::free);
-            DATABASES.fetch_sub(1, Ordering::Relaxed);
-        });
+    if tables.is_empty() {
+        return;
     }
+    let keys = tables.iter().map(Table::len).sum();
+    if is_within(&tables, MAX_FOREGROUND_EFFORT, free_effort)
+        && is_within(&tables, MAX_FOREGROUND_BYTES, Entry::memory_bytes)
+    {
+        FREED.fetch_add(keys as u64, Ordering::Relaxed);
+        return;
+    }
+    DATABASES.fetch_add(1, Ordering::Relaxed);
+    send_or_free(keys, keys.max(MAX_DATABASE_EFFORT), move || {
+        tables.into_iter().for_each(Table::free);
+        DATABASES.fetch_sub(1, Ordering::Relaxed);
+    });
+}
+
+fn free_effort(entry: &Entry) -> usize {
+    entry.object_arc().map_or(1, |object| object.free_effort())
+}
+
+/// Whether the entries' total `cost` is at most `limit`. Requires: each entry costs at least 1.
+fn is_within(tables: &[Table<Entry>], limit: usize, cost: impl Fn(&Entry) -> usize) -> bool {
+    let mut total = 0;
+    tables.iter().map(Table::len).sum::<usize>() <= limit
+        && tables.iter().flat_map(Table::iter).all(|entry| {
+            total += cost(entry);
+            total <= limit
+        })
 }
 
 /// Frees the keys of a dataset that is being replaced, in the background. They do not count as objects in INFO.

@@ -150,6 +150,9 @@ impl ClientTracking {
 
     /// Forgets all tracked keys of a database.
     pub(crate) fn forget_all(&self, _: &SoleAccessProof<'_>, db: &Db) {
+        if self.table.keys() == 0 {
+            return;
+        }
         let of_db = (db.index(), Slot::FIRST)..=(db.index(), Slot::LAST);
         let places: Vec<DbSlot> = self.table.places.lock().range(of_db).copied().collect();
         for (_, slot) in places {
