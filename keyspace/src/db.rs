@@ -12,10 +12,15 @@
 //! that Redis 7 and Valkey do not support, such as the IDMP records that XADD uses to detect duplicates.
 
 mod cells;
+mod numbered;
+mod observed;
 pub mod slot;
 pub mod snapshot;
 
+pub use numbered::Databases;
+
 use std::ops::{Deref, DerefMut, RangeInclusive};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,6 +30,7 @@ use series::{KeyName, LabelFilter};
 
 use crate::compressor::StringCompressor;
 use crate::db::cells::PartitionCells;
+use crate::db::observed::ObservedPartitions;
 use crate::db::slot::SlotData;
 use crate::db::snapshot::SnapshotState;
 use crate::entry::Entry;
@@ -43,7 +49,7 @@ use lock_order::{HeldLock, LockLevel};
 
 /// All databases of a node.
 pub struct Keyspace {
-    dbs: Box<[Db]>,
+    dbs: Databases,
     partitions: PartitionLayout,
     pub(crate) snapshots: Arc<SnapshotState>,
     hidden: Arc<HiddenSlots>,
@@ -52,9 +58,12 @@ pub struct Keyspace {
 
 /// One numbered database.
 pub struct Db {
-    index: usize,
+    index: AtomicUsize,
+    /// The value of `index` when the last snapshot began.
+    saved_index: AtomicUsize,
     partitions: PartitionLayout,
     cells: PartitionCells,
+    observed: ObservedPartitions,
     db_counts: OnceLock<Box<DbKeyCounts>>,
     hidden: Arc<HiddenSlots>,
     snapshots: Arc<SnapshotState>,
@@ -108,7 +117,10 @@ impl Keyspace {
         key_counts: impl Fn(&Db) -> Option<&KeyCounts>,
         find: impl Fn(&mut SlotData) -> Option<T>,
     ) -> Option<T> {
-        self.dbs().iter().find_map(|db| key_counts(db)?.slots().find_map(|slot| find(&mut db.lock(slot))))
+        self.dbs
+            .stored()
+            .iter()
+            .find_map(|db| key_counts(db)?.slots().find_map(|slot| find(&mut db.lock(slot))))
     }
 
     /// Creates an empty keyspace with one partition per slot.
@@ -124,8 +136,10 @@ impl Keyspace {
         let hidden = Arc::new(HiddenSlots::default());
         let compression = Arc::new(StringCompressor::default());
         let db = |index| Db {
-            index,
+            index: AtomicUsize::new(index),
+            saved_index: AtomicUsize::new(index),
             partitions,
+            observed: ObservedPartitions::default(),
             cells: if index == 0 {
                 PartitionCells::allocated(partitions.count())
             } else {
@@ -136,7 +150,7 @@ impl Keyspace {
             snapshots: snapshots.clone(),
             compression: compression.clone(),
         };
-        let dbs = (0..databases).map(db).collect();
+        let dbs = Databases::new(databases, db);
         Keyspace { dbs, partitions, snapshots, hidden, compression }
     }
 
@@ -175,13 +189,13 @@ impl Keyspace {
         self.dbs.get(index)
     }
 
-    pub fn dbs(&self) -> &[Db] {
+    pub fn dbs(&self) -> &Databases {
         &self.dbs
     }
 
     /// Returns the number of keys in all databases.
     pub fn len(&self) -> usize {
-        self.dbs.iter().map(Db::len).sum()
+        self.dbs.stored().iter().map(Db::len).sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -213,15 +227,9 @@ impl Keyspace {
     ///
     /// Requires: exclusive access, so that clients cannot see a partial swap.
     pub fn swap(&self, a: usize, b: usize) -> bool {
-        let (low, high) = (a.min(b), a.max(b));
-        let (Some(first), Some(second)) = (self.db(low), self.db(high)) else { return false };
-        if low != high {
-            for slot in self.used_slots(&[low, high]) {
-                let (mut one, mut two) = (first.lock_write(slot), second.lock_write(slot));
-                one.swap_within_keyspace(&mut two);
-                self.snapshots.note_swap();
-            }
-            first.swap_summaries(second);
+        let (Some(first), Some(second)) = (self.db(a), self.db(b)) else { return false };
+        if a != b {
+            self.dbs.swap(first, second);
         }
         true
     }
@@ -233,7 +241,7 @@ impl Keyspace {
     pub fn swap_all(&self, other: &Keyspace) {
         assert_eq!(self.partitions, other.partitions);
         self.compression.swap(&other.compression);
-        for (ours, theirs) in self.dbs.iter().zip(&other.dbs) {
+        for (ours, theirs) in self.dbs.iter().zip(other.dbs.iter()) {
             for slot in used_slots([ours, theirs]) {
                 ours.lock_write(slot).swap_entries(&mut theirs.lock_write(slot));
             }
@@ -261,10 +269,10 @@ fn used_slots<'k>(dbs: impl IntoIterator<Item = &'k Db>) -> impl Iterator<Item =
 }
 
 impl Db {
-    /// Returns the database index, as used by SELECT.
+    /// Returns the database index, as used by SELECT. SWAPDB changes it.
     #[inline]
     pub fn index(&self) -> usize {
-        self.index
+        self.index.load(Relaxed)
     }
 
     pub fn len(&self) -> usize {
@@ -290,7 +298,7 @@ impl Db {
         self.db_counts.get_or_init(|| {
             let [keys, expires, timed, streams] = [self.partitions; 4].map(KeyCounts::new);
             let first_field_expiries = EarliestFieldExpiries::new(self.partitions);
-            let sizes = KeySizes::new(self.index);
+            let sizes = KeySizes::new(self.index());
             Box::new(DbKeyCounts {
                 keys,
                 expires,
@@ -562,9 +570,12 @@ impl Db {
     ///
     /// Requires: exclusive access, so that clients cannot see a partial flush.
     pub fn take_all(&self) -> Vec<Table<Entry>> {
-        let tables = used_slots([self]).filter_map(|slot| self.lock_write(slot).flush()).collect();
-        self.key_sizes().inspect(|sizes| sizes.clear());
         self.take_labels();
+        let Some(key_counts) = self.key_counts().filter(|key_counts| key_counts.total() > 0) else {
+            return Vec::new();
+        };
+        let tables = key_counts.slots().filter_map(|slot| self.lock_write(slot).flush()).collect();
+        self.key_sizes().inspect(|sizes| sizes.clear());
         tables
     }
 
@@ -661,7 +672,7 @@ impl SlotGuard<'_> {
     /// Returns the database index.
     #[inline]
     pub fn db_index(&self) -> usize {
-        self.db.index
+        self.db.index()
     }
 
     /// Lets a running snapshot preserve the slot's contents before they change. `Db::lock_write` does this
@@ -672,7 +683,7 @@ impl SlotGuard<'_> {
         if let Some(epoch) = self.db.snapshots.running()
             && self.data.epoch != epoch
         {
-            self.db.snapshots.save(epoch, self.db.index, self.slot, &mut self.data);
+            self.db.snapshots.save(epoch, self.db.saved_index.load(Relaxed), self.slot, &mut self.data);
         }
     }
 }

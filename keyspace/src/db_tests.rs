@@ -49,6 +49,13 @@ fn databases_are_separate_and_swap() {
     one.lock(Slot::of(b"a")).side_mut().watched.add(b"a", 77);
     assert_eq!((zero.len(), one.len(), keyspace.len()), (2, 1, 3));
     assert!(keyspace.swap(1, 0) && !keyspace.swap(0, 16));
+    let (zero, one) = (keyspace.db(0).unwrap(), keyspace.db(1).unwrap());
+    assert!(keyspace.dbs().iter().map(Db::index).eq(0..16));
+    for (db, slots) in [(zero, 0), (one, 1)] {
+        let mut visited = 0;
+        db.each_slot_with_clients(|_| visited += 1);
+        assert_eq!(visited, slots);
+    }
     assert_eq!((get(zero, "a"), get(one, "a")), (Some("in 1".into()), Some("in 0".into())));
     assert_eq!((zero.len(), one.len()), (1, 2));
     assert_eq!(

@@ -143,7 +143,7 @@ fn sample() -> Keyspace {
 /// Returns the text of each key, and the addresses of the key and its elements.
 fn survey(keyspace: &Keyspace) -> BTreeMap<String, Vec<*const u8>> {
     let mut found = BTreeMap::new();
-    for db in keyspace.dbs() {
+    for db in keyspace.dbs().iter() {
         for slot in keyspace.used_slots(&[db.index()]) {
             for entry in db.lock(slot).iter() {
                 let elements = entry.object_arc().map(|object| elements(object)).unwrap_or_default();

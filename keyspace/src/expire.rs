@@ -63,8 +63,8 @@ impl ExpireCycle {
     /// Returns the databases with expiring keys in round-robin order, starting after the most recently visited
     /// database.
     pub fn databases<'k>(&self, keyspace: &'k Keyspace) -> impl Iterator<Item = &'k Db> + use<'k> {
-        let (earlier, later) = keyspace.dbs().split_at((self.last_db + 1).min(keyspace.dbs().len()));
-        later.iter().chain(earlier).filter(|db| db.expires() > 0)
+        let (all, first) = (keyspace.dbs().iter(), self.last_db + 1);
+        all.clone().skip(first).chain(all.take(first)).filter(|db| db.expires() > 0)
     }
 
     /// Visits about `entries` keys in the next slot that has expiring keys. Returns `None` if no key has an expiry.

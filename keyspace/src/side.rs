@@ -51,6 +51,11 @@ impl ClientsByKey {
         self.by_key.find(hash(key), key).map_or(&[], |waiting| &waiting.0.1)
     }
 
+    /// Returns the number of keys with clients.
+    pub fn key_count(&self) -> usize {
+        self.by_key.len()
+    }
+
     /// Registers `client` for `key`. Returns false if the client was already registered.
     pub fn add(&mut self, key: &[u8], client: ClientId) -> bool {
         let make = || KeyClientsEntry(Box::new((key.into(), Vec::new())));

@@ -155,6 +155,10 @@ impl<T: TableItem> Table<T> {
     /// Like [`Table::iter_prefetched`], but faster for tiny tables, where creating that iterator costs as much as
     /// visiting the items.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(&T)) {
+        // Most tables of a small database have a single bucket, where prefetching would only double the work.
+        if let [Bucket { items, overflow: None, .. }] = &self.root.first[..] {
+            return items.iter().flatten().for_each(visit);
+        }
         for segment in self.segments() {
             for group in segment.chunks(PREFETCHED) {
                 prefetch_items(group);
@@ -223,6 +227,12 @@ impl<T: TableItem> Table<T> {
     #[inline]
     pub(crate) fn bucket_address(&self, hash: u64) -> Option<PrefetchAddress> {
         (self.root.len > 0).then(|| PrefetchAddress::of(self.root.bucket(self.root.index_of(hash))))
+    }
+
+    /// Prefetches the bucket at a [scan](Table::scan) position.
+    #[inline]
+    pub(crate) fn prefetch_position(&self, position: u64) {
+        self.bucket_address(hash_at(position)).inspect(|address| address.prefetch(1));
     }
 
     /// Returns the address that a lookup reads after the bucket: an item with a matching fingerprint, or else the

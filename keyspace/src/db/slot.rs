@@ -184,8 +184,7 @@ impl SlotData {
     ) {
         let keys = self.population(only_expiring);
         if only_expiring && self.are_expiries_rare() {
-            let position = |rank: usize| if rank < keys { END / keys as u64 * rank as u64 } else { END };
-            self.scan_expiring_in(position(ranks.start)..position(ranks.end), usize::MAX, visit);
+            self.scan_expiring_in(self.positions_of_expiring(ranks), usize::MAX, visit);
             return;
         }
         let is_wanted = |entry: &Entry| !only_expiring || entry.has_expiry();
@@ -201,12 +200,17 @@ impl SlotData {
         });
     }
 
-    /// Returns the address that [`SlotData::sample`] usually reads first, for prefetching.
+    /// Returns the address that [`SlotData::sample`] usually reads first, for prefetching. If the sample is scattered,
+    /// prefetches it instead.
     pub(crate) fn sample_address(
         &self,
         only_expiring: bool,
         ranks: &Range<usize>,
     ) -> Option<PrefetchAddress> {
+        if only_expiring && self.are_expiries_rare() {
+            self.prefetch_expiring(self.positions_of_expiring(ranks));
+            return None;
+        }
         self.table.address_of_parts(ranks, self.population(only_expiring))
     }
 
@@ -259,19 +263,6 @@ impl SlotData {
         }
     }
 
-    /// Like [`SlotData::swap_entries`], for slots of the same keyspace. The state of a running snapshot moves with the
-    /// keys.
-    pub(super) fn swap_within_keyspace(&mut self, other: &mut SlotData) {
-        let single_slot_save = self.take_incremental_save();
-        let other_save = other.take_incremental_save();
-        self.swap_entries(other);
-        for (data, save) in [(self, other_save), (other, single_slot_save)] {
-            if let Some(save) = save {
-                data.start_incremental_save(save);
-            }
-        }
-    }
-
     /// Swaps the keys of two slots. Side tables are not swapped.
     pub(super) fn swap_entries(&mut self, other: &mut SlotData) {
         self.finish_incremental_save();
@@ -296,10 +287,8 @@ impl SlotData {
         self.extras.as_ref()?.side.as_deref()
     }
 
-    /// Returns the side tables (watching, tracking and blocked clients), creating them if necessary. Call
-    /// [`SlotData::trim`] after removing clients.
-    pub fn side_mut(&mut self) -> &mut KeyClientTables {
-        self.extras.get_or_insert_default().side.get_or_insert_default()
+    pub(super) fn side_place(&mut self) -> &mut Option<Box<KeyClientTables>> {
+        &mut self.extras.get_or_insert_default().side
     }
 
     /// Frees the side tables and `extras` if they are empty.

@@ -19,7 +19,7 @@
 //! Slot migration uses the same mechanism to snapshot one slot at a time, independently of any full snapshot.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ use crate::db::slot::SlotData;
 use crate::db::{Db, Keyspace};
 use crate::entry::Entry;
 use crate::hash::hash;
+use crate::key_counts::KeyCounts;
 use crate::table::{Table, TableItem, position};
 
 /// Limits how much one step saves. The step ends when either limit is reached.
@@ -79,9 +80,6 @@ pub struct SnapshotState {
     epoch: AtomicU32,
     last: AtomicU32,
     saver: RwLock<Option<Arc<dyn SlotSaver>>>,
-    /// Set when SWAPDB runs during a snapshot. It may have moved unsaved keys into a database that the walk has already
-    /// passed, so the walk must go over all databases again.
-    has_swapped: AtomicBool,
 }
 
 impl Keyspace {
@@ -94,6 +92,7 @@ impl Keyspace {
             return None;
         }
         *current = Some(saver);
+        self.dbs.stored().iter().for_each(|db| db.saved_index.store(db.index(), Relaxed));
         // New slots have epoch 0, so no snapshot may use that epoch.
         let epoch = self.snapshots.last.load(Relaxed).wrapping_add(1).max(1);
         self.snapshots.last.store(epoch, Relaxed);
@@ -105,15 +104,7 @@ impl Keyspace {
     /// the caller can throttle or cancel the walk. Returns true if everything was saved, and false if the walk or the
     /// snapshot was canceled.
     pub fn walk_snapshot(&self, id: SnapshotId, mut pace: impl FnMut() -> ControlFlow<()>) -> bool {
-        loop {
-            self.snapshots.has_swapped.store(false, SeqCst);
-            if !self.dbs().iter().all(|db| self.walk_db(id, db, &mut pace)) {
-                return false;
-            }
-            if !self.snapshots.has_swapped.load(SeqCst) {
-                return true;
-            }
-        }
+        self.dbs.stored().iter().all(|db| self.walk_db(id, db, &mut pace))
     }
 
     fn walk_db(&self, id: SnapshotId, db: &Db, pace: &mut impl FnMut() -> ControlFlow<()>) -> bool {
@@ -146,8 +137,8 @@ impl Keyspace {
     ///
     /// Requires: no snapshot is running or starts during the call.
     pub fn tidy_after_snapshot(&self) {
-        for db in self.dbs() {
-            for slot in self.used_slots(&[db.index()]) {
+        for db in self.dbs.stored() {
+            for slot in db.key_counts().into_iter().flat_map(KeyCounts::slots) {
                 db.try_borrow(slot, SlotData::take_incremental_save);
             }
         }
@@ -231,14 +222,6 @@ impl SnapshotState {
             data.start_incremental_save(IncrementalSave::new(&saver, db, slot));
         } else if !data.is_empty() {
             saver.save(db, slot, None, &mut data.iter());
-        }
-    }
-
-    /// Records that SWAPDB has swapped a slot between two databases, so that the walk checks all databases again. Must
-    /// be called while the slot is still locked in both.
-    pub(crate) fn note_swap(&self) {
-        if self.running().is_some() {
-            self.has_swapped.store(true, SeqCst);
         }
     }
 }

@@ -1,5 +1,5 @@
 use std::collections::HashMap;
-use std::sync::atomic::AtomicIsize;
+use std::sync::atomic::{AtomicBool, AtomicIsize};
 
 use parking_lot::Mutex;
 
@@ -59,7 +59,7 @@ fn value_of(entry: &Entry) -> (Vec<u8>, Option<i64>) {
 
 fn all_of(keyspace: &Keyspace) -> Held {
     let mut held = Held::new();
-    for db in keyspace.dbs() {
+    for db in keyspace.dbs().iter() {
         for slot in Slot::all().filter(|&slot| db.key_count(slot) > 0) {
             let guard = db.lock(slot);
             held.extend(guard.iter().map(|entry| ((db.index(), entry.key().to_vec()), value_of(entry))));
@@ -213,6 +213,22 @@ fn keys_that_are_swapped_behind_the_walk_are_saved() {
         ControlFlow::Continue(())
     }));
     assert!(swap_at.is_none() && *collector.held.lock() == expected);
+}
+
+#[test]
+fn a_snapshot_keeps_the_numbers_that_databases_had_when_it_began() {
+    let keyspace = filled(7);
+    for _ in 0..3 {
+        keyspace.swap(0, 1);
+        let (expected, collector) = (all_of(&keyspace), Arc::new(Collector::default()));
+        let id = keyspace.begin_snapshot(collector.clone()).unwrap();
+        assert!(keyspace.walk_snapshot(id, || {
+            keyspace.swap(0, 1);
+            ControlFlow::Continue(())
+        }));
+        keyspace.end_snapshot(id);
+        assert!(*collector.held.lock() == expected);
+    }
 }
 
 #[test]

@@ -375,7 +375,7 @@ impl SnapshotService {
                 write_queue(is_wanted, &mut || _ = throttle.pause_if_due())?;
             }
             TraversalMode::Alone => {
-                for db in keyspace.dbs() {
+                for db in keyspace.dbs().iter() {
                     for slot in keyspace.used_slots(&[db.index()]) {
                         let mut cursor = Some(0);
                         while let Some(from) = cursor {

@@ -121,9 +121,10 @@ impl SearchService {
         scope: Option<&KeyScope<'_>>,
         access: IndexerLockMode,
     ) -> Result<Vec<SeriesMatch>> {
-        let (db, request) = (&self.data.keyspace().dbs()[query.db], &query.request);
+        // SWAPDB can run between the steps, so each step looks up the database.
+        let (db, request) = (|| &self.data.keyspace().dbs()[query.db], &query.request);
         let candidates = until_ready(query, || {
-            self.data.beside_commands(access, || db.series_candidates(&request.filter))
+            self.data.beside_commands(access, || db().series_candidates(&request.filter))
         })?;
         let (mut matches, now_ms) = (Vec::new(), data_clock::now_ms());
         let (clock, mut budget) =
@@ -137,7 +138,7 @@ impl SearchService {
                 }
                 value
             };
-            let attempt = || db.try_lock_for(Slot::of(key), LOCK_TIMEOUT).map(value_of);
+            let attempt = || db().try_lock_for(Slot::of(key), LOCK_TIMEOUT).map(value_of);
             until_ready(query, || self.data.beside_commands(access, attempt).flatten())
         };
         let is_match = |series: &TimeSeriesValue| request.filter.matches(&series.labels);

@@ -97,7 +97,7 @@ impl Dataset {
         self.send_invalidations(&mut effects.tracked);
     }
 
-    /// Reports `change` for every non-empty slot of `db`.
+    /// Reports `change` for every slot of `db` whose keys are observed.
     ///
     /// Requires: no slot is locked.
     pub(crate) fn record_database(
@@ -115,12 +115,7 @@ impl Dataset {
         if db.index() == 0 {
             self.indexes.rebuild();
         }
-        if !self.watches.is_any() && self.waiters.summary().keys == 0 {
-            return;
-        }
-        for slot in self.keyspace.used_slots(&[db.index()]) {
-            self.record_change(&mut db.lock(slot), change, effects);
-        }
+        db.each_slot_with_clients(|slot| self.record_change(slot, change, effects));
     }
 
     /// Records a change to all databases that was not made by a command. Blocked clients stay blocked until the next

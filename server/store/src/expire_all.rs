@@ -47,7 +47,7 @@ impl Dataset {
 
     fn find_expired(&self, now_ms: i64) -> ExpiryQueue {
         let mut queue = ExpiryQueue::new();
-        for db in self.keyspace.dbs() {
+        for db in self.keyspace.dbs().iter() {
             for key_counts in [db.expiring_key_counts(), db.timed_key_counts()].into_iter().flatten() {
                 let mut next = 0;
                 while let Some(slot) = key_counts.next(next) {

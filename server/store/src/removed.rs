@@ -225,7 +225,8 @@ impl Dataset {
     /// Runs one step of [`Dataset::delete_slot`], and returns true when finished. The caller frees `garbage` after
     /// releasing its locks.
     pub fn delete_some(&self, deletion: &mut SlotDeletionCursor, garbage: &mut Vec<Entry>) -> bool {
-        let Some(db) = self.keyspace.dbs()[deletion.db..].iter().find(|db| db.is_used(deletion.slot)) else {
+        let Some(db) = self.keyspace.dbs().iter().skip(deletion.db).find(|db| db.is_used(deletion.slot))
+        else {
             return true;
         };
         self.write_slot(&mut db.lock(deletion.slot), &mut CommandEffects::default(), |slot, effects| {

@@ -36,15 +36,18 @@ impl WatchRegistry {
 
     /// Records in the side table that `client` watches `key`. Returns false if it already did.
     pub(crate) fn add(&self, side: &mut KeyClientTables, key: &[u8], client: u64) -> bool {
-        if side.watched.get(key).is_empty() {
+        let before = side.watched.key_count();
+        let is_new = side.watched.add(key, client);
+        if side.watched.key_count() > before {
             self.keys.fetch_add(1, Ordering::Relaxed);
         }
-        side.watched.add(key, client)
+        is_new
     }
 
     /// Removes `client` from the watchers of `key` in the side table.
     pub(crate) fn remove(&self, side: &mut KeyClientTables, key: &[u8], client: u64) {
-        if side.watched.remove(key, client) && side.watched.get(key).is_empty() {
+        let before = side.watched.key_count();
+        if side.watched.remove(key, client) && side.watched.key_count() < before {
             self.keys.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -77,7 +80,7 @@ impl WatchRegistry {
     }
 
     #[cold]
-    fn set_changed(&self, clients: &[u64]) {
+    pub(crate) fn set_changed(&self, clients: &[u64]) {
         let flags = self.changed.lock();
         for client in clients {
             if let Some(flag) = flags.get(client) {

@@ -12,7 +12,7 @@ fn start(kind: Kind) -> Server {
 /// An expired key counts as missing, in both databases.
 #[test]
 fn swapdb_aborts_the_same_transactions_as_in_stock() {
-    const SCENARIOS: [&[&str]; 7] = [
+    const SCENARIOS: [&[&str]; 11] = [
         &["SELECT 1", "SET x foo PX 1", "SLEEP", "WATCH x", "SWAPDB 0 1"],
         &["SET x foo PX 1", "SLEEP", "SELECT 1", "WATCH x", "SWAPDB 0 1"],
         &["SET x bar PX 1", "SELECT 1", "SET x foo PX 1", "SLEEP", "WATCH x", "SWAPDB 0 1"],
@@ -20,6 +20,10 @@ fn swapdb_aborts_the_same_transactions_as_in_stock() {
         &["SET x foo", "WATCH x", "SWAPDB 0 1"],
         &["SET x foo", "WATCH x", "SWAPDB 0 0"],
         &["SET y foo", "WATCH x", "SWAPDB 0 1"],
+        &["WATCH x", "SWAPDB 0 1", "SET x foo"],
+        &["WATCH x", "SWAPDB 0 1", "SELECT 1", "SET x foo"],
+        &["WATCH x", "SWAPDB 0 1", "SWAPDB 1 2", "SWAPDB 2 0", "SET x foo"],
+        &["SELECT 2", "SET x foo", "SELECT 0", "WATCH x", "SWAPDB 0 1", "SWAPDB 0 2"],
     ];
     let nodes = BOTH.map(start);
     for scenario in SCENARIOS {

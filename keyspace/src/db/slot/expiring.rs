@@ -85,6 +85,31 @@ impl SlotData {
         self.len() >= MIN_KEYS.max(self.expires() * RARE)
     }
 
+    /// Returns the scan positions of a range of indices among the expiring keys, assuming that they are spread evenly.
+    pub(super) fn positions_of_expiring(&self, ranks: &Range<usize>) -> Range<u64> {
+        let keys = self.expires();
+        let position = |rank: usize| if rank < keys { END / keys as u64 * rank as u64 } else { END };
+        position(ranks.start)..position(ranks.end)
+    }
+
+    /// Prefetches the first buckets that [`SlotData::scan_expiring_in`] reads. They are far apart, so the processor
+    /// cannot predict them.
+    pub(super) fn prefetch_expiring(&self, positions: Range<u64>) {
+        const RANGES_MAX: usize = 16;
+        let Some(marks) = self.extras.as_ref().and_then(|extras| extras.expiring.as_ref()) else { return };
+        let (mut cursor, len) = (positions.start, 1 << marks.range_bits);
+        for _ in 0..RANGES_MAX {
+            let next = (cursor < positions.end).then(|| marks.next(cursor)).flatten();
+            let Some(start) = next.map(|range| range * len).filter(|&start| start < positions.end) else {
+                return;
+            };
+            // A range spans one or two buckets.
+            self.table.prefetch_position(start);
+            self.table.prefetch_position(start + len / 2);
+            cursor = start + len;
+        }
+    }
+
     /// Like [`SlotData::scan`], but examines about `keys` keys, and visits only those with an expiry.
     pub(crate) fn scan_expiring(&mut self, cursor: u64, keys: usize, visit: impl FnMut(&Entry)) -> u64 {
         self.scan_expiring_in(cursor % END..END, keys, visit)

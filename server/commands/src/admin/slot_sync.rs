@@ -44,7 +44,7 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn trim_partitions(cx: &mut Cx<'_>, slots: &BTreeSet<Slot>) {
     let keyspace = cx.server.data.keyspace();
     let selected = cx.keys.db();
-    for db in keyspace.dbs() {
+    for db in keyspace.dbs().iter() {
         cx.keys.select(db.index());
         for first in keyspace.used_slots(&[db.index()]) {
             let is_trimmed = |key: &&[u8]| slots.contains(&Slot::of(key));

@@ -169,8 +169,7 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let id = cx.session.id();
     cx.server.data.watches().register(cx.session);
     for key in args.rest() {
-        // Remove the key now if it has already expired, so that its removal does not abort the transaction later.
-        cx.keys.exists(key);
+        cx.keys.focus_on(key);
         let is_new = cx.keys.watch(key, id);
         // The key may still list this client from an earlier WATCH, because `unwatch` skips slots that a script has
         // locked. So check the session's own list too.
@@ -179,6 +178,7 @@ fn watch(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             cx.session.watch(key);
         }
     }
+    cx.keys.focus(None);
     cx.reply.ok();
     Ok(())
 }

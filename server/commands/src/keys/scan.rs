@@ -51,8 +51,8 @@ fn keys(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let Some(db) = cx.server.data.keyspace().db(cx.keys.db()) else { return Err(ReplyError::INVALID_DB) };
     for slot in db.visible_slots(slots_of(Some(pattern))) {
         db.lock(slot).for_each(|entry| {
-            let hidden = !rules.ignores_expiry && entry.is_expired(rules.now_ms);
-            if !hidden && glob::matches(pattern, entry.key()) && visible.contains(entry.key()) {
+            let is_live = || rules.ignores_expiry || !entry.is_expired(rules.now_ms);
+            if glob::matches(pattern, entry.key()) && is_live() && visible.contains(entry.key()) {
                 cx.reply.bulk(entry.key());
                 count += 1;
             }

@@ -15,8 +15,8 @@ const FIELDS: [(Type, &str); 5] = [
 
 metrics! {
     /// The lengths of the values of one type in one database.
-    pub struct Distribution(db: &Db, of: (Type, &str), classes: &[(u64, u64)], reader: RequesterKind) {
-        name: String = format!("db{}_distrib_{}", db.index(), of.1) => plain().names_line("");
+    pub struct Distribution(db: usize, of: (Type, &str), classes: &[(u64, u64)], reader: RequesterKind) {
+        name: String = format!("db{db}_distrib_{}", of.1) => plain().names_line("");
         keys: NamedCounters = NamedCounters(classes.iter().map(|&(length, keys)| (short(length), keys)).collect());
         #[serde(skip)]
         series: Vec<SizeClass> = if reader == RequesterKind::Http {
@@ -26,8 +26,8 @@ metrics! {
         } => plain().not_in_info();
     }
 
-    pub struct SizeClass(table: &Db, of: Type, class: (u64, u64)) {
-        db: String = format!("db{}", table.index()) => label("db");
+    pub struct SizeClass(index: usize, of: Type, class: (u64, u64)) {
+        db: String = format!("db{index}") => label("db");
         kind: &'static str = of.name() => label("type");
         min_length: u64 = class.0 => label("min_length");
         /// Keys by the length of their value, rounded down to a power of two, as in INFO keysizes. The length is in
@@ -39,10 +39,10 @@ metrics! {
 impl Distribution {
     /// Returns a distribution for each database and type with keys.
     pub fn all(source: &MetricsContext<'_>) -> Vec<Distribution> {
-        let used = source.server.data.keyspace().dbs().iter().filter(|db| !db.is_empty());
-        let distribution = |(db, of): (&Db, (Type, &str))| {
+        let used = source.server.data.keyspace().dbs().iter().enumerate().filter(|(_, db)| !db.is_empty());
+        let distribution = |((index, db), of): ((usize, &Db), (Type, &str))| {
             let classes = db.key_sizes()?.of_type(of.0);
-            (!classes.is_empty()).then(|| Distribution::read(db, of, &classes, source.reader))
+            (!classes.is_empty()).then(|| Distribution::read(index, of, &classes, source.reader))
         };
         used.flat_map(|db| FIELDS.map(|of| (db, of))).filter_map(distribution).collect()
     }

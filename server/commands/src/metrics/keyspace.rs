@@ -13,7 +13,8 @@ metrics! {
         let first = if source.reader == RequesterKind::Http { all.len().min(EMPTY_DATABASES_MAX) } else { 0 };
     } {
         /// The databases with keys.
-        databases: Vec<Database> = all.iter().filter(|db| db.visible_len() > 0).map(|db| Database::read(source, db)).collect()
+        databases: Vec<Database> = all.iter().enumerate().filter(|(_, db)| db.visible_len() > 0)
+            .map(|(index, db)| Database::read(source, index, db)).collect()
             => unbounded();
         #[serde(skip)]
         empty_databases: Vec<EmptyDatabase> = (0..first)
@@ -23,14 +24,14 @@ metrics! {
             => plain().not_in_info();
     }
 
-    pub struct Database(source: &MetricsContext<'_>, table: &Db) {
-        db: String = format!("db{}", table.index()) => label("db").names_line("");
+    pub struct Database(source: &MetricsContext<'_>, index: usize, table: &Db) {
+        db: String = format!("db{index}") => label("db").names_line("");
         /// Keys in a database.
         keys: usize = table.visible_len() => gauge("redis_db_keys");
         /// Keys with an expiry.
         expires: usize = table.expires() => gauge("redis_db_keys_expiring");
         /// The estimated average time to live of keys with an expiry.
-        avg_ttl: i64 = if expires > 0 { source.server.stats.expiry.average_ttl_ms(table.index()) } else { 0 }
+        avg_ttl: i64 = if expires > 0 { source.server.stats.expiry.average_ttl_ms(index) } else { 0 }
             => gauge("redis_db_avg_ttl_seconds").divided_by(1e3);
         /// Hashes with fields that expire, under the name that Valkey uses.
         keys_with_volatile_items: Option<usize> = (source.server.settings().identity == Identity::Valkey).then(|| table.timed());

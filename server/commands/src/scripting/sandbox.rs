@@ -106,6 +106,7 @@ impl Sandbox {
     /// Copies the keys of the selected database that were not copied before.
     fn copy_db(&self, copy: &mut KeyspaceAccess<'_>) -> Result<(), SandboxError> {
         let db = copy.db();
+        let _no_exclusive = self.original.gate.enter_background();
         let Some(original) = self.original.data.keyspace().db(db) else { return Ok(()) };
         if self.copied_dbs.borrow().contains(&db) {
             return Ok(());
@@ -113,7 +114,6 @@ impl Sandbox {
         if original.len() > WHOLE_KEYS_MAX {
             return Err(SandboxError::TooManyKeys);
         }
-        let _no_exclusive = self.original.gate.enter_background();
         for slot in self.original.data.keyspace().used_slots(&[db]) {
             let entries: Vec<Entry> =
                 original.lock(slot).iter().map(|entry| entry.copied(entry.key())).collect();

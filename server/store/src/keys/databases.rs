@@ -44,12 +44,11 @@ impl KeyspaceAccess<'_> {
     fn expire_watched(&mut self, dbs: &[usize]) {
         let mut watched: Vec<Box<[u8]>> = Vec::new();
         for db in dbs.iter().map(|&db| database(self.data, db)) {
-            for slot in self.data.keyspace.used_slots(dbs) {
-                let guard = db.lock(slot);
+            db.each_slot_with_clients(|slot| {
                 watched.extend(
-                    guard.side().into_iter().flat_map(|side| side.watched.iter()).map(|(key, _)| key.into()),
+                    slot.side().into_iter().flat_map(|side| side.watched.iter()).map(|(key, _)| key.into()),
                 );
-            }
+            });
         }
         for (key, &db) in watched.iter().flat_map(|key| dbs.iter().map(move |db| (key, db))) {
             self.in_database(db, |keys| keys.exists(key));

@@ -44,8 +44,17 @@ impl KeyspaceAccess<'_> {
 impl KeyspaceAccess<'_> {
     /// Registers a client as watching `key`. Returns false if it was registered already.
     pub fn watch(&mut self, key: &[u8], client: u64) -> bool {
-        let watches = &self.data.watches;
-        watches.add(self.slot(key).side_mut(), key, client)
+        // Remove the key now if it has already expired, so that its removal does not abort the transaction later.
+        self.check_expiry(key);
+        let (data, db) = (self.data, self.db);
+        let slot = self.slot(key);
+        let is_new = data.watches.add(slot.side_mut(), key, client);
+        // WATCH is allowed during a slow script, which may be swapping this database on another thread. The client may
+        // then be registered in the wrong database, and would miss changes.
+        if data.keyspace.dbs().is_swapping() || slot.db_index() != db {
+            data.watches.set_changed(&[client]);
+        }
+        is_new
     }
 
     pub fn unwatch_in(&mut self, db: usize, key: &[u8], client: u64) {
@@ -58,6 +67,7 @@ impl KeyspaceAccess<'_> {
     /// Whether a key has expired, but is still stored.
     pub fn is_expired_in(&mut self, db: usize, key: &[u8]) -> bool {
         let now_ms = self.rules.now_ms;
-        self.slot_in(db, key).get(key).is_some_and(|entry| entry.is_expired(now_ms))
+        let slot = self.slot_in(db, key);
+        slot.expires() > 0 && slot.get(key).is_some_and(|entry| entry.is_expired(now_ms))
     }
 }
