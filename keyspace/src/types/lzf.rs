@@ -17,8 +17,6 @@ const MAX_LITERALS: usize = 32;
 const MAX_COPY: usize = 264;
 /// The maximum distance of a copy.
 const MAX_BACK: usize = 1 << 13;
-/// The minimum length of a copy that saves space.
-const MIN_COPY: usize = 3;
 /// The maximum compression ratio: three compressed bytes produce at most [`MAX_COPY`] bytes.
 const MAX_RATIO: usize = MAX_COPY / 3;
 /// The length limit for the fixed-size fast paths. Most literal runs and copies are within this limit.
@@ -42,104 +40,84 @@ pub fn compress(input: &[u8], most_bytes: usize, out: &mut Vec<u8>) -> bool {
     // The compressor finds matches through a hash table, which must be zeroed for each call. Use a small table for a
     // short input, where zeroing a large one would take longer than the compression.
     match input.len() {
-        0..=0xFE => compress_with(&mut [0u8; 1 << 8], 0, input, most_bytes, out),
-        0xFF..=0x7FF => compress_with(&mut [0u16; 1 << 9], 0, input, most_bytes, out),
-        0x800..=0xFFFE => compress_with(&mut [0u16; 1 << 12], 0, input, most_bytes, out),
-        _ => compress_with(&mut [0u32; 1 << 14], 0, input, most_bytes, out),
+        0..=0x3F => compress_with::<{ 1 << 7 }>(FAST, input, most_bytes, out),
+        0x40..=0x1FF => compress_with::<{ 1 << 9 }>(FAST, input, most_bytes, out),
+        0x200..=0x7FF => compress_with::<{ 1 << 11 }>(FAST, input, most_bytes, out),
+        _ => compress_with::<{ 1 << 13 }>(FAST, input, most_bytes, out),
     }
 }
 
 /// Like [`compress`], but slower and with smaller output. Used for data that stays in memory.
 pub(crate) fn compress_tightly(input: &[u8], most_bytes: usize, out: &mut Vec<u8>) -> bool {
-    const NOTED: usize = 8;
     match input.len() {
-        0..=0x7FF => compress_with(&mut [0u16; 1 << 12], NOTED, input, most_bytes, out),
-        _ => compress_with(&mut [0u32; 1 << 15], NOTED, input, most_bytes, out),
+        0..=0x7FF => compress_with::<{ 1 << 12 }>(TIGHT, input, most_bytes, out),
+        _ => compress_with::<{ 1 << 15 }>(TIGHT, input, most_bytes, out),
     }
 }
 
-/// A compact `Option<usize>` for input positions, stored in the narrowest integer type that fits the input's length. 0
-/// means `None`, and any other value is the index plus 1.
-trait OptionalIndex: Copy {
-    fn from_index(index: usize) -> Self;
-    fn index(self) -> Option<usize>;
-}
-
-macro_rules! optional_index {
-    ($($integer:ty)*) => {$(
-        impl OptionalIndex for $integer {
-            #[inline]
-            fn from_index(index: usize) -> Self {
-                index as $integer + 1
-            }
-
-            #[inline]
-            fn index(self) -> Option<usize> {
-                (self as usize).checked_sub(1)
-            }
-        }
-    )*};
-}
-
-optional_index!(u8 u16 u32);
-
-/// Implements [`compress`]. `seen` maps the hash of each three-byte sequence to the position of its latest occurrence.
-/// Positions inside a match are not recorded in `seen`, except for the last `noted` of them.
-///
-/// Requires: the length of `seen` is a power of two.
-#[inline(always)]
-fn compress_with<I: OptionalIndex, const N: usize>(
-    seen: &mut [I; N],
+/// How thoroughly the compressor searches for matches.
+#[derive(Clone, Copy)]
+struct Effort {
+    /// The length of the shortest match: 3 or 4. A copy of three bytes takes as long as any other, and saves at most one.
+    min_match: usize,
+    /// The number of positions at the end of a match at which later matches can begin.
     noted: usize,
+}
+
+const FAST: Effort = Effort { min_match: 4, noted: 0 };
+const TIGHT: Effort = Effort { min_match: 3, noted: 8 };
+
+/// Implements [`compress`] with a hash table of `PLACES` positions. Requires: `PLACES` is a power of two.
+#[inline(always)]
+fn compress_with<const PLACES: usize>(
+    Effort { min_match, noted }: Effort,
     input: &[u8],
     most_bytes: usize,
     out: &mut Vec<u8>,
 ) -> bool {
-    let shift = 32 - seen.len().trailing_zeros();
-    let place_of = |bytes: u32| (bytes.wrapping_mul(0x9E37_79B1) >> shift) as usize;
+    // Maps the hash of a sequence to the low bits of its latest position. An unused or outdated place also yields a
+    // position in the input, so one comparison of bytes rejects all wrong candidates, and its outcome is predictable.
+    let mut seen = [0u16; PLACES];
+    let place_of = |sequence: u32| (sequence.wrapping_mul(0x9E37_79B1) >> (32 - PLACES.ilog2())) as usize;
+    let sequence_at = |at: usize| {
+        u32::from_le_bytes(input[at..at + 4].try_into().expect("4 bytes")) & u32::MAX >> (32 - 8 * min_match)
+    };
     let start = out.len();
-    let (mut at, mut literals_from) = (0, 0);
-    // Count the consecutive positions without a match. The step size grows with this count, so that incompressible data
-    // is skipped quickly.
-    let mut misses = 0;
-    while at + MIN_COPY < input.len() && at < u32::MAX as usize {
-        let next = three_bytes(input, at);
-        let last_seen = &mut seen[place_of(next)];
-        let candidate = last_seen.index();
-        *last_seen = I::from_index(at);
-        let is_match = |&from: &usize| at - from <= MAX_BACK && three_bytes(input, from) == next;
-        let Some(from) = candidate.filter(is_match) else {
+    let end = input.len().saturating_sub(3);
+    let (mut at, mut literals_from) = (1, 0);
+    'matches: while out.len() - start <= most_bytes {
+        // The step grows with the number of misses, so that incompressible data is skipped quickly.
+        let mut misses = 0;
+        let back = loop {
+            if at >= end {
+                break 'matches;
+            }
+            let next = sequence_at(at);
+            let last_seen = std::mem::replace(&mut seen[place_of(next)], at as u16);
+            let back = usize::from((at as u16).wrapping_sub(last_seen));
+            if sequence_at(at - back) == next && (1..=MAX_BACK).contains(&back) {
+                break back;
+            }
             at += 1 + (misses >> 6);
             misses += 1;
-            continue;
         };
-        let len = match_len(input, from, at);
+        let len = match_len(input, at - back, at);
         write_literals(&input[literals_from..], at - literals_from, out);
-        write_copy(len, at - from, out);
-        if out.len() - start > most_bytes {
-            break;
-        }
+        write_copy(len, back, out);
         at += len;
-        for inner in at - noted.min(len - 1)..at.min(input.len() - MIN_COPY) {
-            seen[place_of(three_bytes(input, inner))] = I::from_index(inner);
+        for inner in at - noted.min(len - 1)..at.min(end) {
+            seen[place_of(sequence_at(inner))] = inner as u16;
         }
         literals_from = at;
-        misses = 0;
     }
-    if out.len() - start <= most_bytes {
-        write_literals(&input[literals_from..], input.len() - literals_from, out);
-    }
-    let fits = out.len() - start <= most_bytes;
-    if !fits {
+    let rest = &input[literals_from..];
+    let fits = out.len() - start + rest.len() + rest.len().div_ceil(MAX_LITERALS) <= most_bytes;
+    if fits {
+        write_literals(rest, rest.len(), out);
+    } else {
         out.truncate(start);
     }
     fits
-}
-
-/// Reads the three bytes at `at` as an integer. Requires: at least four bytes remain.
-#[inline(always)]
-fn three_bytes(input: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(input[at..at + 4].try_into().expect("4 bytes")) & 0xFF_FFFF
 }
 
 #[inline(always)]
@@ -308,6 +286,17 @@ mod tests {
         for len in 0..300 {
             round_trip(&vec![7; len]);
         }
+    }
+
+    #[test]
+    fn repetitions_are_found_only_within_the_maximum_distance() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let word = Vec::from_iter((0..100).map(|_| rng.u8(1..)));
+        let size =
+            |distance: usize| round_trip(&[&word, &vec![0; distance - word.len()], &word[..]].concat());
+        assert!(size(MAX_BACK) + 90 < size(MAX_BACK + 1));
+        // The table stores positions in 16 bits.
+        (65_530..65_540).for_each(|distance| _ = size(distance));
     }
 
     #[test]
