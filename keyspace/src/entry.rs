@@ -505,6 +505,7 @@ impl Entry {
 
 impl Entry {
     /// Prefetches the entry's first two cache lines, which typically cover the key and a short string value.
+    #[inline]
     pub(crate) fn prefetch_with_value(&self) {
         self.address().prefetch(2);
     }

@@ -363,6 +363,35 @@ impl<T: TableItem> Table<T> {
         (begin + width) & ((1 << POSITION_BITS) - 1)
     }
 
+    /// Like [`Table::scan`], but visits several buckets, whose cache misses overlap, and appends their items to `found`.
+    /// Returns [`END`] instead of 0 when the scan is complete.
+    pub(crate) fn scan_group<'a>(&'a self, cursor: u64, found: &mut Vec<&'a T>) -> u64 {
+        const BUCKETS: usize = 16;
+        let root = &self.root;
+        if root.len == 0 {
+            return END;
+        }
+        let mut group = [None; BUCKETS];
+        let mut ahead = cursor;
+        for place in &mut group {
+            let index = root.index_of(hash_at(ahead));
+            prefetch(*place.insert(root.bucket(index)));
+            ahead = (ahead | ((1 << (POSITION_BITS - root.depth_of(index))) - 1)) + 1;
+            if ahead >= END {
+                break;
+            }
+        }
+        group
+            .iter()
+            .flatten()
+            .filter_map(|bucket| bucket.overflow.as_deref())
+            .for_each(|next| prefetch(next));
+        // Only the first bucket can have items before the cursor.
+        self.scan(cursor, |item| found.push(item));
+        group[1..].iter().flatten().for_each(|bucket| bucket.chain_items().for_each(|item| found.push(item)));
+        ahead
+    }
+
     /// Like [`Table::scan`], but prefetches the items that match `is_wanted` and appends them to `found`. Returns
     /// [`END`] instead of 0 when the scan is complete.
     pub(crate) fn scan_into<'a>(

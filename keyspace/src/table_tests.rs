@@ -133,6 +133,25 @@ fn scan_positions_invert() {
 }
 
 #[test]
+fn a_scan_in_groups_is_like_one_by_buckets_from_any_cursor() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    for size in [0, 1, 7, 80, 81, 1000, 7000] {
+        let table = table_of(0..size);
+        for start in [0, rng.u64(..END), END - 1] {
+            let (mut expected, mut found) = (Vec::new(), Vec::new());
+            let (mut cursor, mut group_cursor) = (start, start);
+            while cursor < END {
+                cursor = table.scan_into(cursor, |_| true, &mut expected);
+            }
+            while group_cursor < END {
+                group_cursor = table.scan_group(group_cursor, &mut found);
+            }
+            assert_eq!(found, expected);
+        }
+    }
+}
+
+#[test]
 fn random_items_are_evenly_distributed() {
     for size in [1, 3, 12, 300] {
         let table = table_of(0..size);

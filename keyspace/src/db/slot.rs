@@ -157,14 +157,13 @@ impl SlotData {
     /// Like [`SlotData::scan`], but visits several buckets per call. Returns `None` at the end.
     pub fn scan_some(
         &self,
-        mut cursor: u64,
+        cursor: u64,
         visit: impl FnOnce(&mut dyn Iterator<Item = &Entry>),
     ) -> Option<u64> {
-        const KEYS: usize = 64;
-        let mut found = Vec::with_capacity(2 * KEYS);
-        while cursor < END && found.len() < KEYS {
-            cursor = self.table.scan_into(cursor, |_| true, &mut found);
-        }
+        let mut found = Vec::with_capacity(self.len().min(128));
+        let cursor = self.table.scan_group(cursor, &mut found);
+        // In a loop of their own, the prefetches can overlap their TLB misses.
+        found.iter().for_each(|entry| entry.prefetch_with_value());
         visit(&mut found.into_iter());
         (cursor < END).then_some(cursor)
     }

@@ -94,8 +94,10 @@ fn copy_text(to: &mut [u8], text: &[u8]) {
     /// Copies the first and the last `N` bytes, which can overlap.
     #[inline(always)]
     fn ends<const N: usize>(to: &mut [u8], text: &[u8]) {
-        to[..N].copy_from_slice(&text[..N]);
-        to[text.len() - N..].copy_from_slice(&text[text.len() - N..]);
+        // With `copy_from_slice`, the compiler may merge the copies for all `N` into one call of `memcpy`.
+        let (Some(&first), Some(&last)) = (text.first_chunk::<N>(), text.last_chunk::<N>()) else { return };
+        to.first_chunk_mut().into_iter().for_each(|place| *place = first);
+        to.last_chunk_mut().into_iter().for_each(|place| *place = last);
     }
     assert!(to.len() == text.len());
     match text.len() {

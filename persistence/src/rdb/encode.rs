@@ -251,7 +251,7 @@ fn put_compressed(out: &mut Vec<u8>, bytes: &[u8]) -> bool {
     let most_bytes = bytes.len() - LZF_MIN_SAVED;
     let reserved = len_bytes(most_bytes as u64);
     let len_at = out.len();
-    out.resize(len_at + reserved, 0);
+    put_len(out, most_bytes as u64);
     put_len(out, bytes.len() as u64);
     let body_at = out.len();
     if !lzf::compress(bytes, most_bytes, out) {
@@ -268,7 +268,11 @@ fn put_compressed(out: &mut Vec<u8>, bytes: &[u8]) -> bool {
 }
 
 /// Appends a length in its shortest encoding.
+#[inline]
 pub(super) fn put_len(out: &mut Vec<u8>, len: u64) {
+    if len_bytes(len) == 1 {
+        return out.push(length::BITS_6 << 6 | len as u8);
+    }
     let mut bytes = [0; MAX_LEN_BYTES];
     write_len(&mut bytes, len);
     out.extend_from_slice(&bytes[..len_bytes(len)]);
