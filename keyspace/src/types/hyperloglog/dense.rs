@@ -47,7 +47,7 @@ pub(super) fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
 }
 
 /// Merges the dense `registers` into `raised`, keeping the maximum for each register.
-#[multiversion(targets("x86_64+avx2"))]
+#[multiversion(targets("x86_64+avx512f+avx512bw+avx512vbmi", "x86_64+avx2"))]
 pub fn merge(raised: &mut UnpackedRegisters, registers: &[u8]) {
     let groups: &[[u8; 3]] = &registers.as_chunks().0[..GROUPS];
     for group in 0..GROUPS {
@@ -69,7 +69,7 @@ pub(super) fn count(registers: &[u8], histogram: &mut RegisterHistogram) {
 }
 
 /// Writes registers in the dense format.
-#[multiversion(targets("x86_64+avx2"))]
+#[multiversion(targets("x86_64+avx512f+avx512bw+avx512vbmi", "x86_64+avx2"))]
 pub fn pack(ranks: &UnpackedRegisters, registers: &mut [u8]) {
     let groups: &mut [[u8; 3]] = &mut registers.as_chunks_mut().0[..GROUPS];
     for group in 0..GROUPS {

@@ -144,7 +144,11 @@ fn carry_save_add(a: u64, b: u64, c: u64) -> (u64, u64) {
 }
 
 /// Counts the set bits. Carry-save addition reduces every seven words to three before they are counted.
-#[multiversion(targets("x86_64+avx2+popcnt", "x86_64+sse4.2+popcnt"))]
+#[multiversion(targets(
+    "x86_64+avx512f+avx512vpopcntdq+popcnt",
+    "x86_64+avx2+popcnt",
+    "x86_64+sse4.2+popcnt"
+))]
 fn count_ones(bytes: &[u8]) -> u64 {
     // Reading several regions in parallel gives higher memory bandwidth than one sequential scan.
     const PARTS: usize = 7;

@@ -6,11 +6,9 @@ use keyspace::StringRef;
 use multiversion::multiversion;
 use std::borrow::Cow;
 
-/// The number of bytes combined per step, small enough for the result to stay in the CPU cache.
-const CACHED_PIECE: usize = 1024;
-/// The number of bytes combined per step if any source is not stored as plain contiguous bytes. It equals the maximum
+/// The number of bytes combined per step, small enough for the result to stay in the CPU cache. It equals the maximum
 /// length of a compressed string, so each such string is decompressed only once.
-const DECODED_PIECE: usize = *keyspace::compression::LENGTHS.end();
+const PIECE: usize = *keyspace::compression::LENGTHS.end();
 
 #[derive(Clone, Copy, PartialEq)]
 enum BitOperation {
@@ -56,10 +54,6 @@ impl<'v> SourceString<'v> {
         }
     }
 
-    fn is_plain(&self) -> bool {
-        !matches!(self, SourceString::String(string) if string.as_plain().is_none())
-    }
-
     /// Returns the bytes in `start..end`, clamped to the string's length.
     fn piece(&self, start: usize, end: usize) -> Cow<'_, [u8]> {
         let string = match self {
@@ -72,40 +66,38 @@ impl<'v> SourceString<'v> {
 
 impl BitOperation {
     /// Combines strings of up to `len` bytes.
-    fn all<const PIECE: usize>(self, sources: &[SourceString<'_>], len: usize) -> Vec<u8> {
+    fn all(self, sources: &[SourceString<'_>], len: usize) -> Vec<u8> {
         let mut result = Vec::with_capacity(len);
         for start in (0..len).step_by(PIECE) {
             let end = len.min(start + PIECE);
-            let mut pieces = sources.iter().map(|source| source.piece(start, end));
-            result.extend_from_slice(&pieces.next().unwrap_or_default());
-            result.resize(end, 0);
-            self.apply::<PIECE>(&mut result[start..], pieces);
+            self.extend(&mut result, end, sources.iter().map(|source| source.piece(start, end)));
         }
         result
     }
 
-    /// Combines a piece of the first source, held in `result`, with the corresponding pieces of the other sources.
-    fn apply<'s, const PIECE: usize>(self, result: &mut [u8], others: impl Iterator<Item = Cow<'s, [u8]>>) {
+    /// Extends `result` to the length `end` with the combination of one piece of each source.
+    fn extend<'s>(self, result: &mut Vec<u8>, end: usize, mut pieces: impl Iterator<Item = Cow<'s, [u8]>>) {
+        let start = result.len();
         match self {
-            BitOperation::And => others.for_each(|piece| {
-                merge(result, &piece, |a, b| a & b);
-                result[piece.len()..].fill(0);
-            }),
-            BitOperation::Or => others.for_each(|piece| merge(result, &piece, |a, b| a | b)),
-            BitOperation::Xor => others.for_each(|piece| merge(result, &piece, |a, b| a ^ b)),
-            BitOperation::Not => result.iter_mut().for_each(|byte| *byte = !*byte),
-            BitOperation::Diff => others.for_each(|piece| merge(result, &piece, |a, b| a & !b)),
-            BitOperation::Diff1 => merge(result, &union::<PIECE>(others), |first, any| any & !first),
-            BitOperation::AndOr => merge(result, &union::<PIECE>(others), |first, any| first & any),
-            BitOperation::One => {
-                let mut repeated = [0; PIECE];
-                for piece in others {
-                    for ((seen, repeated), byte) in result.iter_mut().zip(&mut repeated).zip(&*piece) {
-                        *repeated |= *seen & byte;
-                        *seen |= byte;
-                    }
+            BitOperation::And => fold(result, end, pieces, |a, b| a & b),
+            BitOperation::Or => fold(result, end, pieces, |a, b| a | b),
+            BitOperation::Xor => fold(result, end, pieces, |a, b| a ^ b),
+            BitOperation::Diff => fold(result, end, pieces, |a, b| a & !b),
+            BitOperation::Not => pieces.for_each(|piece| append(result, &piece, &piece, |a, _| !a)),
+            BitOperation::Diff1 | BitOperation::AndOr => {
+                let first = pieces.next().unwrap_or_default();
+                fold(result, end, pieces, |a, b| a | b);
+                if self == BitOperation::Diff1 {
+                    merge(&mut result[start..], &first, |any, first| any & !first);
+                } else {
+                    merge(&mut result[start..], &first, |any, first| any & first);
                 }
-                merge(result, &repeated, |seen, repeated| seen & !repeated);
+            }
+            BitOperation::One => {
+                result.resize(end, 0);
+                let mut repeated = vec![0; end - start];
+                pieces.for_each(|piece| note_bits(&mut result[start..], &mut repeated, &piece));
+                merge(&mut result[start..], &repeated, |seen, repeated| seen & !repeated);
             }
         }
     }
@@ -117,16 +109,48 @@ impl BitOperation {
     }
 }
 
-/// Combines `source` into `result`, up to the length of the shorter one.
-#[multiversion(targets("x86_64+avx2"))]
-fn merge<F: Fn(u8, u8) -> u8>(result: &mut [u8], source: &[u8], combine: F) {
-    result.iter_mut().zip(source).for_each(|(a, b)| *a = combine(*a, *b));
+/// Extends `result` to the length `end` with `pieces`, combined from left to right.
+fn fold<'s>(
+    result: &mut Vec<u8>,
+    end: usize,
+    pieces: impl Iterator<Item = Cow<'s, [u8]>>,
+    combine: impl Fn(u8, u8) -> u8,
+) {
+    let start = result.len();
+    let mut pieces = pieces.peekable();
+    let first = pieces.next().unwrap_or_default();
+    // Reading two sources in one pass is about twice as fast as copying the first.
+    match pieces.next_if(|second| second.len() == first.len()) {
+        Some(second) => append(result, &first, &second, &combine),
+        None => result.extend_from_slice(&first),
+    }
+    result.resize(end, 0);
+    pieces.for_each(|piece| merge(&mut result[start..], &piece, &combine));
 }
 
-fn union<'s, const PIECE: usize>(pieces: impl Iterator<Item = Cow<'s, [u8]>>) -> [u8; PIECE] {
-    let mut union = [0; PIECE];
-    pieces.for_each(|piece| merge(&mut union, &piece, |a, b| a | b));
-    union
+/// Appends the combination of two sources of the same length.
+#[multiversion(targets("x86_64+avx2"))]
+fn append<F: Fn(u8, u8) -> u8>(result: &mut Vec<u8>, first: &[u8], second: &[u8], combine: F) {
+    result.extend(first.iter().zip(second).map(|(&a, &b)| combine(a, b)));
+}
+
+/// Combines `source`, padded with zeros, into `result`. Requires: `source` is not longer than `result`.
+#[multiversion(targets("x86_64+avx2"))]
+fn merge<F: Fn(u8, u8) -> u8>(result: &mut [u8], source: &[u8], combine: F) {
+    let (common, rest) = result.split_at_mut(source.len());
+    common.iter_mut().zip(source).for_each(|(a, b)| *a = combine(*a, *b));
+    if combine(u8::MAX, 0) == 0 {
+        rest.fill(0);
+    }
+}
+
+/// Adds the bits of `source` to `seen`, or to `repeated` if they have been seen before.
+#[multiversion(targets("x86_64+avx2"))]
+fn note_bits(seen: &mut [u8], repeated: &mut [u8], source: &[u8]) {
+    for ((seen, repeated), byte) in seen.iter_mut().zip(repeated).zip(source) {
+        *repeated |= *seen & byte;
+        *seen |= byte;
+    }
 }
 
 fn bitop(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -180,10 +204,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
     let keys = args.argv().tail(3);
     let sources: Vec<_> =
         keys.iter().zip(found).map(|(key, found)| SourceString::of(held(key, found))).collect();
-    let mut result = match sources.iter().all(SourceString::is_plain) {
-        true => combine.all::<CACHED_PIECE>(&sources, len),
-        false => combine.all::<DECODED_PIECE>(&sources, len),
-    };
+    let mut result = combine.all(&sources, len);
     drop(sources);
     if !(is_portable && combine.is_classic()) {
         log_result(cx, target, &result);
@@ -234,3 +255,39 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .syntax("key:key"),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sources_of_any_length_are_padded_with_zeros() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let lens = [0, 1, 100, PIECE, PIECE + 70];
+        let strings = lens.map(|len| Vec::from_iter((0..len).map(|_| rng.u8(..))));
+        for (name, operation) in OPERATIONS.repeat(12) {
+            let count = if operation == BitOperation::Not { 1 } else { rng.usize(1..=4) };
+            let chosen = Vec::from_iter((0..count).map(|_| &strings[rng.usize(..strings.len())][..]));
+            let len = chosen.iter().map(|string| string.len()).max().unwrap();
+            let expected = (0..len).map(|at| {
+                let mut bytes = chosen.iter().map(|string| string.get(at).copied().unwrap_or(0));
+                let first = bytes.next().unwrap();
+                let any = bytes.clone().fold(0, |a, b| a | b);
+                match operation {
+                    BitOperation::And => bytes.fold(first, |a, b| a & b),
+                    BitOperation::Or => first | any,
+                    BitOperation::Xor => bytes.fold(first, |a, b| a ^ b),
+                    BitOperation::Not => !first,
+                    BitOperation::Diff => first & !any,
+                    BitOperation::Diff1 => !first & any,
+                    BitOperation::AndOr => first & any,
+                    BitOperation::One => {
+                        bytes.fold((first, first), |(one, any), b| (one & !b | b & !any, any | b)).0
+                    }
+                }
+            });
+            let sources = Vec::from_iter(chosen.iter().map(|&string| SourceString::String(string.into())));
+            assert!(operation.all(&sources, len).into_iter().eq(expected), "{name}");
+        }
+    }
+}
