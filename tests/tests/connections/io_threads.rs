@@ -221,12 +221,12 @@ fn auto_spreads_open_connections_under_load_and_gathers_them_afterwards() {
         for (number, client) in pool.iter_mut().enumerate() {
             let (key, has_ended) = (number.to_string(), &has_ended);
             scope.spawn(move || {
-                client.ok(&["SET", &key, &"x".repeat(100)]);
+                client.ok(&["SET", &key, &"x".repeat(1000)]);
                 // Slow commands keep the server busy even if this thread rarely runs.
                 let commands = [["LCS", &key, &key, "LEN"]; 50];
                 while !has_ended.load(Relaxed) {
                     client.send_all(&commands);
-                    commands.iter().for_each(|_| assert_eq!(client.receive().as_i64(), Some(100)));
+                    commands.iter().for_each(|_| assert_eq!(client.receive().as_i64(), Some(1000)));
                 }
             });
         }

@@ -38,34 +38,56 @@ impl LcsOptions {
     }
 }
 
-/// The dynamic programming table, which holds the LCS length for every pair of prefixes of the two strings.
+/// The dynamic programming table, in which cell `(i, j)` is the LCS length of `a[..i]` and `b[..j]`.
+///
+/// A cell exceeds its left neighbor by 0 or 1, so it takes one bit, and an addition computes 64 cells at once
+/// (Crochemore et al., "A fast and practical bit-vector algorithm for the longest common subsequence problem").
 struct LcsTable {
-    cells: Vec<u32>,
-    width: usize,
+    /// For each 64 bytes of `b`, a word for each byte of `a`. A bit is set if its cell exceeds the left neighbor.
+    steps: Vec<u64>,
+    rows: usize,
+    /// The LCS length of the whole strings.
+    len: u32,
 }
 
 impl LcsTable {
-    fn of(a: &[u8], b: &[u8]) -> LcsTable {
-        let width = b.len() + 1;
-        let mut cells = vec![0u32; (a.len() + 1) * width];
-        for (i, x) in a.iter().enumerate() {
-            let (above, row) = cells[i * width..(i + 2) * width].split_at_mut(width);
-            for (j, y) in b.iter().enumerate() {
-                row[j + 1] = if x == y { above[j] + 1 } else { above[j + 1].max(row[j]) };
-            }
-        }
-        LcsTable { cells, width }
+    const WORD_BITS: usize = u64::BITS as usize;
+
+    fn words(a: &[u8], b: &[u8]) -> usize {
+        a.len() * b.len().div_ceil(Self::WORD_BITS)
     }
 
-    /// Returns the LCS length of `a[..i]` and `b[..j]`.
-    fn at(&self, i: usize, j: usize) -> u32 {
-        self.cells[i * self.width + j]
+    fn of(a: &[u8], b: &[u8]) -> LcsTable {
+        let mut steps = Vec::with_capacity(Self::words(a, b));
+        let mut len = 0;
+        let mut carries = vec![false; a.len()];
+        // The positions of each byte value in the current part of `b`.
+        let mut positions = [0u64; 256];
+        for part in b.chunks(Self::WORD_BITS) {
+            part.iter().enumerate().for_each(|(bit, &byte)| positions[usize::from(byte)] |= 1 << bit);
+            let mut level = u64::MAX;
+            steps.extend(a.iter().zip(&mut carries).map(|(&byte, carry)| {
+                let matches = positions[usize::from(byte)];
+                let sum = u128::from(level) + u128::from(level & matches) + u128::from(*carry);
+                *carry = sum >> u64::BITS != 0;
+                level = sum as u64 | level & !matches;
+                !level
+            }));
+            len += level.count_zeros();
+            part.iter().for_each(|&byte| positions[usize::from(byte)] = 0);
+        }
+        LcsTable { steps, rows: a.len(), len }
+    }
+
+    /// Whether `a[..=i]` has a longer LCS with `b[..=j]` than with `b[..j]`.
+    fn has_step(&self, i: usize, j: usize) -> bool {
+        self.steps[j / Self::WORD_BITS * self.rows + i] >> (j % Self::WORD_BITS) & 1 == 1
     }
 }
 
 /// The minimum table size for which free memory is checked. For smaller tables, the check would dominate the running
 /// time.
-const CHECKED_BYTES_MIN: u128 = 16 << 20;
+const CHECKED_BYTES_MIN: usize = 16 << 20;
 
 /// A run of bytes that occurs in both strings: its start in each string, and its length.
 #[derive(Clone, Copy)]
@@ -89,7 +111,7 @@ fn runs(a: &[u8], b: &[u8], lengths: &LcsTable) -> Vec<MatchRange> {
                 }
                 _ => runs.push(MatchRange { a: i, b: j, len: 1 }),
             }
-        } else if lengths.at(i - 1, j) > lengths.at(i, j - 1) {
+        } else if lengths.has_step(i - 1, j - 1) {
             i -= 1;
         } else {
             j -= 1;
@@ -115,17 +137,19 @@ fn lcs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if a.len().max(b.len()) >= u32::MAX as usize - 1 {
         return Err(ReplyError::fixed("ERR String too long for LCS"));
     }
-    let table_bytes = (a.len() as u128 + 1) * (b.len() as u128 + 1) * size_of::<u32>() as u128;
-    if table_bytes > cx.settings.proto_max_bulk_len as u128 {
+    // Redis limits the size of its own table, which has four bytes per cell.
+    let cell_bytes = (a.len() as u128 + 1) * (b.len() as u128 + 1) * size_of::<u32>() as u128;
+    if cell_bytes > cx.settings.proto_max_bulk_len as u128 {
         return Err(ReplyError::fixed(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
+    let table_bytes = LcsTable::words(a, b) * size_of::<u64>();
     if table_bytes >= CHECKED_BYTES_MIN && !os::limits::has_memory_for(table_bytes as u64) {
         return Err(ReplyError::fixed("ERR Insufficient memory, failed allocating transient memory for LCS"));
     }
     let lengths = LcsTable::of(a, b);
-    let len = lengths.at(a.len(), b.len());
+    let len = lengths.len;
     if options.len {
         cx.reply.integer(i64::from(len));
     } else if options.idx {
@@ -164,3 +188,27 @@ pub(super) const COMMANDS: &[CommandSpec] = &[row::string("lcs", -3, flags!(READ
     .summary("Returns the longest common subsequence of two strings.")
     .complexity("O(A*B) time and memory for strings of A and B bytes.")
     .syntax("key1:key key2:key [LEN] [IDX] [MINMATCHLEN=min-match-len:integer] [WITHMATCHLEN]")];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bits_describe_the_table_of_lengths() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        for _ in 0..200 {
+            let letters = 1 << rng.u8(..8);
+            let [a, b] = [(); 2].map(|()| Vec::from_iter((0..rng.usize(..200)).map(|_| rng.u8(..letters))));
+            let table = LcsTable::of(&a, &b);
+            let mut row = vec![0; b.len() + 1];
+            for (i, x) in a.iter().enumerate() {
+                let above = row.clone();
+                for (j, y) in b.iter().enumerate() {
+                    row[j + 1] = if x == y { above[j] + 1 } else { above[j + 1].max(row[j]) };
+                    assert_eq!(table.has_step(i, j), row[j + 1] > row[j]);
+                }
+            }
+            assert_eq!(table.len, row[b.len()]);
+        }
+    }
+}
