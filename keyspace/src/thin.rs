@@ -76,6 +76,12 @@ impl ThinBytes {
         ThinBytes(block)
     }
 
+    /// Returns the address of the allocation, without reading it.
+    #[inline]
+    pub(crate) fn address(&self) -> *const u8 {
+        self.0.as_ptr()
+    }
+
     /// Prefetches the beginning of the bytes.
     #[inline]
     pub(crate) fn prefetch(&self, cache_lines: usize) {

@@ -433,7 +433,7 @@ impl<const PARTS: usize> PackedTable<PARTS> {
 
     /// Returns all records, in the order of the buckets.
     pub(super) fn iter(&self) -> Iter<'_, PARTS> {
-        Iter { buckets: &self.buckets, next: 0, records: &[] }
+        Iter { buckets: &self.buckets, next: 0, prefetched: 1, records: &[] }
     }
 
     /// Visits the records of the bucket at `cursor`, and returns the next cursor. A scan begins with cursor
@@ -529,8 +529,33 @@ pub(super) struct Iter<'a, const PARTS: usize> {
     buckets: &'a SegmentedVec<Bucket, SEGMENT>,
     /// The index of the next bucket.
     next: usize,
+    /// The index of the next bucket to prefetch.
+    prefetched: usize,
     /// The rest of the current bucket.
     records: &'a [u8],
+}
+
+impl<const PARTS: usize> Iter<'_, PARTS> {
+    /// Advances to the next bucket that has records. Returns `None` at the end.
+    fn next_block(&mut self) -> Option<()> {
+        /// The maximum distance at which blocks are prefetched. With large records, most buckets are empty.
+        const AHEAD: usize = 32;
+        while self.records.is_empty() {
+            if self.next == self.buckets.len() {
+                return None;
+            }
+            self.records = BucketView::of(&self.buckets[self.next]).records;
+            self.next += 1;
+        }
+        // Blocks are scattered in memory. The distance starts small, because the caller may need only a few records.
+        while self.prefetched < (self.next + self.next.min(AHEAD)).min(self.buckets.len()) {
+            prefetch(
+                self.buckets[self.prefetched].as_ref().map_or(self.records.as_ptr(), ThinBytes::address),
+            );
+            self.prefetched += 1;
+        }
+        Some(())
+    }
 }
 
 impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
@@ -538,18 +563,8 @@ impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
 
     #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        while self.records.is_empty() {
-            if self.next == self.buckets.len() {
-                return None;
-            }
-            self.records = BucketView::of(&self.buckets[self.next]).records;
-            self.next += 1;
-            // Blocks are scattered in memory, so prefetch the next one.
-            if self.next < self.buckets.len()
-                && let Some(next) = &self.buckets[self.next]
-            {
-                next.prefetch(1);
-            }
+        if self.records.is_empty() {
+            self.next_block()?;
         }
         let (parts, len) = split_record(self.records);
         self.records = &self.records[len..];
@@ -604,6 +619,9 @@ impl<const PARTS: usize> PackedTable<PARTS> {
         let count = self.bucket_count();
         let half = 1 << count.ilog2();
         self.buckets.push(None);
+        if self.bucket(count - half).is_none() {
+            return;
+        }
         let moves = |parts: [&[u8]; PARTS]| hash(parts[0]) as usize & half != 0;
         let mut staying = Vec::with_capacity(2 * MAX_RECORDS);
         let mut moving = Vec::with_capacity(2 * MAX_RECORDS);
