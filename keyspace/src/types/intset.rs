@@ -8,8 +8,8 @@
 //! needs it, and never shrinks.
 
 use crate::defragmenter::Defragmenter;
-use crate::types::CorruptEncoding;
 use crate::types::bytes::PackedBytes;
+use crate::types::{CorruptEncoding, allocated};
 
 const HEADER_LEN: usize = 8;
 /// The offset of the [mark](Intset::mark), which is an unused byte of the width.
@@ -40,6 +40,21 @@ fn width_for(value: i64) -> usize {
 impl Intset {
     pub fn new() -> Self {
         Intset { bytes: PackedBytes::borrowed(&[2, 0, 0, 0, 0, 0, 0, 0]) }
+    }
+
+    /// Requires: the values are in ascending order, without duplicates.
+    pub(super) fn from_sorted(values: &[i64]) -> Self {
+        let width =
+            values.first().into_iter().chain(values.last()).map(|&end| width_for(end)).fold(2, usize::max);
+        Self::with_width(width, values.iter().copied())
+    }
+
+    fn with_width(width: usize, values: impl ExactSizeIterator<Item = i64>) -> Self {
+        let mut bytes = Vec::with_capacity(allocated(HEADER_LEN + values.len() * width));
+        bytes.extend((width as u32).to_le_bytes());
+        bytes.extend((values.len() as u32).to_le_bytes());
+        values.for_each(|value| bytes.extend_from_slice(&value.to_le_bytes()[..width]));
+        Intset { bytes: bytes.into() }
     }
 
     /// Wraps `bytes` without validating them. Requires: they are a valid intset.
@@ -200,13 +215,9 @@ impl Intset {
 
     /// Increases the width of all integers.
     fn widen(&mut self, width: usize) {
-        let mut bytes = Vec::with_capacity(HEADER_LEN + (self.len() + 1) * width);
-        bytes.push(width as u8);
-        bytes.extend_from_slice(&self.bytes[1..HEADER_LEN]);
-        for value in self.iter() {
-            bytes.extend_from_slice(&value.to_le_bytes()[..width]);
-        }
-        self.bytes = bytes.into();
+        let mark = self.bytes[MARK];
+        *self = Self::with_width(width, self.iter());
+        self.bytes.edit(width)[MARK] = mark;
     }
 
     fn write_count(&mut self) {

@@ -217,6 +217,8 @@ impl SetValue {
 /// Builds a set in bulk. For a large set, this is faster than inserting the members one at a time.
 #[derive(Default)]
 pub struct SetBuilder {
+    /// The members so far, as long as all are integers. Sorting them once is faster than inserting each.
+    integers: Vec<i64>,
     set: SetValue,
     /// Created once `set` outgrows the intset and listpack encodings. From then on, it collects all members, including
     /// those already in `set`.
@@ -226,6 +228,16 @@ pub struct SetBuilder {
 impl SetBuilder {
     /// Adds a member. Duplicates are ignored.
     pub fn push(&mut self, member: Element<'_>, limits: &EncodingLimits) {
+        if let Element::Int(value) = member
+            && self.set.is_empty()
+            && self.table.is_none()
+            && limits.set_max_intset_entries > 0
+        {
+            return self.push_integer(value, limits);
+        }
+        if !self.integers.is_empty() {
+            self.store_integers(limits);
+        }
         let mut buffer = itoa::Buffer::new();
         if let Some(table) = &mut self.table {
             return table.push([member.text(&mut buffer)]);
@@ -237,7 +249,38 @@ impl SetBuilder {
         }
     }
 
-    pub fn build(self) -> SetValue {
+    fn push_integer(&mut self, value: i64, limits: &EncodingLimits) {
+        self.integers.push(value);
+        // Keep duplicates from piling up.
+        if self.integers.len() > 4 * max_intset_entries(limits) {
+            self.sort_integers();
+            if self.integers.len() > max_intset_entries(limits) {
+                self.store_integers(limits);
+            }
+        }
+    }
+
+    fn sort_integers(&mut self) {
+        // The stable sort merges the sorted runs that come from intsets.
+        self.integers.sort();
+        self.integers.dedup();
+    }
+
+    fn store_integers(&mut self, limits: &EncodingLimits) {
+        self.sort_integers();
+        let integers = std::mem::take(&mut self.integers);
+        if integers.len() > max_intset_entries(limits) {
+            let table = self.table.insert(Builder::default());
+            integers.into_iter().for_each(|value| table.push([itoa::Buffer::new().format(value).as_bytes()]));
+        } else {
+            self.set.repr = Repr::Intset(Intset::from_sorted(&integers));
+        }
+    }
+
+    pub fn build(mut self, limits: &EncodingLimits) -> SetValue {
+        if !self.integers.is_empty() {
+            self.store_integers(limits);
+        }
         match self.table {
             Some(table) => SetValue { repr: Repr::Table(Box::new(table.build())) },
             None => self.set,
@@ -259,9 +302,8 @@ fn compact_form(table: &PackedTable<1>) -> Option<Repr> {
         && let Some(mut values) = table.iter().map(|[member]| parse_i64(member)).collect::<Option<Vec<_>>>()
     {
         values.sort_unstable();
-        let mut ints = Intset::new();
+        let mut ints = Intset::from_sorted(&values);
         ints.mark();
-        values.into_iter().for_each(|value| _ = ints.insert(value));
         return Some(Repr::Intset(ints));
     }
     FlatRecords::<1>::can_replace_table(table.len(), table.record_bytes())

@@ -58,7 +58,7 @@ proptest! {
             builder.push(Element::of(member), &tight());
             inserted.insert(member, &tight());
         }
-        let built = builder.build();
+        let built = builder.build(&tight());
         prop_assert_eq!(built.encoding_name(), inserted.encoding_name());
         prop_assert_eq!(sorted(&built), sorted(&inserted));
     }

@@ -77,17 +77,24 @@ impl<'k> SetOperand<'k> {
     }
 
     /// Calls `show` for each member and its score, until it returns `Break`. Use this when `show` looks each member up
-    /// in `other`: it prefetches the memory that those lookups will read.
+    /// in `other`: it prefetches the memory that those lookups will read. If `may_end_early` is set, the first members are
+    /// shown one by one, because most of a batch could be wasted.
     pub(super) fn each_for_lookup(
         self,
         other: Option<SetOperand<'_>>,
+        may_end_early: bool,
         mut show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>,
     ) {
-        let mut batch = Vec::with_capacity(ZSetValue::PREFETCHED);
+        let mut batch = Vec::new();
         let mut left = self.len();
+        let batched = if may_end_early { left.saturating_sub(ZSetValue::PREFETCHED) } else { left };
         self.each(|pair| {
-            batch.push(pair);
             left -= 1;
+            if left >= batched {
+                return show(pair);
+            }
+            batch.reserve(ZSetValue::PREFETCHED - batch.len());
+            batch.push(pair);
             if batch.len() < ZSetValue::PREFETCHED && left > 0 {
                 return ControlFlow::Continue(());
             }

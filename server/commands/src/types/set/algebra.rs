@@ -44,8 +44,12 @@ fn live<'k>(
     sets.map(|set| Some(set.as_ref()?.live(now_ms))).collect()
 }
 
-/// Calls `show` for each member that is in all sets.
-fn intersect<'k>(sets: &[Option<LiveMembers<'k>>], show: impl FnMut(Element<'k>) -> ControlFlow<()>) {
+/// Calls `show` for each member that is in all sets, until it returns `Break`. `wanted` is the expected number of calls.
+fn intersect<'k>(
+    sets: &[Option<LiveMembers<'k>>],
+    wanted: usize,
+    show: impl FnMut(Element<'k>) -> ControlFlow<()>,
+) {
     let Some(mut sets) = sets.iter().copied().collect::<Option<Vec<_>>>() else { return };
     // Move the three smallest sets to the front. Few candidates remain after intersecting those, so the order of the
     // other sets does not matter.
@@ -53,10 +57,9 @@ fn intersect<'k>(sets: &[Option<LiveMembers<'k>>], show: impl FnMut(Element<'k>)
         let smallest = (first..sets.len()).min_by_key(|&at| sets[at].len()).unwrap_or(first);
         sets.swap(first, smallest);
     }
-    let Some((smallest, others)) = sets.split_first() else { return };
-    let others: Vec<_> =
-        others.iter().copied().filter(|live| !std::ptr::eq(live.set, smallest.set)).collect();
-    select(*smallest, &others, show);
+    let Some(&smallest) = sets.first() else { return };
+    sets.retain(|live| !std::ptr::eq(live.set, smallest.set));
+    select(smallest, &sets, wanted, show);
 }
 
 /// Calls `show` for each member of `set` that is in all `others`.
@@ -65,16 +68,16 @@ fn intersect<'k>(sets: &[Option<LiveMembers<'k>>], show: impl FnMut(Element<'k>)
 fn select<'k>(
     set: LiveMembers<'k>,
     others: &[LiveMembers<'_>],
+    wanted: usize,
     mut show: impl FnMut(Element<'k>) -> ControlFlow<()>,
 ) {
     const BATCH_MAX: usize = 512;
-    // The first batches are small, because `show` may need only a few members (LIMIT).
-    let mut batch_len = 8;
+    let mut batch_len = wanted.min(set.len()).min(BATCH_MAX);
     let mut members = set.iter();
-    let mut batch = Vec::new();
+    let mut batch = Vec::with_capacity(batch_len);
     loop {
         batch.extend(members.by_ref().take(batch_len));
-        batch_len = BATCH_MAX.min(8 * batch_len);
+        batch_len = BATCH_MAX.min(2 * batch_len);
         if batch.is_empty() {
             return;
         }
@@ -124,7 +127,7 @@ fn union_of(sets: &[LiveMembers<'_>], limits: &EncodingLimits) -> SetValue {
     let distinct =
         sets.iter().filter(|live| sets.len() <= FEW_SETS || seen.insert(std::ptr::from_ref(live.set)));
     distinct.flat_map(|set| set.iter()).for_each(|member| union.push(member, limits));
-    union.build()
+    union.build(limits)
 }
 
 #[derive(Clone, Copy)]
@@ -177,7 +180,7 @@ impl SetOperation {
                 let sources: Vec<_> = sets.iter().map(|set| set.map(SetOperand::Set)).collect();
                 subtract(&sources).into_iter().for_each(|(member, _)| show(member));
             }
-            SetOperation::Intersect => intersect(sets, |member| {
+            SetOperation::Intersect => intersect(sets, usize::MAX, |member| {
                 show(member);
                 ControlFlow::Continue(())
             }),
@@ -199,7 +202,7 @@ impl SetOperation {
             }
             SetOperation::Intersect => {
                 let mut count = 0;
-                intersect(sets, |_| {
+                intersect(sets, limit, |_| {
                     count += 1;
                     if count == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
                 });
@@ -249,7 +252,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation, event: &
         operation => {
             let mut result = SetBuilder::default();
             operation.run(&sets, limits, |member| result.push(member, limits));
-            result.build()
+            result.build(limits)
         }
     };
     if sets.iter().flatten().all(|live| live.set.timed_fields().is_none()) {

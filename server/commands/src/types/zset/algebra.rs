@@ -199,7 +199,8 @@ impl<'a> CombineArgs<'a> {
         }
         let weighted = self.weighted(sources);
         let Some((&(smallest, weight), others)) = weighted.split_first() else { return };
-        smallest.each_for_lookup(others.first().map(|&(source, _)| source), |(member, first)| {
+        let second = others.first().map(|&(source, _)| source);
+        smallest.each_for_lookup(second, self.limit > 0, |(member, first)| {
             let mut sum = nan_to_zero(self.aggregate.weigh(first, weight));
             for &(source, weight) in others {
                 let score = if source.is(smallest) { Some(first) } else { source.score(member) };
