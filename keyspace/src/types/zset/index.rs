@@ -68,8 +68,8 @@ impl Bucket {
 
     /// Returns a bitmask of the entries that have this hash. Branch-free, to avoid mispredictions.
     fn places_of(&self, hash: u32) -> u32 {
-        let has_hash = |entry: u64| u32::from((hash_of(entry) == hash) & (entry != 0));
-        self.entries.iter().rev().fold(0, |places, &entry| places << 1 | has_hash(entry))
+        let has_hash = |held: u64| u32::from(held.wrapping_sub(entry(hash, 1)) < LeafId::MAX.into());
+        self.entries.iter().rev().fold(0, |places, &held| 2 * places + has_hash(held))
     }
 
     /// Adds an entry. Returns `true` if this needed another overflow bucket.
@@ -212,15 +212,13 @@ impl MemberIndex {
             return 0;
         }
         let position = reversed(cursor, POSITION_BITS);
-        let first = self.bucket(self.index_of(cursor as u32));
-        for (number, bucket) in first.chain().enumerate() {
-            for (place, entry) in bucket.entries.iter().enumerate().take_while(|(_, entry)| **entry != 0) {
-                // Skip duplicates: members of one leaf with the same hash have identical entries, and a single visit
-                // covers them all.
-                let is_repeated = bucket.entries[..place].contains(entry)
-                    || first.chain().take(number).any(|earlier| earlier.entries.contains(entry));
-                if u64::from(hash_of(*entry).reverse_bits()) >= position && !is_repeated {
-                    visit(hash_of(*entry), leaf_of(*entry));
+        let index = self.index_of(cursor as u32);
+        // After a merge, the cursor can be in the middle of a bucket's interval.
+        let is_whole = cursor == index as u64;
+        for bucket in self.bucket(index).chain() {
+            for &entry in bucket.entries.iter().take_while(|&&entry| entry != 0) {
+                if is_whole || u64::from(hash_of(entry).reverse_bits()) >= position {
+                    visit(hash_of(entry), leaf_of(entry));
                 }
             }
         }
@@ -315,7 +313,8 @@ mod tests {
                     assert!(index.find(hash).any(|found| found == leaf));
                 }
                 let seen = scanned(&index);
-                assert!(held.iter().all(|entry| seen.get(entry) == Some(&1)));
+                assert!(held.iter().all(|entry| seen.contains_key(entry)));
+                assert_eq!(seen.values().sum::<usize>(), held.len());
                 assert!(seen.keys().all(|entry| held.contains(entry)));
                 let overflows: usize = index.buckets.iter().map(|bucket| bucket.chain().count() - 1).sum();
                 assert_eq!(index.overflows, overflows);

@@ -26,7 +26,7 @@ use super::{CorruptEncoding, EncodingLimits};
 use crate::defragmenter::Defragmenter;
 use crate::hash::hash;
 use crate::types::bytes::PackedBytes;
-use crate::types::listpack::{Element, Listpack, MAX_SAFE_BYTES};
+use crate::types::listpack::{Element, EntryOffset, Listpack, MAX_SAFE_BYTES};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
 use blocks::shrink::with_room;
@@ -49,6 +49,13 @@ pub struct ZSetValue {
 enum Repr {
     Listpack(Listpack),
     Tree(Box<ZSetTree>),
+}
+
+/// The location of a member in the current [`Repr`].
+#[derive(Clone, Copy)]
+enum Spot {
+    Listpack(EntryOffset),
+    Tree(MemberLocation),
 }
 
 /// A view of a sorted set's encoded data, for writing RDB files. For `ZSetTree`, use [`ZSetValue::iter`] to read the
@@ -324,13 +331,13 @@ impl ZSetValue {
         })
     }
 
-    /// Returns a member's score and, if the set is a tree, the member's location.
-    fn find(&self, member: &[u8]) -> Option<(f64, Option<MemberLocation>)> {
+    /// Returns a member's score and location.
+    fn find(&self, member: &[u8]) -> Option<(f64, Spot)> {
         match &self.repr {
-            Repr::Listpack(pack) => pack::find(pack, member).map(|(_, score)| (score, None)),
+            Repr::Listpack(pack) => pack::find(pack, member).map(|(pos, score)| (score, Spot::Listpack(pos))),
             Repr::Tree(tree) => {
                 let spot = tree.find(short_hash(member), member)?;
-                Some((tree.score(spot), Some(spot)))
+                Some((tree.score(spot), Spot::Tree(spot)))
             }
         }
     }
@@ -411,14 +418,14 @@ impl ZSetValue {
         }
     }
 
-    fn update(&mut self, member: &[u8], spot: Option<MemberLocation>, score: f64) {
+    fn update(&mut self, member: &[u8], spot: Spot, score: f64) {
         match (&mut self.repr, spot) {
-            (Repr::Tree(tree), Some(spot)) => tree.update(spot, score, member),
-            (Repr::Tree(_), None) => {}
-            (Repr::Listpack(pack), _) => {
-                pack::remove(pack, member);
+            (Repr::Tree(tree), Spot::Tree(spot)) => tree.update(spot, score, member),
+            (Repr::Listpack(pack), Spot::Listpack(pos)) => {
+                pack.delete_many(pos, 2);
                 pack::insert(pack, member, score);
             }
+            _ => unreachable!("the spot is from this set"),
         }
     }
 
@@ -426,9 +433,9 @@ impl ZSetValue {
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let (score, spot) = self.find(member)?;
         match (&mut self.repr, spot) {
-            (Repr::Tree(tree), Some(spot)) => tree.remove(spot, member),
-            (Repr::Tree(_), None) => {}
-            (Repr::Listpack(pack), _) => pack::remove(pack, member),
+            (Repr::Tree(tree), Spot::Tree(spot)) => tree.remove(spot, member),
+            (Repr::Listpack(pack), Spot::Listpack(pos)) => _ = pack.delete_many(pos, 2),
+            _ => unreachable!("the spot is from this set"),
         }
         Some(score)
     }
@@ -550,6 +557,13 @@ impl<'a> Iterator for Iter<'a> {
         match &mut self.0 {
             IterRepr::Listpack(pairs) => pairs.next().map(pack::scored),
             IterRepr::Tree(iter) => iter.next().map(|(member, score)| (Element::Bytes(member), score)),
+        }
+    }
+
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        match &self.0 {
+            IterRepr::Listpack(pairs) => pairs.size_hint(),
+            IterRepr::Tree(iter) => iter.size_hint(),
         }
     }
 }

@@ -27,16 +27,11 @@ pub(super) fn find(pack: &Listpack, member: &[u8]) -> Option<(EntryOffset, f64)>
 
 /// Inserts a new member in sort order.
 pub(super) fn insert(pack: &mut Listpack, member: &[u8], score: f64) {
-    // Fast path: scores are often timestamps, so new members tend to go last.
-    if pack.iter().next_back().is_some_and(|last| score_of(last) < score) {
-        return push(pack, member, score);
-    }
-    let mut pairs = ListpackPairIter::of(pack);
     let at = ElementBound(score, member);
+    let (_, mut pairs) = approach(pack, &at);
     let after = loop {
         let Some((pos, held, held_score)) = pairs.next_with_pos() else { break None };
-        let mut buffer = itoa::Buffer::new();
-        if !at.is_before(score_of(held_score), || held.text(&mut buffer)) {
+        if !is_before(&at, (held, held_score)) {
             break Some(pos);
         }
     };
@@ -55,12 +50,6 @@ pub(super) fn push(pack: &mut Listpack, member: &[u8], score: f64) {
     with_element(score, pack.is_marked(), |score| pack.push_back_element(score));
 }
 
-pub(super) fn remove(pack: &mut Listpack, member: &[u8]) {
-    if let Some(pos) = pack.find(member, 2) {
-        pack.delete_many(pos, 2);
-    }
-}
-
 /// Encodes `score` as a listpack element and passes it to `write`. The element is an integer if that is lossless, and a
 /// string otherwise. As in Redis, a listpack turns -0 into 0. One that replaces a tree must not, and sets `keeps_sign`.
 fn with_element<R>(score: f64, keeps_sign: bool, write: impl FnOnce(Element<'_>) -> R) -> R {
@@ -73,19 +62,30 @@ fn with_element<R>(score: f64, keeps_sign: bool, write: impl FnOnce(Element<'_>)
 
 /// Returns the number of elements before a bound.
 pub(super) fn rank_of(pack: &Listpack, bound: &impl SearchBound) -> usize {
-    let is_before = |(member, score): (Element<'_>, Element<'_>)| {
-        let mut buffer = itoa::Buffer::new();
-        bound.is_before(score_of(score), || member.text(&mut buffer))
-    };
+    let (skipped, rest) = approach(pack, bound);
+    skipped + rest.take_while(|&pair| is_before(bound, pair)).count()
+}
+
+#[inline]
+fn is_before(bound: &impl SearchBound, (member, score): (Element<'_>, Element<'_>)) -> bool {
+    let mut buffer = itoa::Buffer::new();
+    bound.is_before(score_of(score), || member.text(&mut buffer))
+}
+
+/// Skips most of the elements before a bound. Returns the number of skipped elements, and the others.
+#[inline]
+fn approach<'a>(pack: &'a Listpack, bound: &impl SearchBound) -> (usize, ListpackPairIter<'a>) {
+    const STEP: usize = 8;
+    let is_before = |pair| is_before(bound, pair);
     let mut rest = ListpackPairIter::of(pack);
     let mut skipped = 0;
     // Skipping an element is cheaper than parsing its score, so for a score bound, test only every `STEP`th element.
     // This does not work for a lexicographic bound: if scores differ, the members are not in lexicographic order, so
     // skipping could miss the element at which Redis' linear scan stops.
     if bound.score().is_some() && rest.clone().next().is_some_and(is_before) {
-        const STEP: usize = 8;
+        // Scores are often timestamps, so new members and bounds tend to come last.
         if rest.clone().next_back().is_some_and(is_before) {
-            return pack.len() / 2;
+            return (pack.len() / 2, iter(pack, 0..0));
         }
         let mut ahead = rest.clone();
         while ahead.nth(STEP - 1).is_some_and(is_before) {
@@ -93,7 +93,7 @@ pub(super) fn rank_of(pack: &Listpack, bound: &impl SearchBound) -> usize {
             skipped += STEP;
         }
     }
-    skipped + rest.take_while(|&pair| is_before(pair)).count()
+    (skipped, rest)
 }
 
 /// Returns the elements with these ranks.

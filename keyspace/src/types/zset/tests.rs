@@ -416,3 +416,13 @@ fn a_listpack_that_replaces_a_tree_keeps_negative_zero() {
     assert!(zset.pack().is_some() && matches!(zset.encoding(), ZSetEncodingView::Tree));
     assert!(zset.iter().all(|(_, score)| score.to_bits() == (-0.0f64).to_bits()));
 }
+
+#[test]
+fn a_scan_visits_members_with_the_same_hash_once() {
+    let mut tree = ZSetTree::default();
+    (0..1000u32).for_each(|n| tree.insert(n.into(), n / 3, &n.to_be_bytes()));
+    let mut scores = Vec::new();
+    assert_eq!(tree.scan(0, usize::MAX, |_, score| scores.push(score as u32)), 0);
+    scores.sort_unstable();
+    assert!(scores.into_iter().eq(0..1000));
+}

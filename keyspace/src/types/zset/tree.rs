@@ -320,12 +320,19 @@ impl ZSetTree {
             }
             self.index.prefetch_scan(cursor, BUCKETS);
             entries.iter().for_each(|(leaf, _)| leaf.prefetch());
-            for (leaf, hash) in entries.drain(..) {
+            for (index, &(leaf, hash)) in entries.iter().enumerate() {
+                let before = members.len();
                 for offset in leaf.with_hash(hash) {
                     leaf.prefetch_member(offset);
                     members.push((leaf, offset));
                 }
+                // Members of one leaf with the same hash have equal entries, and the first entry covers them all.
+                let is_equal = |other: &(&Leaf, u32)| std::ptr::eq(other.0, leaf) && other.1 == hash;
+                if members.len() > before + 1 && entries[..index].iter().any(is_equal) {
+                    members.truncate(before);
+                }
             }
+            entries.clear();
             visited += members.len();
             members.drain(..).for_each(|(leaf, offset)| visit(leaf.member(offset), leaf.score(offset)));
             if cursor == 0 || visited >= count {

@@ -219,15 +219,21 @@ impl PackedStrings {
         self.ends.push(self.bytes.len());
     }
 
+    /// Creates an empty list with room for `count` short strings.
+    fn with_capacity(count: usize) -> PackedStrings {
+        let (bytes, ends) = (Vec::with_capacity(8 * count), Vec::with_capacity(count));
+        PackedStrings { bytes, ends, repeats: HashMap::default() }
+    }
+
     fn of<'e>(elements: impl Iterator<Item = Element<'e>>) -> PackedStrings {
-        let mut texts = PackedStrings::default();
+        let mut texts = PackedStrings::with_capacity(elements.size_hint().0);
         let mut buffer = itoa::Buffer::new();
         elements.for_each(|element| texts.push(element.text(&mut buffer)));
         texts
     }
 
     fn of_list(list: &ListValue, indices: Range<usize>, from: ListEnd) -> PackedStrings {
-        let mut texts = PackedStrings::default();
+        let mut texts = PackedStrings::with_capacity(indices.len());
         list.visit(indices, from, |element| texts.push(element.text(&mut itoa::Buffer::new())));
         texts
     }
