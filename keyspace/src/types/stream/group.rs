@@ -189,8 +189,8 @@ impl ConsumerGroup {
             };
             let owner = self.free_ids.pop_first().expect("there is a gap");
             for id in moved.pending_ids() {
-                let pending = *self.pending.get(id).expect("the group has each consumer's entries");
-                self.pending.insert(id, PendingEntry { owner, ..pending });
+                let found = self.pending.first_from_mut(id).filter(|found| found.0 == id);
+                found.expect("the group has each consumer's entries").1.owner = owner;
             }
             *self.names.get_mut(&moved.name).expect("each consumer has a name") = owner;
             self.consumers[owner as usize] = Some(moved);
