@@ -45,6 +45,12 @@ impl<T> Default for SortedList<T> {
 }
 
 impl<T: Copy> SortedList<T> {
+    /// Requires: the items are sorted.
+    pub fn of(items: &[T]) -> SortedList<T> {
+        let leaves = items.chunks(LEAF_LEN).map(|leaf| CowArc::new(leaf.to_vec()));
+        SortedList { leaves: CowArc::new(leaves.collect()), len: items.len() }
+    }
+
     pub fn len(&self) -> usize {
         self.len
     }
@@ -55,6 +61,23 @@ impl<T: Copy> SortedList<T> {
 
     pub fn memory_bytes(&self) -> usize {
         (self.len + self.leaves.len() * SPARE / 2) * size_of::<T>() + self.leaves.len() * LEAF_BYTES
+    }
+
+    /// Returns about how much of the memory a clone shares.
+    pub fn shared_bytes(&self) -> usize {
+        let shared = self.leaves.iter().filter(|leaf| !self.leaves.is_unique() || !leaf.is_unique());
+        shared.map(|leaf| size_of_val(&leaf[..])).sum()
+    }
+
+    pub fn leaf_count(&self) -> usize {
+        self.leaves.len()
+    }
+
+    /// Lets `relocate` move a leaf to another allocation, unless a clone shares it. Requires: it keeps the contents.
+    pub fn relocate(&mut self, leaf: usize, relocate: impl FnOnce(&mut Vec<T>)) {
+        if self.leaves.is_unique() && self.leaves[leaf].is_unique() {
+            relocate(self.leaves.edit_list()[leaf].edit_list());
+        }
     }
 
     /// Returns the position that `is_before` specifies, as a leaf index and an offset in that leaf. The offset can be

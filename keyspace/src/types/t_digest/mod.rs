@@ -8,14 +8,17 @@
 //! copy, and a dump has all of them. Replicas and the AOF therefore reproduce a digest exactly.
 
 mod estimates;
+mod merge;
+#[cfg(test)]
+mod tests;
 
 pub use estimates::Distribution;
 
 use super::allocated;
 use super::value_type::ValueType;
 use crate::defragmenter::Defragmenter;
-use blocks::shrink::Buffer;
-use std::f64::consts::TAU;
+use blocks::sorted::SortedList;
+use std::fmt;
 use std::sync::OnceLock;
 use triomphe::Arc;
 
@@ -23,8 +26,6 @@ use triomphe::Arc;
 pub const COMPRESSION_MAX: u32 = (i32::MAX as u32 - 10) / 6;
 /// The number of observations must fit in an `i64`.
 const WEIGHT_LIMIT: f64 = i64::MAX as f64;
-/// The maximum length of a sorted run of observations, which bounds the cost of an insertion.
-const RUN_LEN: usize = 1024;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Centroid {
@@ -73,54 +74,27 @@ impl DigestTotals {
     }
 }
 
-fn sort(centroids: &mut [Centroid]) {
-    centroids.sort_by(|a, b| a.mean.total_cmp(&b.mean).then(a.weight.total_cmp(&b.weight)));
-}
-
-/// Merges neighbors while their weight is small enough for their quantile. Requires: the centroids are sorted.
-fn merge_neighbors(
-    centroids: &mut Vec<Centroid>,
-    &DigestTotals { compression, weight: total, .. }: &DigestTotals,
-) {
-    let scale = f64::from(compression) / (TAU * total * total.ln());
-    let (mut before, mut left_limit) = (0.0, 0.0);
-    let limit_at = |weight: f64| weight / total * (1.0 - weight / total);
-    centroids.dedup_by(|next, current| {
-        let weight = current.weight + next.weight;
-        let fits = weight * scale <= left_limit && weight * scale <= limit_at(before + weight);
-        if fits {
-            let mean = current.mean + (next.mean - current.mean) * next.weight / weight;
-            // The difference of two huge means can overflow.
-            let careful = || current.mean * (current.weight / weight) + next.mean * (next.weight / weight);
-            *current = Centroid {
-                mean: if mean.is_finite() { mean } else { careful().min(next.mean).max(current.mean) },
-                weight,
-            };
-        } else {
-            before += current.weight;
-            left_limit = limit_at(before);
-        }
-        fits
-    });
-}
-
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, Default)]
 struct Digest {
     totals: DigestTotals,
-    /// The centroids, in three parts: any, full runs of single observations, and the last such run. Runs are sorted. A
-    /// snapshot shares the first two parts.
-    centroids: Option<Arc<[Centroid]>>,
-    full_runs: Vec<Arc<[f64]>>,
-    last_run: Vec<f64>,
-    len: usize,
+    /// The centroids of several observations, sorted.
+    groups: Option<Arc<[Centroid]>>,
+    /// The means of the others, sorted.
+    singles: SortedList<f64>,
     /// The number and weight of the centroids that were added since the last merge or load, for TDIGEST.INFO.
     recent: (usize, f64),
-    /// The merged copy for queries, kept until the next write.
+    /// The merged copy for queries and unions, kept until the next write.
     merged: OnceLock<Box<[Centroid]>>,
 }
 
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, Default)]
 pub struct TDigestValue(Box<Digest>);
+
+impl fmt::Debug for TDigestValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} centroids of {:?}", self.len(), self.totals())
+    }
+}
 
 impl TDigestValue {
     pub fn empty(compression: u32) -> TDigestValue {
@@ -153,21 +127,12 @@ impl TDigestValue {
 
     /// Returns all centroids, sorted by mean.
     pub fn centroids(&self) -> Vec<Centroid> {
-        let digest = &*self.0;
-        let mut all = Vec::with_capacity(digest.len);
-        all.extend_from_slice(digest.centroids.as_deref().unwrap_or_default());
-        for run in digest.full_runs.iter().map(|run| &**run).chain([&digest.last_run[..]]) {
-            all.extend(run.iter().map(|&mean| Centroid { mean, weight: 1.0 }));
-        }
-        sort(&mut all);
-        all
+        merge::joined(self.0.groups(), self.0.singles(), self.len())
     }
 
     /// Returns the centroids that a merge would leave.
     pub fn merged_centroids(&self) -> Vec<Centroid> {
-        let mut centroids = self.centroids();
-        merge_neighbors(&mut centroids, self.totals());
-        centroids
+        merge::merged(self.0.groups(), self.0.singles(), self.totals())
     }
 
     /// Returns the view for queries, or `None` if the digest has no observations.
@@ -186,13 +151,17 @@ impl TDigestValue {
         }
         self.0.merged.take();
         for &observation in observations {
-            if self.0.len + 1 >= self.0.totals.capacity() {
+            if self.len() + 1 >= self.0.totals.capacity() {
                 let totals = DigestTotals { merges: self.0.totals.merges.wrapping_add(1), ..self.0.totals };
                 *self.0 = Digest::of(totals, self.merged_centroids());
             }
             let digest = &mut *self.0;
-            digest.insert_single(observation);
-            digest.len += 1;
+            // Of two equal numbers, only zeros can differ, and the negative one comes first.
+            if observation.is_sign_negative() {
+                digest.singles.insert(observation, |other| other < observation);
+            } else {
+                digest.singles.insert(observation, |other| other <= observation);
+            }
             digest.recent = (digest.recent.0 + 1, digest.recent.1 + 1.0);
             digest.totals.weight += 1.0;
             digest.totals.include(observation, observation);
@@ -205,36 +174,38 @@ impl TDigestValue {
         compression: u32,
         sources: impl Iterator<Item = &'a TDigestValue>,
     ) -> Result<TDigestValue, WeightOverflow> {
-        let (mut totals, mut all, mut recent) = (DigestTotals::empty(compression), Vec::new(), (0, 0.0));
-        for source in sources.filter(|source| source.0.len > 0) {
-            if totals.weight + source.totals().weight >= WEIGHT_LIMIT {
+        let (mut totals, mut settled, mut added) = (DigestTotals::empty(compression), Vec::new(), Vec::new());
+        let mut added_weight = 0.0;
+        for source in sources.filter_map(TDigestValue::distribution) {
+            if totals.weight + source.weight >= WEIGHT_LIMIT {
                 return Err(WeightOverflow);
             }
-            totals.include(source.totals().min, source.totals().max);
-            for (at, centroid) in source.merged_centroids().into_iter().enumerate() {
+            totals.include(source.min, source.max);
+            added.reserve(source.centroids.len().saturating_sub(added.len()));
+            for (at, &centroid) in source.centroids.iter().enumerate() {
                 // Like Redis, also merge before each source.
-                if at == 0 && recent.0 > 0 || all.len() + 1 >= totals.capacity() {
-                    sort(&mut all);
-                    merge_neighbors(&mut all, &totals);
-                    (totals.merges, recent) = (totals.merges + 1, (0, 0.0));
+                if at == 0 && !added.is_empty() || settled.len() + added.len() + 1 >= totals.capacity() {
+                    merge::sort(&mut added);
+                    settled = merge::merged(&added, settled.into_iter(), &totals);
+                    merge::sort(&mut settled);
+                    added.clear();
+                    (totals.merges, added_weight) = (totals.merges + 1, 0.0);
                 }
-                all.push(centroid);
+                added.push(centroid);
                 totals.weight += centroid.weight;
-                recent = (recent.0 + 1, recent.1 + centroid.weight);
+                added_weight += centroid.weight;
             }
         }
-        sort(&mut all);
-        Ok(TDigestValue(Box::new(Digest { recent, ..Digest::of(totals, all) })))
+        merge::sort(&mut added);
+        let all = merge::joined(&added, settled.iter().copied(), settled.len() + added.len());
+        Ok(TDigestValue(Box::new(Digest { recent: (added.len(), added_weight), ..Digest::of(totals, all) })))
     }
 
     /// Returns the memory without the copy for queries.
     pub fn stored_bytes(&self) -> usize {
-        let Digest { centroids, full_runs, last_run, .. } = &*self.0;
         allocated(size_of::<Digest>())
-            + centroids.as_deref().map_or(0, shared_bytes)
-            + full_runs.capacity() * size_of::<Arc<[f64]>>()
-            + full_runs.iter().map(|run| shared_bytes(run)).sum::<usize>()
-            + last_run.capacity() * size_of::<f64>()
+            + self.0.groups.as_deref().map_or(0, shared_bytes)
+            + self.0.singles.memory_bytes()
     }
 }
 
@@ -244,22 +215,25 @@ fn shared_bytes<T>(items: &[T]) -> usize {
 
 impl Digest {
     fn of(totals: DigestTotals, mut centroids: Vec<Centroid>) -> Digest {
-        let mut digest = Digest { totals, len: centroids.len(), ..Digest::default() };
-        centroids
-            .extract_if(.., |centroid| centroid.weight == 1.0)
-            .for_each(|single| digest.insert_single(single.mean));
-        digest.centroids = (!centroids.is_empty()).then(|| Arc::from(&centroids[..]));
-        digest
+        merge::sort(&mut centroids);
+        let mut singles = Vec::with_capacity(centroids.len());
+        singles.extend(centroids.extract_if(.., |centroid| centroid.weight == 1.0).map(|single| single.mean));
+        Digest {
+            totals,
+            groups: (!centroids.is_empty()).then(|| Arc::from(&centroids[..])),
+            singles: SortedList::of(&singles),
+            recent: (0, 0.0),
+            merged: OnceLock::new(),
+        }
     }
 
     #[inline]
-    fn insert_single(&mut self, observation: f64) {
-        let run = &mut self.last_run;
-        if run.len() == RUN_LEN {
-            self.full_runs.push(Arc::from(&std::mem::take(run)[..]));
-        }
-        run.grow_for(1);
-        run.insert(run.partition_point(|other| *other <= observation), observation);
+    fn groups(&self) -> &[Centroid] {
+        self.groups.as_deref().unwrap_or_default()
+    }
+
+    fn singles(&self) -> impl Iterator<Item = Centroid> {
+        self.singles.iter().map(|mean| Centroid { mean, weight: 1.0 })
     }
 }
 
@@ -269,8 +243,9 @@ impl ValueType for TDigestValue {
     }
 
     /// Returns the number of centroids.
+    #[inline]
     fn len(&self) -> usize {
-        self.0.len
+        self.0.groups().len() + self.0.singles.len()
     }
 
     /// A digest with no observations keeps its key.
@@ -283,24 +258,27 @@ impl ValueType for TDigestValue {
     }
 
     fn unshared_bytes(&self) -> usize {
-        let Digest { centroids, full_runs, .. } = &*self.0;
-        let of_centroids = centroids.iter().filter(|part| !part.is_unique()).map(|part| shared_bytes(part));
-        let of_runs = full_runs.iter().filter(|run| !run.is_unique()).map(|run| shared_bytes(run));
-        self.memory_bytes() - of_centroids.chain(of_runs).sum::<usize>()
+        let groups = self.0.groups.as_ref().filter(|groups| !groups.is_unique());
+        self.memory_bytes() - groups.map_or(0, |groups| shared_bytes(groups)) - self.0.singles.shared_bytes()
     }
 
     fn free_effort(&self) -> usize {
-        1 + self.0.full_runs.len()
+        1 + self.0.singles.leaf_count()
     }
 
     fn defragment(&mut self, defragmenter: &mut Defragmenter) {
-        let digest = defragmenter.boxed(&mut self.0);
-        digest.merged.take();
-        defragmenter.vec(&mut digest.last_run);
-        if let Some(centroids) = digest.centroids.as_mut().filter(|centroids| centroids.is_unique())
-            && defragmenter.must_move(&centroids[0], shared_bytes(centroids))
-        {
-            *centroids = Arc::from(&centroids[..]);
-        }
+        defragmenter.once(|defragmenter| {
+            let digest = defragmenter.boxed(&mut self.0);
+            digest.merged.take();
+            if let Some(groups) = digest.groups.as_mut().filter(|groups| groups.is_unique())
+                && defragmenter.must_move(&groups[0], shared_bytes(groups))
+            {
+                *groups = Arc::from(&groups[..]);
+            }
+        });
+        let singles = &mut self.0.singles;
+        defragmenter.indices(singles.leaf_count(), |defragmenter, leaf| {
+            singles.relocate(leaf, |means| defragmenter.vec(means))
+        });
     }
 }

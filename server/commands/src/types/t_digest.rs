@@ -96,7 +96,7 @@ fn parse_all(
 
 fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    let existing = cx.keys.find_typed::<TDigestValue>(key)?.map(|digest| digest.clone());
+    let existing = cx.keys.find_typed::<TDigestValue>(key)?.map(|digest| digest.totals().compression);
     let count = args.i64().map_err(|_| ReplyError::fixed("ERR T-Digest: error parsing numkeys"))?;
     let count = usize::try_from(count).ok().filter(|count| *count > 0);
     let count = count.ok_or(ReplyError::fixed("ERR T-Digest: numkeys needs to be a positive integer"))?;
@@ -118,10 +118,11 @@ fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         optional_types::admit(cx, key, Type::TDigest)?;
     }
     let kept = existing.filter(|_| !overrides);
-    let compression = compression.or(kept.as_ref().map(|kept| kept.totals().compression)).unwrap_or(largest);
+    let compression = compression.or(kept).unwrap_or(largest);
     MemoryCheck::of(cx).check(DigestTotals::empty(compression).bytes_max())?;
-    let sources = Vec::from_iter(names.iter().filter_map(|name| cx.keys.held_typed::<TDigestValue>(name)));
-    let union = TDigestValue::union(compression, kept.iter().chain(sources.iter().map(|source| &**source)));
+    let names = kept.map(|_| key).into_iter().chain(names.iter());
+    let sources = Vec::from_iter(names.filter_map(|name| cx.keys.held_typed::<TDigestValue>(name)));
+    let union = TDigestValue::union(compression, sources.iter().map(|source| &**source));
     drop(sources);
     // As in Redis, the destination loses its expiry.
     cx.keys.insert(key, NewValue::Object(union.map_err(|_| OVERFLOW)?.into_object()), None);
