@@ -6,6 +6,7 @@ use super::cells::{BYTES_MAX, CellArray};
 use super::murmur::cell_in_row;
 use super::value_type::ValueType;
 use crate::defragmenter::Defragmenter;
+use multiversion::multiversion;
 
 const CELL_BYTES: usize = size_of::<u32>();
 
@@ -115,17 +116,29 @@ impl CountMinValue {
 
     /// Returns the merged counters of the part that begins at the offset `start`, or `None` after an overflow.
     fn merged_part(&self, start: usize, sources: &[(Option<CountMinValue>, i64)]) -> Option<Vec<u8>> {
-        let mut sums = Vec::new();
+        let (mut sums, mut all_weights) = (Vec::new(), 0_u64);
         for (source, weight) in sources {
             let part = source.as_ref().unwrap_or(self).cells().parts_from(start).next()?;
-            sums.resize(part.len() / CELL_BYTES, 0_i64);
-            for (sum, cell) in sums.iter_mut().zip(part.as_chunks().0) {
-                *sum = sum.checked_add(i64::from(u32::from_le_bytes(*cell)).checked_mul(*weight)?)?;
-            }
+            let cells = part.as_chunks().0;
+            sums.resize(cells.len(), 0_i64);
+            all_weights = all_weights.saturating_add(weight.unsigned_abs());
+            add_weighted(&mut sums, cells, *weight, all_weights)?;
         }
-        let fits = !sums.is_empty() && sums.iter().all(|sum| u32::try_from(*sum).is_ok());
+        let fits = !sums.is_empty() && u32::try_from(sums.iter().fold(0, |bits, sum| bits | sum)).is_ok();
         fits.then(|| Vec::from_iter(sums.iter().map(|sum| (*sum as u32).to_le_bytes())).into_flattened())
     }
+}
+
+/// Returns `None` after an overflow. `all_weights` is the sum of the magnitudes of this weight and the earlier ones.
+#[multiversion(targets("x86_64+avx2"))]
+fn add_weighted(sums: &mut [i64], cells: &[[u8; CELL_BYTES]], weight: i64, all_weights: u64) -> Option<()> {
+    // The checks prevent vectorization, and only huge weights need them.
+    let may_overflow = i32::try_from(all_weights).is_err();
+    for (sum, &cell) in sums.iter_mut().zip(cells) {
+        let cell = i64::from(u32::from_le_bytes(cell));
+        *sum = if may_overflow { sum.checked_add(cell.checked_mul(weight)?)? } else { *sum + cell * weight };
+    }
+    Some(())
 }
 
 impl ValueType for CountMinValue {
