@@ -2,6 +2,7 @@
 
 use crate::links::AdjacencyLists;
 use crate::points::{Geometry, NeighborCandidate, Points};
+use crate::visited::VisitedNodes;
 use blocks::sorted::SortedList;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -12,7 +13,7 @@ pub const MAX_LEVEL: usize = 16;
 /// The parameters of a graph search.
 pub struct SearchParams<'a, V: ?Sized, E> {
     pub query: &'a V,
-    /// The beam width (EF): the number of nearest nodes to keep.
+    /// The beam width (EF): the number of nearest nodes to keep. At least 1.
     pub width: usize,
     /// For a range search: all nodes within this distance are kept, even if there are more than `width`.
     pub radius: Option<f64>,
@@ -135,15 +136,14 @@ impl HnswGraph {
         starts: &[NeighborCandidate],
         level: usize,
     ) -> Result<(Vec<NeighborCandidate>, bool), E> {
-        let mut visited = vec![0_u64; self.links.end().div_ceil(64)];
-        let mut is_new = |node: u32| {
-            let word = &mut visited[node as usize / 64];
-            let bit = 1 << (node % 64);
-            std::mem::replace(word, *word | bit) & bit == 0
-        };
+        let mut visited =
+            VisitedNodes::new(self.links.end(), beam.width.min(1024) * self.links.capacity(level));
         let mut frontier = SearchFrontier::new(beam);
-        starts.iter().filter(|start| is_new(start.node())).for_each(|&start| frontier.offer(start));
-        let mut fresh = Vec::with_capacity(self.links.capacity(level));
+        for &start in starts {
+            visited.add(&[start.node()]);
+            frontier.offer(start);
+        }
+        let mut nearer = Vec::new();
         let mut spent = 0;
         while let Some(current) = frontier.next() {
             let node = current.node();
@@ -154,22 +154,32 @@ impl HnswGraph {
                     .peek()
                     .and_then(|next| self.links.targets(next.0.node(), level).first().copied()),
             );
-            fresh.clear();
-            fresh.extend(self.links.targets(node, level).iter().filter(|&&target| is_new(target)));
+            let fresh = visited.add(self.links.targets(node, level));
             spent += fresh.len();
             if spent > beam.budget {
                 break;
             }
             (beam.spend)(fresh.len())?;
-            points.measure(beam.query, &fresh, |target, distance| {
+            // The CPU cannot predict which nodes are near enough, so they are collected without a branch.
+            nearer.resize(nearer.len().max(fresh.len()), current);
+            let (bound, mut len) = (frontier.bound, 0);
+            points.measure(beam.query, fresh, |target, distance| {
                 let near = NeighborCandidate::new(distance, target);
-                if near.rank() != current.rank() || beam.accepts.is_some() || !points.are_copies(node, target)
+                nearer[len] = near;
+                len += usize::from(near <= bound);
+            });
+            for &near in &nearer[..len] {
+                if near.rank() != current.rank()
+                    || beam.accepts.is_some()
+                    || !points.are_copies(node, near.node())
                 {
                     frontier.offer(near);
                 }
-            });
+            }
         }
-        Ok((frontier.kept.into_sorted_vec(), spent <= beam.budget))
+        let mut nearest = frontier.kept.into_vec();
+        nearest.sort_unstable();
+        Ok((nearest, spent <= beam.budget))
     }
 
     fn raise(&mut self, node: u32, top_level: usize) {
@@ -292,10 +302,7 @@ impl HnswGraph {
     fn detach(&mut self, points: &impl Points, node: u32, any_other: impl FnOnce() -> Option<u32>) {
         let top_level = self.links.top_level(node);
         for level in 0..=top_level {
-            let sources = self.links.sources(node, level).to_vec();
-            let targets = self.links.targets(node, level).to_vec();
-            sources.iter().for_each(|&source| self.links.unlink(source, node, level));
-            targets.iter().for_each(|&target| self.links.unlink(node, target, level));
+            let (sources, targets) = self.links.isolate(node, level);
             self.repair(points, &sources, &targets, level);
         }
         self.links.remove_node(node);
@@ -307,16 +314,19 @@ impl HnswGraph {
         }
     }
 
-    /// Replaces a link from `source` to a removed node with a link to one of that node's neighbors, `targets`.
-    pub fn bridge(&mut self, points: &impl Points, source: u32, targets: &[u32], level: usize) {
-        let own = self.links.targets(source, level);
-        let mut others = targets.to_vec();
-        others.retain(|other| *other != source && !own.contains(other));
-        let candidates = points.sorted(source, &others);
-        let uncovered = candidates.iter().find(|&&candidate| !points.is_covered(candidate, own));
-        if let Some(chosen) = uncovered.or(candidates.first()) {
-            self.connect(points, source, chosen.node(), level);
-        }
+    /// Replaces a link from `source` to a removed node with a link to the nearest of that node's neighbors, `targets`, to which it
+    /// has none. Returns that neighbor.
+    pub fn bridge(
+        &mut self,
+        points: &impl Points,
+        source: u32,
+        targets: &[u32],
+        level: usize,
+    ) -> Option<u32> {
+        let others = others_than(targets, source, self.links.targets(source, level));
+        let nearest = points.nearest(source, &others)?;
+        self.connect(points, source, nearest, level);
+        Some(nearest)
     }
 
     /// Returns a node's outgoing links on each of its levels.
@@ -373,24 +383,47 @@ impl HnswGraph {
     /// Reconnects the graph around a removed node. The nodes that linked to it (`sources`) get new outgoing links, and
     /// the nodes that it linked to (`targets`) get new incoming links.
     fn repair(&mut self, points: &impl Points, sources: &[u32], targets: &[u32], level: usize) {
-        sources.iter().for_each(|&source| self.bridge(points, source, targets, level));
+        // Each target is used once before any is used again, so that the long links between clusters survive.
+        let mut unused = targets.to_vec();
+        for &source in sources {
+            match self.bridge(points, source, &unused, level) {
+                Some(used) => unused.retain(|&target| target != used),
+                None => _ = self.bridge(points, source, targets, level),
+            }
+        }
         let mut around = [sources, targets].concat();
         around.sort_unstable();
         around.dedup();
+        let has_room =
+            |graph: &Self, node| graph.links.targets(node, level).len() < graph.links.capacity(level);
+        let mut with_room = Vec::from_iter(around.iter().copied().filter(|&node| has_room(self, node)));
         for &target in targets {
             let linked = self.links.sources(target, level);
-            if linked.len() >= self.links.capacity(1) {
+            if linked.len() >= self.m() {
                 continue;
             }
-            let mut others = around.clone();
-            others.retain(|other| *other != target && !linked.contains(other));
-            let candidates = points.sorted(target, &others);
-            if let Some(nearest) = candidates.first() {
-                self.connect(points, nearest.node(), target, level);
+            if let Some(nearest) = points.nearest(target, &others_than(&with_room, target, linked)) {
+                self.connect(points, nearest, target, level);
+                with_room.retain(|&node| node != nearest || has_room(self, node));
             }
-            self.keep_reachable(target, &candidates, level);
+            if self.links.sources(target, level).is_empty() {
+                self.keep_reachable(
+                    target,
+                    &points.sorted(target, &others_than(&around, target, &[])),
+                    level,
+                );
+            }
         }
     }
+}
+
+/// Returns the nodes that are neither `own` nor in `linked`.
+fn others_than(nodes: &[u32], own: u32, linked: &[u32]) -> Vec<u32> {
+    // Without an early exit, the comparisons are vectorized.
+    let is_known = |node: u32| linked.iter().fold(node == own, |is_known, &other| is_known | (other == node));
+    let mut others = nodes.to_vec();
+    others.retain(|&node| !is_known(node));
+    others
 }
 
 /// The state of a search on one level.
@@ -427,9 +460,11 @@ impl<'a, V: ?Sized, E> SearchFrontier<'a, V, E> {
         if self.beam.accepts.is_some_and(|accepts| !accepts(near.node())) {
             return;
         }
-        self.kept.push(near);
-        if self.kept.len() > self.beam.width && self.kept.peek().is_some_and(|&last| last > self.radius) {
-            self.kept.pop();
+        let is_full = self.kept.len() >= self.beam.width;
+        if let Some(mut last) = self.kept.peek_mut().filter(|last| is_full && **last > self.radius) {
+            *last = near;
+        } else {
+            self.kept.push(near);
         }
         if self.kept.len() >= self.beam.width {
             self.bound = self.kept.peek().map_or(self.radius, |&last| last.max(self.radius));

@@ -10,6 +10,7 @@
 
 mod links;
 mod points;
+mod visited;
 mod graph;
 #[cfg(test)]
 mod tests;

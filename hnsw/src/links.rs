@@ -66,6 +66,11 @@ fn push(list: &mut Vec<u32>, node: u32) -> usize {
     growth * size_of::<u32>()
 }
 
+/// Requires: the list contains the node.
+fn remove(list: &mut Vec<u32>, node: u32) {
+    list.swap_remove(list.iter().position(|&held| held == node).expect("the link exists"));
+}
+
 impl AdjacencyLists {
     pub(crate) fn new(m: usize) -> AdjacencyLists {
         AdjacencyLists { m, nodes: Slab::with_heap_bytes(base_level(m).heap_bytes()), grown_bytes: 0 }
@@ -135,6 +140,7 @@ impl AdjacencyLists {
 
     /// Changes a node's ID from `old` to `new`. Requires: `new` is unused.
     pub(crate) fn rename(&mut self, old: u32, new: u32) {
+        self.prefetch_neighbors(old, 0);
         let node = self.nodes.remove(old).expect("the node exists");
         let rename_in =
             |list: &mut Vec<u32>| *list.iter_mut().find(|held| **held == old).expect("the link exists") = new;
@@ -152,11 +158,26 @@ impl AdjacencyLists {
 
     /// Removes a directed link. Requires: the link exists.
     pub(crate) fn unlink(&mut self, from: u32, to: u32, level: usize) {
-        let remove = |node, list: &mut Vec<u32>| {
-            list.swap_remove(list.iter().position(|&held| held == node).expect("the link exists"));
-        };
-        remove(to, &mut self.level_mut(from, level).targets);
-        remove(from, &mut self.level_mut(to, level).sources);
+        remove(&mut self.level_mut(from, level).targets, to);
+        remove(&mut self.level_mut(to, level).sources, from);
+    }
+
+    /// Removes all links from and to a node on one level. Returns its former sources and targets.
+    pub(crate) fn isolate(&mut self, node: u32, level: usize) -> (Vec<u32>, Vec<u32>) {
+        self.prefetch_neighbors(node, level);
+        let LevelLinks { targets, sources } = self.level_mut(node, level);
+        let (sources, targets) = (Vec::from_iter(sources.drain(..)), Vec::from_iter(targets.drain(..)));
+        sources.iter().for_each(|&source| remove(&mut self.level_mut(source, level).targets, node));
+        targets.iter().for_each(|&target| remove(&mut self.level_mut(target, level).sources, node));
+        (sources, targets)
+    }
+
+    /// Loads the lists that name a node. Their cache misses overlap here, but not in a loop that searches each list.
+    fn prefetch_neighbors(&self, node: u32, level: usize) {
+        let LevelLinks { targets, sources } = self.level(node, level);
+        let lists = sources.iter().map(|&source| self.targets(source, level));
+        let lists = lists.chain(targets.iter().map(|&target| self.sources(target, level)));
+        std::hint::black_box(lists.fold(0, |all, list| all ^ list[0] ^ list[list.len() - 1]));
     }
 
     #[inline]

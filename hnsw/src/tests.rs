@@ -17,8 +17,8 @@ impl Points for Vectors {
         &self.0[node as usize]
     }
 
-    fn distance(&self, query: &Vector, node: u32) -> f64 {
-        query.iter().zip(self.vector(node)).map(|(a, b)| f64::from(a - b).powi(2)).sum()
+    fn between(&self, a: &Vector, b: &Vector) -> f64 {
+        a.iter().zip(b).map(|(a, b)| f64::from(a - b).powi(2)).sum()
     }
 
     fn measure(&self, query: &Vector, nodes: &[u32], mut visit: impl FnMut(u32, f64)) {
@@ -163,4 +163,40 @@ fn recall_survives_the_removal_of_most_nodes() {
         model.check_links();
         assert!(model.recall(None) > 0.95);
     }
+}
+
+#[test]
+fn removals_keep_distant_clusters_connected() {
+    const LEN: u32 = 1500;
+    for seed in 0..2 {
+        let mut model = Model::new(seed, LEN as usize);
+        let centers = [(); 10].map(|()| model.random_vector());
+        for node in 0..LEN {
+            let (center, noise) = (centers[model.rng.usize(..centers.len())], model.random_vector());
+            model.insert(node, std::array::from_fn(|at| center[at] + noise[at] / 20.0));
+        }
+        // The oldest nodes have the links between the clusters.
+        (0..LEN * 4 / 5).for_each(|node| model.remove(node));
+        model.check_links();
+        for node in model.nodes.iter().copied().step_by(10) {
+            let found = model.search(&centers[0], Some(&|other| other == node), usize::MAX);
+            assert_eq!(found.nodes, [node]);
+        }
+        assert!(model.recall(None) > 0.9);
+    }
+}
+
+#[test]
+fn a_failed_search_does_not_affect_the_next() {
+    let mut model = Model::new(1, 200);
+    for node in 0..200 {
+        let vector = model.random_vector();
+        model.insert(node, vector);
+    }
+    let (query, calls) = (&model.random_vector(), std::cell::Cell::new(0));
+    let expected = model.search(query, None, usize::MAX).nodes;
+    let spend = &|_| if calls.replace(calls.get() + 1) < 3 { Ok(()) } else { Err(()) };
+    let params = SearchParams { query, width: 30, radius: None, accepts: None, budget: usize::MAX, spend };
+    assert!(model.graph.search(&model.vectors, &params).is_err());
+    assert_eq!(model.search(query, None, usize::MAX).nodes, expected);
 }

@@ -36,8 +36,8 @@ impl Points for PointStore {
     }
 
     #[inline]
-    fn distance(&self, query: &Vector, node: u32) -> f64 {
-        self.space.distance(query, &self.slab[node].vector, None)
+    fn between(&self, a: &Vector, b: &Vector) -> f64 {
+        self.space.distance(a, b, None)
     }
 
     #[inline]

@@ -100,8 +100,8 @@ impl Points for VectorRecords {
     }
 
     #[inline]
-    fn distance(&self, query: &[u8], node: u32) -> f64 {
-        self.format.distance(query, self.vector(node)).into()
+    fn between(&self, a: &[u8], b: &[u8]) -> f64 {
+        self.format.distance(a, b).into()
     }
 
     fn are_copies(&self, a: u32, b: u32) -> bool {
