@@ -3,7 +3,6 @@
 use crate::Sample;
 use crate::spread::Spread;
 use Aggregator::*;
-use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Aggregator {
@@ -61,6 +60,25 @@ pub const OVERFLOW_SCALE: f64 = 1.0 / (1u64 << 63) as f64;
 /// The relative error up to which the result of Redis' formula is reported, so that the last digits agree with Redis.
 const TOLERANCE: f64 = 1e-10;
 
+/// The [`Totals`] that some aggregators use, besides the counts and the first and last value.
+#[derive(Clone, Copy)]
+pub(crate) struct Needs {
+    extremes: bool,
+    sums: bool,
+    squares: bool,
+}
+
+impl Needs {
+    pub(crate) fn of(aggregators: &[Aggregator]) -> Needs {
+        let squares = aggregators.iter().any(|it| it.is_spread());
+        Needs {
+            extremes: aggregators.iter().any(|it| matches!(it, Min | Max | Range)),
+            sums: squares || aggregators.iter().any(|it| matches!(it, Sum | Avg)),
+            squares,
+        }
+    }
+}
+
 /// What all aggregators need to know about some values. Only `nans` includes NaN.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Totals {
@@ -112,10 +130,7 @@ impl Totals {
 
     #[inline]
     pub(crate) fn add(&mut self, value: f64) {
-        self.add_without_spread(value);
-        if let Some(spread) = &mut self.spread {
-            spread.add(value);
-        }
+        self.add_all(&[Sample { time: 0, value }], Needs { extremes: true, sums: true, squares: true });
     }
 
     #[inline]
@@ -127,34 +142,40 @@ impl Totals {
         self.sum = sum;
     }
 
-    #[inline]
-    fn add_without_spread(&mut self, value: f64) {
-        if value.is_nan() {
-            self.nans += 1;
-            return;
+    /// Adds the values of samples. Totals that are not in `needs` become meaningless.
+    ///
+    /// The sums are added in order, so that they agree with Redis to the last bit.
+    #[inline(always)]
+    pub(crate) fn add_all(&mut self, samples: &[Sample], needs: Needs) {
+        let values = samples.iter().map(|sample| sample.value);
+        let numbers = values.clone().filter(|value| !value.is_nan());
+        if self.count == 0 {
+            self.first = numbers.clone().next().unwrap_or(self.first);
         }
-        self.first = if self.count == 0 { value } else { self.first };
-        self.min = if value < self.min { value } else { self.min };
-        self.max = if value > self.max { value } else { self.max };
-        self.count += 1;
-        self.add_to_sum(value);
-        self.scaled_sum += value * OVERFLOW_SCALE;
-        self.squares += value * value;
-        self.last = value;
-    }
-
-    /// Adds the leading samples that are in `times`, and returns their number.
-    #[inline(never)]
-    pub(crate) fn add_while(&mut self, samples: &[Sample], times: &RangeInclusive<u64>) -> usize {
-        // A local copy stays in registers.
-        let (mut totals, start, span) = (*self, *times.start(), times.end() - times.start());
-        let inside = samples.iter().take_while(|sample| sample.time.wrapping_sub(start) <= span);
-        let len = inside.map(|sample| totals.add_without_spread(sample.value)).count();
-        if let Some(spread) = &mut totals.spread {
-            samples[..len].iter().for_each(|sample| spread.add(sample.value));
+        self.last = numbers.clone().next_back().unwrap_or(self.last);
+        let count = numbers.clone().count() as u64;
+        self.count += count;
+        self.nans += samples.len() as u64 - count;
+        if needs.extremes {
+            for value in values {
+                self.min = if value < self.min { value } else { self.min };
+                self.max = if value > self.max { value } else { self.max };
+            }
         }
-        *self = totals;
-        len
+        if needs.sums {
+            for value in numbers.clone() {
+                self.add_to_sum(value);
+                self.scaled_sum += value * OVERFLOW_SCALE;
+            }
+        }
+        if needs.squares {
+            let mut spread = self.spread;
+            for value in numbers {
+                self.squares += value * value;
+                spread.iter_mut().for_each(|spread| spread.add(value));
+            }
+            self.spread = spread;
+        }
     }
 
     /// Returns the number of values that `aggregator` uses.

@@ -1,21 +1,30 @@
 //! Older samples, compressed with `pco`.
 //!
 //! ```text
-//!  times, or the first time and a constant step │ values │ late samples, 16 bytes each
+//!  times, or the first time and a constant step │ values │ notes, 17 bytes each
 //! ```
 //!
-//! Compressing takes ten times as long as decoding. A late sample is therefore only noted, until there are enough of them.
+//! If all values are [decimals](crate::decimal), their integers are stored, which `pco` handles twice as fast.
+//!
+//! Compressing takes ten times as long as decoding. A late sample or a deletion is therefore only noted, until there are enough
+//! of them.
 
-use crate::Sample;
+use crate::{Sample, decimal};
 use pco::data_types::Number;
-use pco::standalone::{simple_compress, simple_decompress};
+use pco::standalone::{simple_compress, simple_decompress_into};
 use pco::{ChunkConfig, DeltaSpec};
+use std::num::NonZeroU16;
+use std::ops::{Range, RangeInclusive};
 use triomphe::Arc;
 
+pub(crate) const ALL_TIMES: RangeInclusive<u64> = 0..=u64::MAX;
 /// The default of 8 saves 3% of the memory, and takes twice as long.
 const LEVEL: usize = 4;
-const LATE_MAX: u8 = 16;
+const NOTES_MAX: u8 = 16;
+/// Deleted samples stay encoded only up to this fraction of the others.
+const DELETED_SHARE: u16 = 4;
 const PAIR_BYTES: usize = 16;
+const NOTE_BYTES: usize = PAIR_BYTES + 1;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ClosedChunk {
@@ -23,11 +32,42 @@ pub(crate) struct ClosedChunk {
     pub(crate) last_time: u64,
     pub(crate) bytes: Arc<[u8]>,
     len: u16,
-    time_bytes: u16,
-    is_regular: bool,
-    /// The times and values are not compressed.
-    is_plain: bool,
-    late: u8,
+    /// The number of samples without the notes.
+    encoded_len: u16,
+    /// `None` if the step is constant.
+    time_bytes: Option<NonZeroU16>,
+    /// The scale of decimals, [`FLOATS`] or [`PLAIN`].
+    form: u8,
+    notes: u8,
+}
+
+/// The values are compressed as they are.
+const FLOATS: u8 = u8::MAX - 1;
+/// The times and values are not compressed.
+const PLAIN: u8 = u8::MAX;
+
+/// A change since the samples were encoded.
+enum Note {
+    Set(Sample),
+    Remove(RangeInclusive<u64>),
+}
+
+impl Note {
+    fn of([pair @ .., kind]: &[u8; NOTE_BYTES]) -> Note {
+        let (time, other) = pair_of(pair);
+        if *kind == 0 {
+            Note::Set(Sample { time, value: f64::from_bits(other) })
+        } else {
+            Note::Remove(time..=other)
+        }
+    }
+
+    fn parts(&self) -> ([u8; PAIR_BYTES], u8) {
+        match self {
+            Note::Set(sample) => (pair_bytes(sample.time, sample.value.to_bits()), 0),
+            Note::Remove(times) => (pair_bytes(*times.start(), *times.end()), 1),
+        }
+    }
 }
 
 impl ClosedChunk {
@@ -37,15 +77,16 @@ impl ClosedChunk {
         let is_regular = samples.windows(2).all(|pair| pair[1].time - pair[0].time == step);
         let (times, values) =
             (samples.iter().map(|sample| sample.time), samples.iter().map(|sample| sample.value));
-        let values = if is_plain {
-            values.flat_map(f64::to_le_bytes).collect()
-        } else {
-            compress(values, DeltaSpec::Auto)
+        let form = if is_plain { PLAIN } else { decimal::common_scale(values.clone()).unwrap_or(FLOATS) };
+        let values = match form {
+            PLAIN => Vec::from_iter(values.map(f64::to_le_bytes)).into_flattened(),
+            FLOATS => compress(values, DeltaSpec::Auto),
+            scale => compress(values.map(|value| decimal::integer_of(value, scale)), DeltaSpec::Auto),
         };
         let mut bytes = if is_regular {
             pair_bytes(first_time, step).to_vec()
         } else if is_plain {
-            times.flat_map(u64::to_le_bytes).collect()
+            Vec::from_iter(times.map(u64::to_le_bytes)).into_flattened()
         } else {
             compress(times, DeltaSpec::TryConsecutive(1))
         };
@@ -57,10 +98,10 @@ impl ClosedChunk {
             last_time,
             bytes: Arc::from(&bytes[..]),
             len,
-            time_bytes,
-            is_regular,
-            is_plain,
-            late: 0,
+            encoded_len: len,
+            time_bytes: NonZeroU16::new(time_bytes).filter(|_| !is_regular),
+            form,
+            notes: 0,
         }
     }
 
@@ -68,84 +109,134 @@ impl ClosedChunk {
         self.len.into()
     }
 
-    /// Returns the times, the values, and the late samples in the order of their arrival.
-    fn parts(&self) -> (&[u8], &[u8], impl DoubleEndedIterator<Item = Sample>) {
-        let (times, rest) = self.bytes.split_at(self.time_bytes.into());
-        let (values, late) = rest.split_at(rest.len() - PAIR_BYTES * usize::from(self.late));
-        let late = late.chunks_exact(PAIR_BYTES).map(pair_of);
-        (times, values, late.map(|(time, bits)| Sample { time, value: f64::from_bits(bits) }))
+    /// Returns the times, the values, and the notes in the order of their arrival.
+    fn parts(&self) -> (&[u8], &[u8], impl Iterator<Item = Note>) {
+        let (times, rest) = self.bytes.split_at(self.time_bytes.map_or(PAIR_BYTES, |len| len.get().into()));
+        let (values, notes) = rest.split_at(rest.len() - NOTE_BYTES * usize::from(self.notes));
+        (times, values, notes.as_chunks().0.iter().map(Note::of))
     }
 
-    fn numbers<T: Number>(&self, bytes: &[u8], from_plain: impl Fn([u8; 8]) -> T) -> Vec<T> {
-        if self.is_plain {
-            return bytes.as_chunks().0.iter().map(|&word| from_plain(word)).collect();
-        }
-        simple_decompress(bytes).expect("compressed by this process")
-    }
-
-    /// Appends all samples to `out`.
-    pub(crate) fn decode(&self, out: &mut Vec<Sample>) {
-        let (times, values, late) = self.parts();
-        let (start, values) = (out.len(), self.numbers(values, f64::from_le_bytes).into_iter());
-        out.reserve(self.len());
-        if self.is_regular {
-            let (first, step) = pair_of(times);
-            out.extend(
-                values.enumerate().map(|(at, value)| Sample { time: first + at as u64 * step, value }),
-            );
-        } else {
-            out.extend(
-                self.numbers(times, u64::from_le_bytes)
-                    .into_iter()
-                    .zip(values)
-                    .map(|(time, value)| Sample { time, value }),
-            );
-        }
-        for sample in late {
-            match out[start..].binary_search_by_key(&sample.time, |other| other.time) {
-                Ok(at) => out[start + at] = sample,
-                Err(at) => out.insert(start + at, sample),
+    /// Returns the encoded values at some positions.
+    fn values(&self, bytes: &[u8], places: Range<usize>) -> Vec<f64> {
+        match self.form {
+            _ if places.is_empty() => Vec::new(),
+            PLAIN => bytes.as_chunks().0[places].iter().map(|&word| f64::from_le_bytes(word)).collect(),
+            FLOATS => {
+                let mut values = decompress(bytes, places.end);
+                values.drain(..places.start);
+                values
+            }
+            scale => {
+                let integers = decompress(bytes, places.end).into_iter().skip(places.start);
+                integers.map(|integer| decimal::value_of(integer, scale)).collect()
             }
         }
     }
 
-    /// Returns the value at `time`. If there is none, the values are not decoded.
-    pub(crate) fn get(&self, time: u64) -> Option<f64> {
-        let (times, values, mut late) = self.parts();
-        if let Some(sample) = late.rfind(|sample| sample.time == time) {
-            return Some(sample.value);
-        }
-        if !(self.first_time..=self.last_time).contains(&time) {
-            return None;
-        }
-        let at = if self.is_regular {
+    /// Appends the samples in `times` to `out`. If there are none, the values are not decoded. Requires: `times` is not empty.
+    pub(crate) fn decode(&self, times: &RangeInclusive<u64>, out: &mut Vec<Sample>) {
+        self.decode_with(times, |bytes, places| self.values(bytes, places), out);
+    }
+
+    fn decode_with(
+        &self,
+        wanted: &RangeInclusive<u64>,
+        values_at: impl FnOnce(&[u8], Range<usize>) -> Vec<f64>,
+        out: &mut Vec<Sample>,
+    ) {
+        let (times, values, notes) = self.parts();
+        let (start, len) = (out.len(), usize::from(self.encoded_len));
+        if self.time_bytes.is_none() {
             let (first, step) = pair_of(times);
-            time.checked_sub(first).filter(|distance| distance % step == 0)? / step
+            let count_to = |time: u64| {
+                (time.saturating_sub(first) / step).min(len as u64 - 1) as usize + usize::from(time >= first)
+            };
+            let places = wanted.start().checked_sub(1).map_or(0, count_to)..count_to(*wanted.end());
+            let values = values_at(values, places.clone());
+            out.extend(
+                places.zip(values).map(|(at, value)| Sample { time: first + at as u64 * step, value }),
+            );
         } else {
-            self.numbers(times, u64::from_le_bytes).binary_search(&time).ok()? as u64
-        };
-        self.numbers(values, f64::from_le_bytes).get(at as usize).copied()
+            let times = match self.form {
+                PLAIN => times.as_chunks().0.iter().map(|&word| u64::from_le_bytes(word)).collect(),
+                _ => decompress(times, len),
+            };
+            let places = places_of(&times, wanted, |&time| time);
+            let values = values_at(values, places.clone());
+            out.extend(times[places].iter().zip(values).map(|(&time, value)| Sample { time, value }));
+        }
+        for note in notes {
+            let (times, sample) = match note {
+                Note::Set(sample) => (sample.time..=sample.time, Some(sample)),
+                Note::Remove(times) => (times, None),
+            };
+            if times.start() <= wanted.end() && wanted.start() <= times.end() {
+                let places = places_of(&out[start..], &times, |sample| sample.time);
+                out.splice(start + places.start..start + places.end, sample);
+            }
+        }
+    }
+
+    pub(crate) fn get(&self, time: u64) -> Option<f64> {
+        let mut found = Vec::new();
+        self.decode(&(time..=time), &mut found);
+        found.first().map(|sample| sample.value)
     }
 
     /// Adds a sample, or replaces the value of its time.
     pub(crate) fn put(&mut self, sample: Sample, is_new: bool) {
-        let bytes = [&self.bytes[..], &pair_bytes(sample.time, sample.value.to_bits())].concat();
-        self.bytes = Arc::from(&bytes[..]);
         self.first_time = self.first_time.min(sample.time);
         self.last_time = self.last_time.max(sample.time);
         self.len += u16::from(is_new);
-        self.late += 1;
-        if self.late == LATE_MAX {
+        self.note(Note::Set(sample));
+    }
+
+    /// Removes the samples in `times` without decoding any value, and returns their number. Changes nothing and returns `None` if
+    /// fewer than `len_min` would be left. Requires: `len_min` is at least 2.
+    pub(crate) fn remove(&mut self, times: &RangeInclusive<u64>, len_min: usize) -> Option<usize> {
+        let mut samples = Vec::new();
+        self.decode_with(&ALL_TIMES, |_, places| vec![0.0; places.len()], &mut samples);
+        let removed = samples.drain(places_of(&samples, times, |sample| sample.time)).len();
+        if removed > 0 {
+            let last = samples.last().filter(|_| samples.len() >= len_min)?;
+            (self.first_time, self.last_time, self.len) = (samples[0].time, last.time, samples.len() as u16);
+            self.note(Note::Remove(times.clone()));
+        }
+        Some(removed)
+    }
+
+    fn note(&mut self, note: Note) {
+        let (pair, kind) = note.parts();
+        self.bytes = Arc::from(&[&self.bytes[..], &pair, &[kind]].concat()[..]);
+        self.notes += 1;
+        if self.notes == NOTES_MAX || self.encoded_len > self.len + self.len / DELETED_SHARE {
             let mut samples = Vec::new();
-            self.decode(&mut samples);
-            *self = ClosedChunk::of(&samples, self.is_plain);
+            self.decode(&ALL_TIMES, &mut samples);
+            *self = ClosedChunk::of(&samples, self.form == PLAIN);
         }
     }
+}
+
+/// Returns the positions of the sorted items that are in `times`. Requires: `times` is not empty.
+pub(crate) fn places_of<T>(
+    items: &[T],
+    times: &RangeInclusive<u64>,
+    time_of: impl Fn(&T) -> u64,
+) -> Range<usize> {
+    items.partition_point(|item| time_of(item) < *times.start())
+        ..items.partition_point(|item| time_of(item) <= *times.end())
 }
 
 fn compress<T: Number>(numbers: impl Iterator<Item = T>, delta: DeltaSpec) -> Vec<u8> {
     let config = ChunkConfig::default().with_compression_level(LEVEL).with_delta_spec(delta);
     simple_compress(&Vec::from_iter(numbers), &config).expect("a valid configuration")
+}
+
+/// Returns the first `len` numbers.
+fn decompress<T: Number>(bytes: &[u8], len: usize) -> Vec<T> {
+    let mut numbers = vec![T::default(); len];
+    simple_decompress_into(bytes, &mut numbers).expect("compressed by this process");
+    numbers
 }
 
 fn pair_bytes(first: u64, second: u64) -> [u8; PAIR_BYTES] {

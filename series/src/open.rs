@@ -5,13 +5,12 @@
 //!  tag      the length of that change (4 bits) │ the form of the value (4 bits)
 //! ```
 //!
-//! Most values are decimals: an integer divided by a power of ten, the *scale*. Such a value is stored as the change of that
-//! integer, in up to 4 bytes. Its form also says if it is the next double above or below, as a sum of decimals often is. Any
-//! other value is stored whole, with a new scale.
+//! A [decimal](crate::decimal) is stored as the change of its integer, in up to 4 bytes. Its form also says if it is the next double
+//! above or below, as a sum of decimals often is. Any other value is stored whole, with a new scale.
 
 use crate::Sample;
+use crate::decimal::{integer_of, scales, value_of};
 
-const POWERS: [f64; 10] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 /// The forms below `WHOLE` are `LENGTHS * offset + length`, where `offset` is an index into `OFFSETS`.
 const LENGTHS: u8 = 5;
 const OFFSETS: [u64; 3] = [0, 1, u64::MAX];
@@ -139,7 +138,7 @@ impl Predictor {
         let change = zigzag(step.wrapping_sub(self.step) as i64);
         let tag_at = out.len();
         out.push(byte_len(change) << 4);
-        put(out, change);
+        put(out, change, byte_len(change));
         out[tag_at] |= self.encode_value(sample.value, out);
         (self.previous, self.step) = (sample, step);
     }
@@ -153,12 +152,12 @@ impl Predictor {
             let change = zigzag(integer.wrapping_sub(self.integer));
             let len = byte_len(change).max(1);
             if len < LENGTHS {
-                out.extend_from_slice(&change.to_le_bytes()[..len.into()]);
+                put(out, change, len);
                 self.integer = integer;
                 return LENGTHS * offset + len;
             }
         }
-        let scale = (0..POWERS.len() as u8).find(|&scale| as_decimal(value, scale).is_some());
+        let scale = scales().find(|&scale| as_decimal(value, scale).is_some());
         self.rescale(value, scale.unwrap_or(self.scale));
         out.push(self.scale);
         out.extend_from_slice(&value.to_le_bytes());
@@ -166,7 +165,7 @@ impl Predictor {
     }
 
     fn rescale(&mut self, value: f64, scale: u8) {
-        (self.integer, self.scale) = (scaled(value, scale), scale);
+        (self.integer, self.scale) = (integer_of(value, scale), scale);
     }
 
     #[inline]
@@ -187,26 +186,17 @@ impl Predictor {
                 self.integer = self.integer.wrapping_add(unzigzag(take(rest, form % LENGTHS)));
                 let offset = OFFSETS[usize::from(form / LENGTHS)];
                 self.previous.value =
-                    f64::from_bits(decimal_bits(self.integer, self.scale).wrapping_add(offset));
+                    f64::from_bits(value_of(self.integer, self.scale).to_bits().wrapping_add(offset));
             }
         }
         self.previous
     }
 }
 
-fn scaled(value: f64, scale: u8) -> i64 {
-    (value * POWERS[usize::from(scale)] + 0.5f64.copysign(value)) as i64
-}
-
-#[inline]
-fn decimal_bits(integer: i64, scale: u8) -> u64 {
-    (integer as f64 / POWERS[usize::from(scale)]).to_bits()
-}
-
 /// Returns the integer and the index into [`OFFSETS`] that reproduce every bit of `value`.
 fn as_decimal(value: f64, scale: u8) -> Option<(i64, u8)> {
-    let integer = scaled(value, scale);
-    let offset = value.to_bits().wrapping_sub(decimal_bits(integer, scale));
+    let integer = integer_of(value, scale);
+    let offset = value.to_bits().wrapping_sub(value_of(integer, scale).to_bits());
     OFFSETS.iter().position(|&known| known == offset).map(|index| (integer, index as u8))
 }
 
@@ -223,8 +213,12 @@ fn byte_len(number: u64) -> u8 {
     (u64::BITS - number.leading_zeros()).div_ceil(8) as u8
 }
 
-fn put(out: &mut Vec<u8>, number: u64) {
-    out.extend_from_slice(&number.to_le_bytes()[..byte_len(number).into()]);
+/// Writes a number of 0 to 8 bytes. A copy of a fixed length needs no function call.
+#[inline]
+fn put(out: &mut Vec<u8>, number: u64, len: u8) {
+    let end = out.len() + usize::from(len);
+    out.extend_from_slice(&number.to_le_bytes());
+    out.truncate(end);
 }
 
 /// Reads a number of 1 to 8 bytes.

@@ -1,5 +1,7 @@
 //! Range queries: filters, buckets and aggregation.
 
+use crate::aggregate::Needs;
+use crate::cursor::SampleCursor;
 use crate::weighted::Line;
 use crate::{Aggregator, Buckets, Direction, Sample, TimeSeries, Totals};
 use protocol::ReplyError;
@@ -195,20 +197,21 @@ fn aggregate(
         aggregators.contains(&Aggregator::Twa) || reports_gaps && aggregators.contains(&Aggregator::Last);
     let line = needs_line.then(|| {
         let [before, after] = source.neighbors();
-        Line::new(before, source.numbers(times.clone(), *direction).chain(after), *direction)
+        let numbers = source.batches(times.clone(), *direction).map(|mut samples| {
+            samples.retain(|sample| !sample.value.is_nan());
+            samples
+        });
+        Line::new(before, numbers.chain([Vec::from_iter(after)]), *direction)
     });
     let mut writer = BucketWriter { aggregation, times, line, rows };
     let (mut unreported, no_totals) = (span, Totals::for_all(aggregators));
-    let mut batches = source.batches(times.clone(), *direction).filter(|batch| !batch.is_empty());
-    let (mut batch, mut at) = (batches.next().unwrap_or_default(), 0);
-    while let Some(sample) = batch.get(at) {
+    let (mut samples, needs) =
+        (SampleCursor::new(source.batches(times.clone(), *direction)), Needs::of(aggregators));
+    while let Some(sample) = samples.peek() {
         let number = buckets.number_of(sample.time);
         let (bucket, mut totals) = (buckets.times(number), no_totals);
-        loop {
-            at += totals.add_while(&batch[at..], &bucket);
-            let Some(next) = (at == batch.len()).then(|| batches.next()).flatten() else { break };
-            (batch, at) = (next, 0);
-        }
+        let (start, width) = (*bucket.start(), bucket.end() - bucket.start());
+        samples.take_while(|time| time.wrapping_sub(start) <= width, |inside| totals.add_all(inside, needs));
         if *direction == Direction::Backward {
             (totals.first, totals.last) = (totals.last, totals.first);
         }
@@ -231,14 +234,14 @@ fn advance(number: u64, steps: u64, direction: Direction) -> u64 {
     if direction == Direction::Forward { number + steps } else { number - steps }
 }
 
-struct BucketWriter<'q, I: Iterator<Item = Sample>, R> {
+struct BucketWriter<'q, I, R> {
     aggregation: &'q Aggregation,
     times: &'q RangeInclusive<u64>,
     line: Option<Line<I>>,
     rows: &'q mut R,
 }
 
-impl<I: Iterator<Item = Sample>, R: Rows> BucketWriter<'_, I, R> {
+impl<I: Iterator<Item = Vec<Sample>>, R: Rows> BucketWriter<'_, I, R> {
     fn write_empty(&mut self, from: u64, count: u64, direction: Direction) -> ControlFlow<()> {
         self.rows.expect(count as usize, self.aggregation.aggregators.len())?;
         let buckets = self.aggregation.buckets;

@@ -4,7 +4,7 @@
 //! others. The boundaries between chunks depend only on the writes and the series' name, and loading a saved series restores
 //! them. Retention removes samples when a chunk is closed, and always leaves the newest expired one.
 
-use crate::closed::ClosedChunk;
+use crate::closed::{ALL_TIMES, ClosedChunk, places_of};
 use crate::open::OpenChunk;
 use crate::{Direction, Sample};
 use blocks::allocated;
@@ -90,7 +90,7 @@ impl Samples {
         let fits = |last: &mut ClosedChunk| last.len() + target <= *TARGET_LENS.end();
         let mut samples = Vec::new();
         if let Some(last) = self.closed.pop_if(fits) {
-            last.decode(&mut samples);
+            last.decode(&ALL_TIMES, &mut samples);
         }
         self.open.decode(&mut samples);
         let expired = samples.partition_point(|sample| sample.time < earliest_time).saturating_sub(1);
@@ -135,7 +135,7 @@ impl Samples {
         }
         if !is_ordered {
             let mut all = Vec::new();
-            self.closed.drain(..).for_each(|chunk| chunk.decode(&mut all));
+            self.closed.drain(..).for_each(|chunk| chunk.decode(&ALL_TIMES, &mut all));
             all.append(&mut pending);
             all.sort_by_key(|sample| sample.time);
             pending.extend(all.chunk_by(|a, b| a.time == b.time).filter_map(<[Sample]>::last));
@@ -162,7 +162,7 @@ impl Samples {
 
     fn decode(&self, index: usize, out: &mut Vec<Sample>) {
         match self.closed.get(index) {
-            Some(chunk) => chunk.decode(out),
+            Some(chunk) => chunk.decode(&ALL_TIMES, out),
             None => self.open.decode(out),
         }
     }
@@ -212,6 +212,11 @@ impl Samples {
             return 0;
         }
         let (first, last, before) = (self.chunk_of(*times.start()), self.chunk_of(*times.end()), self.len);
+        let chunk = self.closed.get_mut(first).filter(|_| first == last);
+        if let Some(removed) = chunk.and_then(|chunk| chunk.remove(&times, CLOSED_MIN)) {
+            self.len -= removed;
+            return removed;
+        }
         let mut kept = self.decoded(first);
         if last > first {
             self.decode(last, &mut kept);
@@ -269,16 +274,23 @@ impl Samples {
         times: RangeInclusive<u64>,
         direction: Direction,
     ) -> impl Iterator<Item = Vec<Sample>> {
-        let (from, to) = times.into_inner();
-        let mut chunks = self.chunk_of(from)..self.chunk_of(to) + 1;
+        let (from, to) = (*times.start(), *times.end());
+        let mut chunks = if from <= to { self.chunk_of(from)..self.chunk_of(to) + 1 } else { 1..1 };
         let first_time =
             self.closed.get(chunks.end - 1).map(|chunk| chunk.first_time).or(self.open.first_time());
         chunks.end -= usize::from(first_time.is_none_or(|first| first > to));
         std::iter::from_fn(move || {
             let is_forward = direction == Direction::Forward;
-            let mut samples = self.decoded(if is_forward { chunks.next() } else { chunks.next_back() }?);
-            samples.truncate(samples.partition_point(|sample| sample.time <= to));
-            samples.drain(..samples.partition_point(|sample| sample.time < from));
+            let mut samples = Vec::new();
+            if let Some(chunk) = self.closed.get(if is_forward { chunks.next() } else { chunks.next_back() }?)
+            {
+                chunk.decode(&times, &mut samples);
+            } else {
+                self.open.decode(&mut samples);
+                let places = places_of(&samples, &times, |sample| sample.time);
+                samples.truncate(places.end);
+                samples.drain(..places.start);
+            }
             if !is_forward {
                 samples.reverse();
             }

@@ -11,11 +11,9 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// Skips NaN.
+    /// Requires: the value is not NaN.
+    #[inline]
     pub(crate) fn add(&mut self, value: f64) {
-        if value.is_nan() {
-            return;
-        }
         let distance = value / 2.0 - *self.origin.get_or_insert(value) / 2.0;
         if distance.abs() > self.unit {
             let factor = self.unit / distance.abs();

@@ -81,6 +81,59 @@ fn every_bit_survives_appends_late_samples_deletions_and_a_reload() {
 }
 
 #[test]
+fn small_changes_to_closed_chunks_keep_every_bit() {
+    for seed in 0..12 {
+        println!("seed {seed}");
+        let mut rng = Rng::with_seed(seed);
+        let (mut samples, mut model) = (Samples::new(seed % 6 != 0), BTreeMap::new());
+        let (divisor, jitter) = ([1.0, 100.0, 3.0][seed as usize % 3], 1 + seed % 2 * 5);
+        let random_sample = |rng: &mut Rng, at: u64| Sample {
+            time: 10 * at + rng.u64(..jitter),
+            value: f64::from(rng.i32(-99_999..99_999)) / divisor,
+        };
+        for at in 0..1500 {
+            let sample = random_sample(&mut rng, at);
+            model.insert(sample.time, sample.value.to_bits());
+            samples.push(sample);
+            samples.close_if_full(b"", 0);
+        }
+        for _ in 0..150 {
+            let from = rng.u64(..14_000);
+            if rng.bool() {
+                let sample = random_sample(&mut rng, from / 10);
+                model.insert(sample.time, sample.value.to_bits());
+                samples.set(sample);
+            } else {
+                let times = if rng.u8(..20) == 0 { 0..=from / 10 } else { from..=from + rng.u64(..200) };
+                let before = model.len();
+                model.retain(|time, _| !times.contains(time));
+                assert_eq!(samples.remove(times), before - model.len());
+            }
+            let times = from.saturating_sub(rng.u64(..300))..=from + rng.u64(..300);
+            let expected = Vec::from_iter(model.range(times.clone()).map(|(&time, &value)| (time, value)));
+            assert_eq!(bits(samples.batches(times, Direction::Forward).flatten()), expected);
+        }
+        for (chunk, fresh) in samples.chunks().zip(reloaded(&samples).chunks()) {
+            assert_eq!(ChunkInfo { bytes: fresh.bytes, ..chunk }, fresh);
+        }
+        assert_eq!(bits(samples.batches(0..=u64::MAX, Direction::Forward).flatten()), Vec::from_iter(model));
+    }
+}
+
+#[test]
+fn deleted_samples_do_not_stay_in_memory() {
+    let (mut samples, mut rng) = (Samples::new(true), Rng::with_seed(1));
+    for time in 0..20_000 {
+        samples.push(Sample { time, value: rng.f64() });
+        samples.close_if_full(b"", 0);
+    }
+    for chunk in Vec::from_iter(samples.chunks()) {
+        samples.remove(chunk.first_time..=chunk.first_time.midpoint(chunk.last_time));
+    }
+    assert!(samples.heap_bytes(true) < reloaded(&samples).heap_bytes(true) * 5 / 4);
+}
+
+#[test]
 fn values_are_written_and_read_as_in_redis() {
     let texts =
         "5E-1 1.5 100 1000000000000000 1E16 1.2345678901234568E17 1.234E-3 -1.25E-10 -0 5E-324 1E-5 NaN";

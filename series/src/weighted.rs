@@ -1,7 +1,7 @@
 //! The time-weighted average: the mean height of the line through consecutive samples. NaN is not part of the line.
 
+use crate::cursor::SampleCursor;
 use crate::{Direction, Sample};
-use std::iter::Peekable;
 
 /// The area under the line, from the start of an interval to its latest sample.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
@@ -19,6 +19,7 @@ impl WeightedMean {
     }
 
     /// Adds the next sample of the interval that begins at `start`.
+    #[inline]
     pub(crate) fn add(&mut self, start: u64, sample: Sample) {
         let from = match self.previous {
             Some(previous) if self.begin.is_some() => previous,
@@ -55,36 +56,33 @@ fn between(a: Sample, b: Sample, time: u64) -> Sample {
 }
 
 /// Computes the averages of consecutive intervals. It measures only distances, so it works in both directions.
-pub(crate) struct Line<I: Iterator<Item = Sample>> {
+pub(crate) struct Line<I> {
     /// The samples from the start of the first interval on.
-    samples: Peekable<I>,
+    samples: SampleCursor<I>,
     previous: Option<Sample>,
     direction: Direction,
 }
 
-impl<I: Iterator<Item = Sample>> Line<I> {
-    pub(crate) fn new(previous: Option<Sample>, samples: I, direction: Direction) -> Line<I> {
-        Line { samples: samples.peekable(), previous, direction }
+impl<I: Iterator<Item = Vec<Sample>>> Line<I> {
+    pub(crate) fn new(previous: Option<Sample>, batches: I, direction: Direction) -> Line<I> {
+        Line { samples: SampleCursor::new(batches), previous, direction }
     }
 
     /// Returns the average from `low` to `high`. Only the samples up to `last` are inside the interval.
     pub(crate) fn average(&mut self, low: u64, last: u64, high: u64) -> Option<f64> {
         let is_forward = self.direction == Direction::Forward;
-        let is_before = |sample: &Sample| if is_forward { sample.time < low } else { sample.time > last };
-        while let Some(sample) = self.samples.next_if(is_before) {
-            self.previous = Some(sample);
-        }
+        let is_before = |time| if is_forward { time < low } else { time > last };
+        self.samples.take_while(is_before, |samples| self.previous = samples.last().copied());
         let (start, end) = if is_forward { (low, high) } else { (high, low) };
         let mut mean = WeightedMean::after(self.previous);
-        while let Some(sample) = self.samples.next_if(|sample| (low..=last).contains(&sample.time)) {
-            mean.add(start, sample);
-        }
+        let add = |samples: &[Sample]| samples.iter().for_each(|&sample| mean.add(start, sample));
+        self.samples.take_while(|time| (low..=last).contains(&time), add);
         self.previous = mean.previous;
-        mean.value(start, end, self.samples.peek().copied())
+        mean.value(start, end, self.samples.peek())
     }
 
     /// Returns the last sample before the latest interval, if that had none of its own.
     pub(crate) fn predecessor(&mut self) -> Option<Sample> {
-        if self.direction == Direction::Forward { self.previous } else { self.samples.peek().copied() }
+        if self.direction == Direction::Forward { self.previous } else { self.samples.peek() }
     }
 }

@@ -252,8 +252,11 @@ impl TimeSeries {
         let is_exact = compaction.semantics == Semantics::Exact;
         from = if is_exact { from.max(self.earliest_time()) } else { from };
         let Some(last) = self.samples.last().filter(|_| from <= to) else { return Ok(0) };
-        let original =
-            (is_exact && compaction.has_destination()).then(|| (self.samples.clone(), self.links.clone()));
+        // Deleting the last sample can reopen any earlier bucket.
+        let earliest_change = if to >= last.time { 0 } else { from };
+        let may_cut = self.rules().iter().any(|rule| rule.may_need_expired(earliest_change, self.horizon()));
+        let original = (may_cut && is_exact && compaction.has_destination())
+            .then(|| (self.samples.clone(), self.links.clone()));
         if is_exact && (from..=to).contains(&last.time) {
             self.purge();
         }
@@ -263,8 +266,7 @@ impl TimeSeries {
             // Unknown expired samples may precede the deleted ones.
             links.purged = from.checked_sub(1).map(|time| Sample { time, value: f64::NAN });
         }
-        let result = self
-            .edit(from..=to, !self.rules().is_empty(), compaction, |samples| Ok(samples.remove(from..=to)));
+        let result = self.edit(from..=to, may_cut, compaction, |samples| Ok(samples.remove(from..=to)));
         if let Some(original) = original.filter(|_| result.is_err()) {
             (self.samples, self.links) = original;
         }
