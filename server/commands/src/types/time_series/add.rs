@@ -148,7 +148,8 @@ fn madd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let triples = (1..argv.len()).step_by(3).map(|at| (argv.get(at), argv.get(at + 1), argv.get(at + 2)));
     // Lock and check all destinations first, because the command cannot run again once it has added a sample.
-    for (key, ..) in triples.clone() {
+    let may_fail = links::may_refuse_destinations(cx);
+    for (key, ..) in triples.clone().take_while(|_| may_fail) {
         cx.keys.focus_on(key);
         if cx
             .keys

@@ -103,6 +103,11 @@ pub(super) fn writable_destinations(
     all.iter().flatten().try_for_each(|name| check_writable(cx, argv, name)).map(|()| all)
 }
 
+/// Whether [`writable_destinations`] can fail for a series: because of a migration, another thread or a permission.
+pub(super) fn may_refuse_destinations(cx: &Cx<'_>) -> bool {
+    cx.server.cluster.is_some() || cx.server.gate.threads() > 1 || restricted_user(cx.session).is_some()
+}
+
 pub(super) fn check_writable(cx: &Cx<'_>, argv: Argv<'_>, key: &[u8]) -> HandlerResult {
     let Some(user) = restricted_user(cx.session) else { return Ok(()) };
     let call = CommandToCheck::new(cx.command, argv, database_scope(&cx.server.config, cx.session));
