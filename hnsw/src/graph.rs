@@ -391,11 +391,24 @@ impl HnswGraph {
                 None => _ = self.bridge(points, source, targets, level),
             }
         }
+        let has_room =
+            |graph: &Self, node| graph.links.targets(node, level).len() < graph.links.capacity(level);
+        // There can be more targets than sources. Each of the rest must be reachable from some source, too.
+        for target in unused {
+            if self.links.sources(target, level).iter().any(|linked| sources.contains(linked)) {
+                continue;
+            }
+            let mut others = others_than(sources, target, &[]);
+            if others.iter().any(|&node| has_room(self, node)) {
+                others.retain(|&node| has_room(self, node));
+            }
+            if let Some(nearest) = points.nearest(target, &others) {
+                self.connect(points, nearest, target, level);
+            }
+        }
         let mut around = [sources, targets].concat();
         around.sort_unstable();
         around.dedup();
-        let has_room =
-            |graph: &Self, node| graph.links.targets(node, level).len() < graph.links.capacity(level);
         let mut with_room = Vec::from_iter(around.iter().copied().filter(|&node| has_room(self, node)));
         for &target in targets {
             let linked = self.links.sources(target, level);
