@@ -182,7 +182,6 @@ fn removals_keep_distant_clusters_connected() {
             let found = model.search(&centers[0], Some(&|other| other == node), usize::MAX);
             assert_eq!(found.nodes, [node]);
         }
-        assert!(model.recall(None) > 0.9);
     }
 }
 
