@@ -50,11 +50,11 @@ pub fn of_inner(argv: Argv<'_>, from: usize) -> Vec<usize> {
 pub fn of_script(argv: Argv<'_>, text: usize) -> Vec<usize> {
     const WORDS: [&str; 3] = ["auth", "auth2", "setuser"];
     let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && !b"-_".contains(byte);
-    let precedes_password = |word: &[u8]| {
-        let sensitive = PARAMS.iter().filter(|param| param.flags.sensitive);
-        let names = sensitive.flat_map(|param| [Some(param.name), param.alias]).flatten();
-        WORDS.into_iter().chain(names).any(|known| known.as_bytes().eq_ignore_ascii_case(word))
-    };
+    let sensitive = PARAMS.iter().filter(|param| param.flags.sensitive);
+    let names = sensitive.flat_map(|param| [Some(param.name), param.alias]).flatten();
+    let keywords = Vec::from_iter(WORDS.into_iter().chain(names));
+    let precedes_password =
+        |word: &[u8]| keywords.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(word));
     match argv.get(text).split(is_separator).any(precedes_password) {
         true => (text..argv.len()).collect(),
         false => Vec::new(),

@@ -13,7 +13,8 @@ const COLD: &[&str] = &[
     // These wrap system calls, or code that is optimized.
     "flate2", "getrandom", "libmimalloc-sys", "memmap2", "nix", "signal-hook", "socket2", "tempfile",
     // These read configurations, keys and addresses, or a person's input.
-    "aes", "base64ct", "cbc", "des", "glob", "md-5", "percent-encoding", "pkcs8", "rustls-native-certs", "rustyline",
+    "aes", "base64ct", "cbc", "clap", "des", "glob", "humantime", "md-5", "percent-encoding", "pkcs8", "rustls-native-certs",
+    "rustyline",
     // These write the log.
     "syslog-tracing", "time", "tracing", "tracing-subscriber",
 ];

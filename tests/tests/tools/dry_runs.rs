@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 pub(super) const WITHOUT_PLAN: &[&str] = &[
     "backup", "check-move", "completions", "diff", "memory", "top", "cluster check", "cluster run", "cluster status",
     "cluster control", "sentinel check", "sentinel status", "backup list", "backup verify", "backup release", "man",
-    "cluster logs", "sentinel logs",
+    "cluster logs", "sentinel logs", "record", "replay",
 ];
 
 /// The subcommands that have the options of a program of Redis.

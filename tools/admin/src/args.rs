@@ -55,6 +55,10 @@ pub(crate) enum AdminCommand {
     Restore(backup::args::RestoreArgs),
     /// Compares the data in two servers, clusters, backups or RDB files (read-only)
     Diff(Box<backup::diff::DiffArgs>),
+    /// Records the data and commands of a server, Sentinel group or cluster, for 'replay' (read-only)
+    Record(Box<replay::RecordArgs>),
+    /// Runs a recording on temporary servers, and compares the replies of Balas with those of Redis or Valkey
+    Replay(replay::ReplayArgs),
     /// Checks whether a running Redis or Valkey deployment can migrate to Balas (read-only)
     CheckMove(CheckMoveArgs),
     /// Copies search index definitions from a running Redis or Valkey server to Balas

@@ -33,6 +33,8 @@ pub(crate) fn advice(command: &AdminCommand) -> Option<&'static str> {
         AdminCommand::Top(_)
         | AdminCommand::Memory(_)
         | AdminCommand::Diff(_)
+        | AdminCommand::Record(_)
+        | AdminCommand::Replay(_)
         | AdminCommand::CheckMove(_)
         | AdminCommand::Completions { .. }
         | AdminCommand::Man { .. } => {

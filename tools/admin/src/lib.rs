@@ -8,9 +8,9 @@
 //! In this diagram of the tool crates, each depends only on those to its right:
 //!
 //! ```text
-//!  admin ─┬─▶ backup, cli ──▶ operations ─┬─▶ common ──▶ survey ─┬─▶ client
-//!         ├─▶ local ──────────────────────╯                      │
-//!         ╰─▶ benchmark ─────────────────────────────────────────╯
+//!  admin ─┬─▶ replay ─┬─▶ backup, cli ──▶ operations ─┬─▶ common ──▶ survey ─┬─▶ client
+//!         │           ╰─▶ local ──────────────────────╯                      │
+//!         ╰─▶ benchmark ─────────────────────────────────────────────────────╯
 //! ```
 
 #![forbid(unsafe_code)]
@@ -46,7 +46,7 @@ pub use program::suggest::advice_for_directive;
 /// callback.
 ///
 /// Returns 0 on success. On failure, prints the reason to stderr and returns 1. `check`, `status` and `test` succeed
-/// only if the cluster is healthy. `balas diff` uses the exit codes of `diff(1)`.
+/// only if the cluster is healthy. `balas diff` and `replay` use the exit codes of `diff(1)`.
 pub fn run(args: &[OsString], top: fn(&TopArgs) -> ExitCode, abilities: CompatibilityCallbacks) -> ExitCode {
     let command = match program::parse(args, abilities.has_command) {
         Ok(command) => locate::first_node(command).and_then(explain_signals),
@@ -58,6 +58,8 @@ pub fn run(args: &[OsString], top: fn(&TopArgs) -> ExitCode, abilities: Compatib
         Ok(AdminCommand::Backup(args)) => backup::run(&args).map(|()| ExitCode::SUCCESS),
         Ok(AdminCommand::Restore(args)) => backup::restore(&args).map(|()| ExitCode::SUCCESS),
         Ok(AdminCommand::Diff(args)) => Ok(backup::diff::run(&args)),
+        Ok(AdminCommand::Record(args)) => replay::record(&args).map(|()| ExitCode::SUCCESS),
+        Ok(AdminCommand::Replay(args)) => Ok(replay::replay(&args)),
         Ok(AdminCommand::Change(command)) => change::run(command).map(|()| ExitCode::SUCCESS),
         Ok(AdminCommand::CheckMove(args)) => check_move::run(&args, abilities).map(|()| ExitCode::SUCCESS),
         Ok(AdminCommand::CopyIndexes(args)) => copy_indexes::run(args).map(|()| ExitCode::SUCCESS),

@@ -76,6 +76,9 @@ pub(crate) fn first_node(mut command: AdminCommand) -> Result<AdminCommand, Erro
         AdminCommand::CheckMove(args) => {
             args.node = any_node(&args.place, &mut args.login.servers, CommandEffect::Reads)?
         }
+        AdminCommand::Record(args) => {
+            args.node = any_node(&args.read_words()?, &mut args.login.servers, CommandEffect::Confirms)?
+        }
         AdminCommand::Backup(args) => {
             let place = args.read_words()?;
             // `--dated` adds to an existing series of backups. Treat it as a write, so that it never borrows a local
@@ -104,6 +107,7 @@ pub(crate) fn first_node(mut command: AdminCommand) -> Result<AdminCommand, Erro
         )
         | AdminCommand::CopyIndexes(_)
         | AdminCommand::Diff(_)
+        | AdminCommand::Replay(_)
         | AdminCommand::Man { .. }
         | AdminCommand::Completions { .. } => {}
     }

@@ -42,6 +42,7 @@ pub struct RdbFile {
     /// releases could save one shard twice when connected through a load balancer.
     original: Option<String>,
     map: Option<DatabaseMap>,
+    expiry_delay_ms: i64,
     file: OpenFile,
 }
 
@@ -75,6 +76,11 @@ impl BackupArchive {
     /// appear in database TO.
     pub fn map(&mut self, map: Option<DatabaseMap>) {
         self.files.iter_mut().for_each(|file| file.map = map);
+    }
+
+    /// Adds `delay_ms` to the keys' expiry times in later reads.
+    pub(crate) fn postpone_expiry(&mut self, delay_ms: i64) {
+        self.files.iter_mut().for_each(|file| file.expiry_delay_ms = delay_ms);
     }
 
     /// Takes a lease (an "in use" marker file) on each backup that the files belong to, so that the backup is not
@@ -178,6 +184,7 @@ impl RdbFile {
             is_of_cluster: false,
             original: None,
             map: None,
+            expiry_delay_ms: 0,
             file,
         })
     }
@@ -292,7 +299,9 @@ impl RdbFile {
         pass: LargeValueMode<'_>,
         mut visit: impl FnMut(RdbRecord<'_>) -> Result<(), ReadError>,
     ) -> Result<ReadSummary, Error> {
-        let mut visit = |record: RdbRecord<'_>| record.mapped(self.map).map_or(Ok(()), &mut visit);
+        let mut visit = |record: RdbRecord<'_>| {
+            record.postponed(self.expiry_delay_ms).mapped(self.map).map_or(Ok(()), &mut visit)
+        };
         records::read(input, pass, self.slots(), &mut visit).map_err(|error| self.error(error))
     }
 }

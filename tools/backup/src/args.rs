@@ -44,7 +44,7 @@ pub fn with_verbs(backup: Command) -> Command {
     backup.subcommands(verbs)
 }
 
-#[derive(Args)]
+#[derive(Args, Default)]
 #[command(
     override_usage = "balas backup [OPTIONS] [HOST:PORT] <DIRECTORY>\n       balas backup <list|verify|prune|release> [OPTIONS] <DIRECTORY>"
 )]
@@ -104,11 +104,19 @@ pub struct BackupArgs {
     /// The maximum time to pause writes while all shards start their snapshots
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pub max_pause: u64,
+    /// Whether the files are a copy for another tool, which the nodes must not count as a backup.
+    #[arg(skip)]
+    pub(crate) is_copy: bool,
     #[command(flatten)]
     pub access: BackupAccessArgs,
 }
 
 impl BackupArgs {
+    /// Returns the arguments for a copy that does not pause writes.
+    pub(crate) fn of_copy(access: BackupAccessArgs, scan: bool) -> BackupArgs {
+        BackupArgs { access, scan, one_by_one: true, is_copy: true, ..BackupArgs::default() }
+    }
+
     /// Extracts the subcommand and directory from the positional arguments. Returns the server to connect to, as
     /// specified by the positional address or the connection options.
     pub fn read_words(&mut self) -> Result<SeedAddressArgs, Error> {
@@ -202,7 +210,7 @@ impl BackupArgs {
     }
 }
 
-#[derive(Args, Clone, Copy)]
+#[derive(Args, Clone, Copy, Default)]
 pub struct RetentionArgs {
     /// With prune or --dated: keep this many of the newest backups
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
@@ -253,6 +261,9 @@ pub struct RestoreArgs {
     /// Proceed even if the keys may not fit in free memory
     #[arg(long)]
     pub no_memory_check: bool,
+    /// Add this much to each key's expiry time, for 'balas replay'
+    #[arg(long, hide = true, value_name = "MS", default_value_t = 0)]
+    pub postpone_expiry: i64,
     #[command(flatten)]
     pub place: SeedFlagArgs,
     #[command(flatten)]
@@ -278,7 +289,7 @@ pub struct StorageArgs {
 }
 
 /// How both commands reach the nodes and the files.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct BackupAccessArgs {
     /// Set when the arguments are parsed.
     #[arg(skip)]

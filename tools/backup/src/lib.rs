@@ -35,6 +35,7 @@ mod series;
 mod prune;
 mod restore;
 pub mod diff;
+mod source_deployment;
 
 pub use restore::usable_bytes;
 
@@ -54,6 +55,7 @@ pub use contents::check_value;
 pub use records::RdbRecord;
 pub use restore::run as restore;
 pub use series::open;
+pub use source_deployment::SourceDeployment;
 
 /// Runs `balas backup`. Requires: [`BackupArgs::read_words`] has succeeded.
 pub fn run(args: &BackupArgs) -> Result<(), Error> {

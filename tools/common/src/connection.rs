@@ -30,7 +30,7 @@ pub struct SeedAddressArgs {
 }
 
 /// The ways to name a node with options.
-#[derive(Args, Clone)]
+#[derive(Args, Clone, Default)]
 pub struct SeedFlagArgs {
     /// The node's host. Short form: -h HOST [default: BALASCLI_HOST, or 127.0.0.1]
     #[arg(long, help_heading = HEADING)]
@@ -143,7 +143,7 @@ pub fn member_address(text: &str) -> Result<Address, String> {
     address_or_uri(text).map(|access| access.address())
 }
 
-#[derive(Args)]
+#[derive(Args, Clone, Default)]
 pub struct PasswordArgs {
     /// The nodes' password [default: REDISCLI_AUTH]
     #[arg(short = 'a', long = "pass", value_name = "PASSWORD", help_heading = HEADING)]
@@ -165,7 +165,7 @@ impl PasswordArgs {
     }
 }
 
-#[derive(Args)]
+#[derive(Args, Clone, Default)]
 pub struct LoginArgs {
     #[command(flatten)]
     password: PasswordArgs,
@@ -248,7 +248,7 @@ impl LoginArgs {
 }
 
 /// How to connect to Sentinels, and to the servers that they monitor.
-#[derive(Args)]
+#[derive(Args, Clone, Default)]
 pub struct SentinelLoginArgs {
     /// The Sentinels' password [default: BALASCLI_SENTINEL_AUTH, or the nodes' password]
     #[arg(long, value_name = "PASSWORD", help_heading = "Connection")]
@@ -286,7 +286,7 @@ impl SentinelLoginArgs {
 }
 
 /// The options have the names and the meaning of those of `redis-cli`.
-#[derive(Args)]
+#[derive(Args, Clone, Default)]
 #[command(next_help_heading = "TLS")]
 struct TlsArgs {
     /// Connect with TLS [default: BALASCLI_TLS]

@@ -23,6 +23,10 @@ pub fn of_bytes(action: &'static str, total: u64) -> ProgressBar {
     bar(action, total, "{binary_bytes}/{binary_total_bytes}")
 }
 
+pub fn of_seconds(action: &'static str, total: u64) -> ProgressBar {
+    bar(action, total, "{pos}/{len} s, {msg}")
+}
+
 /// Formats a count with the singular or plural noun, such as `1 key` or `2 keys`.
 pub fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })

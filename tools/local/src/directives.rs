@@ -161,6 +161,11 @@ impl Directive {
     }
 }
 
+/// Reads and validates a config file. Returns the canonical name and the arguments of each directive.
+pub fn read_directives(file: &Path) -> Result<Vec<(String, Vec<String>)>, Error> {
+    Ok(DirectiveList::of_user(Some(file), &[])?.list.into_iter().map(|line| (line.name, line.args)).collect())
+}
+
 /// Describes where a directive came from: a file and line number, or a command-line option.
 pub(crate) fn describe(place: &ErrorLocation) -> String {
     match place {

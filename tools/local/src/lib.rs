@@ -16,3 +16,5 @@ pub mod conf;
 pub mod template;
 pub mod down;
 pub mod up;
+
+pub use directives::read_directives;

@@ -3,7 +3,7 @@
 use crate::dir::{LocalNodeRole, NodeDir};
 use client::{Client, ClientError, ConnectConfig};
 use common::print_error;
-use nix::sys::signal::{Signal, kill as send_signal};
+use nix::sys::signal::{Signal, kill as send_signal, killpg};
 use nix::unistd::Pid;
 use platform::tools::{die_with_parent, is_paused, is_port_free, is_zombie, runs_in, working_directory};
 use std::ffi::OsString;
@@ -174,8 +174,17 @@ impl SpawnedNode {
         let _ = self.child.kill().and_then(|()| self.child.wait());
     }
 
+    /// Like [`SpawnedNode::kill`], but also kills the processes that a wrapper script has started.
+    pub fn kill_group(&mut self) {
+        // Once the process has been reaped, its ID can be reused.
+        if self.is_running() {
+            let _ = killpg(Pid::from_raw(self.child.id() as i32), Signal::SIGKILL);
+        }
+        self.kill();
+    }
+
     /// Returns the last lines that the process has written to its output file and log.
-    fn output(&self) -> String {
+    pub fn output(&self) -> String {
         let output = read_from(&self.node.output_path(), 0);
         let log = read_from(&self.node.log_path(), self.log_start);
         let all = format!("{output}\n{log}");

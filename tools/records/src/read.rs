@@ -49,6 +49,14 @@ pub enum RdbRecord<'k> {
 }
 
 impl RdbRecord<'_> {
+    /// Adds `delay_ms` to a key's expiry time.
+    pub fn postponed(mut self, delay_ms: i64) -> Self {
+        if let RdbRecord::Key(key) = &mut self {
+            key.raw.expire_at_ms = key.raw.expire_at_ms.map(|at_ms| at_ms.saturating_add(delay_ms));
+        }
+        self
+    }
+
     /// Applies `--map-db` by swapping the two database numbers, so that selecting `to` yields the keys saved in `from`.
     /// Returns `None` if the record must be dropped.
     pub fn mapped(mut self, map: Option<DatabaseMap>) -> Option<Self> {

@@ -90,6 +90,8 @@ const GROUPS: &[(&str, &[CommandExamples])] = &[
         ("restore", &["backup-monday 10.0.0.1:6379", "dump.rdb --dir balas-cluster --merge"]),
     ]),
     ("Migrate from Redis or Valkey", &[
+        ("record", &["10.0.0.1:6379 traffic", "10.0.0.1:26379 traffic --for 1h --replicas"]),
+        ("replay", &["traffic --against /usr/bin/redis-server", "traffic --against valkey-server --config valkey.conf --json"]),
         ("check-move", &["10.0.0.1:6379", "10.0.0.1:6379 --to-cluster"]),
         ("copy-indexes", &["10.0.0.1:6379 10.0.1.1:6379"]),
     ]),

@@ -183,6 +183,7 @@ fn open(args: &RestoreArgs) -> Result<BackupArchive, Error> {
         archive.lease_for(&args.access.node);
     }
     archive.map(args.map_db);
+    archive.postpone_expiry(args.postpone_expiry);
     Ok(archive)
 }
 

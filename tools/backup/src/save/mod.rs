@@ -153,7 +153,7 @@ pub(crate) fn run(args: &BackupArgs, location: &StorageLocation) -> Result<(), E
             "Warning: a restore into {seed} is unfinished, so this backup may be missing keys. Finish the \
              restore, or run 'balas restore --abandon'."
         );
-    } else {
+    } else if !args.is_copy {
         metric::report(&mut saver.deployment, args, created_unix_ms);
     }
     Ok(())

@@ -1,0 +1,153 @@
+//! Encodes steps as one pipeline, and reads a server's replies to it.
+
+use crate::reply::{Order, Reply};
+use crate::rules::{self, Comparison, Treatment};
+use crate::servers::{Server, read_pushes};
+use crate::traffic::{Call, Step, StepKind};
+use client::ClientError;
+use protocol::Value;
+use protocol::reply::write_command;
+
+const CALLS_MAX: usize = 512;
+const BYTES_MAX: usize = 1 << 20;
+/// Of a larger reply, only the digest is kept, unless the batch has a single step.
+const KEPT_REPLY_BYTES: usize = 8 << 10;
+/// The error code for the commands of a transaction that did not run.
+pub(crate) const ABORTED: &[u8] = b"EXECABORT";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Framing {
+    Alone,
+    /// The result is an element of the reply to EXEC.
+    Queued,
+    Exec,
+}
+
+#[derive(Default)]
+pub(crate) struct Batch {
+    /// Each call, with the number of its step.
+    pub calls: Vec<(u64, Call)>,
+    /// Each request, with the index of its call. The others set up the connection.
+    requests: Vec<(Framing, Option<usize>)>,
+    encoded: Vec<u8>,
+    memory_bytes: usize,
+    steps: usize,
+    /// The state of the connection after the requests, where it is known.
+    db: Option<u64>,
+    is_resp3: Option<bool>,
+    /// Whether the last call goes to the subscriber's connection.
+    ends_with_subscription: bool,
+}
+
+pub(crate) struct Replies {
+    pub of_calls: Vec<Reply>,
+    /// The messages that the recorded subscriptions received.
+    pub messages: Reply,
+}
+
+impl Batch {
+    pub(crate) fn is_full(&self) -> bool {
+        self.calls.len() >= CALLS_MAX || self.memory_bytes >= BYTES_MAX || self.ends_with_subscription
+    }
+
+    pub(crate) fn add(&mut self, number: u64, step: Step) {
+        self.steps += 1;
+        if step.kind == StepKind::Subscription {
+            self.ends_with_subscription = true;
+            return self.calls.extend(step.calls.into_iter().map(|call| (number, call)));
+        }
+        if self.is_resp3.replace(step.is_resp3) != Some(step.is_resp3) {
+            self.add_own(Framing::Alone, &["HELLO", if step.is_resp3 { "3" } else { "2" }]);
+        }
+        let count = step.calls.len();
+        for (at, call) in step.calls.into_iter().enumerate() {
+            let framing = match step.kind {
+                StepKind::Transaction if at + 1 == count => Framing::Exec,
+                StepKind::Transaction if at > 0 => Framing::Queued,
+                _ => Framing::Alone,
+            };
+            self.add_call(framing, &call);
+            self.memory_bytes += call.memory_bytes();
+            self.calls.push((number, call));
+        }
+    }
+
+    fn add_call(&mut self, framing: Framing, call: &Call) {
+        let name = call.command.full_name.as_str();
+        if !["exec", "discard"].contains(&name) && self.db.replace(call.db) != Some(call.db) {
+            self.add_own(framing, &["SELECT", &call.db.to_string()]);
+        }
+        let would_wait = framing == Framing::Alone && rules::treatment(call.command) == Treatment::Blocking;
+        if would_wait {
+            self.add_own(Framing::Alone, &["MULTI"]);
+        }
+        write_command(&mut self.encoded, call.args.as_argv().iter());
+        self.requests.push((if would_wait { Framing::Queued } else { framing }, Some(self.calls.len())));
+        match name {
+            _ if would_wait => self.add_own(Framing::Exec, &["EXEC"]),
+            // Otherwise, another client's transaction could fail.
+            "watch" => self.add_own(Framing::Alone, &["UNWATCH"]),
+            // A transaction may have run SELECT or not.
+            "select" | "exec" => self.db = None,
+            _ => {}
+        }
+    }
+
+    fn add_own(&mut self, framing: Framing, command: &[&str]) {
+        write_command(&mut self.encoded, command.iter().map(|word| word.as_bytes()));
+        self.requests.push((framing, None));
+    }
+
+    pub(crate) fn run(&self, server: &mut Server) -> Result<Replies, ClientError> {
+        let mut replies: Vec<Option<Reply>> = self.calls.iter().map(|_| None).collect();
+        let kept_bytes = if self.steps == 1 { usize::MAX } else { KEPT_REPLY_BYTES };
+        let mut keep = |call: Option<usize>, value| {
+            if let Some(at) = call {
+                let order = if let Comparison::Content(order) = self.calls[at].1.comparison {
+                    order
+                } else {
+                    Order::Fixed
+                };
+                replies[at] = Some(Reply::new(value, order, kept_bytes));
+            }
+        };
+        let connection = server.recorded.connection();
+        connection.write(&self.encoded)?;
+        let mut queued = Vec::new();
+        for &(framing, call) in &self.requests {
+            match (framing, connection.reply()?) {
+                (Framing::Alone, Value::Error(text)) if call.is_none() => {
+                    return Err(ClientError::Reply(String::from_utf8_lossy(&text).into_owned()));
+                }
+                (Framing::Queued, Value::Status(_)) => queued.push(call),
+                (Framing::Exec, Value::Array(results)) if results.len() == queued.len() => {
+                    keep(call, Value::Integer(results.len() as i64));
+                    queued.drain(..).zip(results).for_each(|(call, result)| keep(call, result));
+                }
+                (Framing::Exec, failure) => {
+                    keep(call, failure);
+                    queued.drain(..).for_each(|call| keep(call, Value::Error(ABORTED.into())));
+                }
+                (_, value) => keep(call, value),
+            }
+        }
+
+        let subscription = self.calls.last().filter(|_| self.ends_with_subscription);
+        if let Some((_, call)) = subscription {
+            server.subscriber.connection().queue(&Vec::from_iter(call.args.as_argv().iter()));
+        }
+        let (mut messages, mut confirmations) = (Vec::new(), Vec::new());
+        read_pushes(server.subscriber.connection(), |push| match push.items() {
+            [kind, .., channel, _] if kind.text().ends_with("message") => {
+                // Keyspace notifications depend on when a key expires.
+                messages.extend((!channel.text().starts_with("__key")).then_some(push));
+            }
+            _ => confirmations.push(push),
+        })?;
+        keep(subscription.map(|_| self.calls.len() - 1), Value::Array(confirmations));
+        Ok(Replies {
+            of_calls: replies.into_iter().map(|reply| reply.expect("each call has a request")).collect(),
+            messages: Reply::new(Value::Array(messages), Order::AnyOfItems, usize::MAX),
+        })
+    }
+}

@@ -1,0 +1,155 @@
+//! `balas replay`: runs a recording on temporary servers, and prints the report.
+
+use crate::args::ReplayArgs;
+use crate::batch::Batch;
+use crate::data;
+use crate::judge::Judge;
+use crate::recording::{DATA, Manifest};
+use crate::report::{Outcome, Report, Sides};
+use crate::servers::Servers;
+use crate::settings::Settings;
+use crate::traffic::Traffic;
+use client::{InfoReply, attribute, printable};
+use common::progress::{self, counted};
+use common::{output, print_error, print_line};
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use survey::{Error, InterruptCounter};
+
+const DATABASES_MIN: u64 = 16;
+
+pub fn replay(args: &ReplayArgs) -> ExitCode {
+    output::reserve_for_json(args.json);
+    let outcome = match compare(args) {
+        Ok(report) => {
+            if args.json {
+                report.print_json()
+            } else {
+                report.print_text()
+            }
+            report.outcome()
+        }
+        Err(error) => {
+            print_error!(
+                "balas: {}",
+                if InterruptCounter::has_happened() { Error::Interrupted } else { error }
+            );
+            Outcome::Incomplete
+        }
+    };
+    ExitCode::from(outcome as u8)
+}
+
+struct Replay<'a> {
+    args: &'a ReplayArgs,
+    manifest: Manifest,
+    settings: Settings,
+    interrupt: InterruptCounter,
+}
+
+fn compare(args: &ReplayArgs) -> Result<Report, Error> {
+    let replay = Replay {
+        args,
+        manifest: Manifest::read(&args.directory)?,
+        settings: args.config.as_deref().map(Settings::read).transpose()?.unwrap_or_default(),
+        interrupt: InterruptCounter::catch_signals()?,
+    };
+    let (mut report, suspects) = replay.pass(&BTreeSet::new())?;
+    // Within a batch, one difference can hide or cause others. A step that runs alone is repaired before the next.
+    if !suspects.is_empty() && report.outcome() == Outcome::Different {
+        print_line!("Some replies differ. Replaying again, to confirm each on its own.");
+        let first = report;
+        (report, _) = replay.pass(&suspects)?;
+        for (name, row) in first
+            .commands
+            .iter()
+            .filter(|(name, _)| report.commands.get(*name).is_none_or(|row| row.different == 0))
+        {
+            if let Some(example) = &row.example {
+                report
+                    .notes
+                    .push(format!("{name} differed only in the first of two replays: {}", example.command));
+            }
+        }
+    }
+    replay.add_notes(&mut report);
+    Ok(report)
+}
+
+impl Replay<'_> {
+    /// Replays the recording on new servers, with a batch of its own for each step in `isolated`. Also returns the
+    /// [suspects](Judge::suspects).
+    fn pass(&self, isolated: &BTreeSet<u64>) -> Result<(Report, BTreeSet<u64>), Error> {
+        let Replay { args, manifest, settings, interrupt } = self;
+        let mut traffic = Traffic::open(&args.directory, manifest, settings)?;
+        let mut servers =
+            Servers::start(args, settings, manifest.databases.unwrap_or(0).max(DATABASES_MIN), interrupt)?;
+        let mut report = Report::default();
+        let [reference, balas, _] = servers.all.each_ref().map(|server| server.name.clone());
+        print_line!("Replaying the commands of {} on {balas} and {reference}.", printable(&manifest.source));
+        report.programs = Sides { reference, balas };
+        report.notes = data::load(&servers, &args.directory.join(DATA), manifest.started_unix_ms)?;
+        for server in &mut servers.all {
+            server.tool.request(&["CONFIG", "RESETSTAT"])?;
+        }
+
+        let mut judge = Judge::new(servers, report);
+        let bar = progress::of_bytes("replaying", traffic.progress().1);
+        let mut batch = Batch::default();
+        for number in 0.. {
+            let Some(step) = traffic.next(&mut judge.report)? else { break };
+            batch.add(number, step);
+            if batch.is_full() || isolated.contains(&number) || isolated.contains(&(number + 1)) {
+                judge.run(&std::mem::take(&mut batch))?;
+                bar.set_position(traffic.progress().0);
+            }
+        }
+        judge.run(&batch)?;
+        drop(bar);
+        measure(&mut judge)?;
+        data::compare(&mut judge)?;
+        if !judge.abandoned.is_empty() {
+            let keys = counted(judge.abandoned.len() as u64, "key was", "keys were");
+            judge
+                .report
+                .notes
+                .push(format!("{keys} not compared after diverging, being too large or impossible to copy."));
+        }
+        Ok((judge.report, judge.suspects))
+    }
+
+    fn add_notes(&self, report: &mut Report) {
+        if let Some(problem) = &self.manifest.problem {
+            report.notes.push(format!("The recording ended early: {}", printable(problem)));
+        } else if self.manifest.nodes.iter().any(|node| node.bytes.is_none()) {
+            report.notes.push("The recorder did not finish, so the last commands may be missing.".into());
+        }
+        if report.unknown_script_calls > 0 {
+            report.notes.push(format!(
+                "The recording lacks the code for {}, so the commands that it ran were replayed instead. Clients send the \
+                 code when they start.",
+                counted(report.unknown_script_calls, "script call", "script calls")
+            ));
+        }
+        if !self.settings.unused.is_empty() {
+            let names = Vec::from_iter(self.settings.unused.iter().map(String::as_str));
+            report.notes.push(format!("Not used from --config: {}.", names.join(", ")));
+        }
+    }
+}
+
+/// Adds the servers' own figures for time and memory to the report.
+fn measure(judge: &mut Judge<'_>) -> Result<(), Error> {
+    let [reference, balas, _] = &mut judge.servers.all;
+    let (reference, balas) =
+        (reference.tool.info_section("everything")?, balas.tool.info_section("everything")?);
+    let memory = |info: &InfoReply| info.number("used_memory").unwrap_or(0);
+    judge.report.used_memory = Sides { reference: memory(&reference), balas: memory(&balas) };
+    for (name, row) in judge.report.commands.iter_mut().filter(|(_, row)| row.calls > row.not_replayed) {
+        let time = |info: &InfoReply| {
+            attribute(info.text(&format!("cmdstat_{name}")), ',', "usec_per_call")?.parse().ok()
+        };
+        row.usec_per_call = Sides { reference: time(&reference), balas: time(&balas) };
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! Decides how a command is replayed and how its replies are compared. Most of that follows from its flags and tips.
+
+use crate::reply::Order;
+use command_table::{Acl, Command, CommandGroup, CommandTip, Flags};
+use protocol::Argv;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Treatment {
+    /// The command administers a server, reaches another one, or changes how a connection is served.
+    Skip,
+    Send,
+    /// Sent inside MULTI, where it does not wait.
+    Blocking,
+    /// Sent on the connection that holds the subscriptions of all clients.
+    Subscription,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Comparison {
+    Content(Order),
+    /// The reply has TTLs or expiry times in this unit.
+    Expiry {
+        unit_ms: u64,
+    },
+    /// The reply depends on time, chance or the server's internals, so it differs only if it is an unexpected error.
+    Varies,
+}
+
+pub(crate) fn treatment(command: &Command) -> Treatment {
+    match (command.full_name.as_str(), command.spec.group) {
+        ("ping" | "echo" | "select", _) => Treatment::Send,
+        ("client|setname" | "client|getname" | "client|setinfo" | "client|id" | "client|info", _) => {
+            Treatment::Send
+        }
+        ("migrate" | "script|debug", _) => Treatment::Skip,
+        (_, CommandGroup::Connection | CommandGroup::Cluster | CommandGroup::Sentinel) => Treatment::Skip,
+        _ if command.docs.is_internal || command.spec.acl_categories().contains(Acl::ADMIN) => {
+            Treatment::Skip
+        }
+        _ if command.has(Flags::PUSHES) => Treatment::Subscription,
+        _ if command.has(Flags::BLOCKING) => Treatment::Blocking,
+        _ => Treatment::Send,
+    }
+}
+
+pub(crate) fn comparison(command: &Command, argv: Argv<'_>) -> Comparison {
+    let has_option = |word: &str| argv.iter().skip(2).any(|arg| arg.eq_ignore_ascii_case(word.as_bytes()));
+    let has_tip = |tip| command.docs.tips.contains(&tip);
+    let name = command.full_name.as_str();
+    match name {
+        "ttl" | "expiretime" | "httl" | "hexpiretime" | "sttl" | "sexpiretime" => {
+            Comparison::Expiry { unit_ms: 1000 }
+        }
+        "pttl" | "pexpiretime" | "hpttl" | "hpexpiretime" | "spttl" | "spexpiretime" => {
+            Comparison::Expiry { unit_ms: 1 }
+        }
+        "hgetall" => Comparison::Content(Order::AnyOfPairs),
+        // These have the tip for nondeterministic output, but `times` fixes the ID, and the summary has no idle times.
+        "xadd" => Comparison::Content(Order::Fixed),
+        "xpending" if argv.len() == 3 => Comparison::Content(Order::Fixed),
+        "pubsub|channels"
+        | "pubsub|shardchannels"
+        | "ts.mget"
+        | "ts.mrange"
+        | "ts.mrevrange"
+        | "ts.queryindex"
+        | "ft.tagvals"
+        | "ft.dictdump"
+        | "json.objkeys" => Comparison::Content(Order::AnyOfItems),
+        "client|id" | "function|dump" | "function|list" | "vinfo" | "vlinks" | "vsim" | "vrandmember" => {
+            Comparison::Varies
+        }
+        "xreadgroup" if has_option("CLAIM") => Comparison::Varies,
+        "ts.incrby" | "ts.decrby" if !has_option("TIMESTAMP") => Comparison::Varies,
+        // GT and LT compare two readings of the clock.
+        _ if name.ends_with("expire") && (has_option("GT") || has_option("LT")) => Comparison::Varies,
+        _ if command.has(Flags::PUSHES) && argv.len() == 1 => Comparison::Varies,
+        _ if has_tip(CommandTip::NondeterministicOutput) || describes_server(command) => Comparison::Varies,
+        _ if has_tip(CommandTip::NondeterministicOrder) => Comparison::Content(Order::AnyOfItems),
+        _ => Comparison::Content(Order::Fixed),
+    }
+}
+
+fn describes_server(command: &Command) -> bool {
+    const OF_MODULES: [&str; 6] = [".info", ".debug", ".scandump", ".profile", ".explain", ".cursor"];
+    let name = command.full_name.as_str();
+    match command.spec.group {
+        CommandGroup::Server => name != "dbsize" && !command.has(Flags::WRITE),
+        CommandGroup::Module(_) => OF_MODULES.iter().any(|part| name.contains(part)),
+        _ => name.ends_with("|help"),
+    }
+}
+
+/// Returns how a script is compared, given how it was compared so far and a command that it has run.
+pub(crate) fn of_script(so_far: Comparison, command: &Command, argv: Argv<'_>) -> Comparison {
+    match (so_far, comparison(command, argv)) {
+        // Queues trim their event streams in most scripts, and ignore the result.
+        _ if command.full_name == "xtrim" => so_far,
+        (_, Comparison::Content(Order::Fixed)) => so_far,
+        (Comparison::Content(_), Comparison::Content(_)) => Comparison::Content(Order::AnyAtEachLevel),
+        _ => Comparison::Varies,
+    }
+}

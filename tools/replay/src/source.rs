@@ -1,0 +1,195 @@
+//! The two connections to a recorded node. One reads MONITOR, and the other watches the node's memory.
+
+use crate::args::RecordArgs;
+use crate::recording::LineText;
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, attribute};
+use command_table::secrets::{self, REDACTED, SecretArgs};
+use protocol::Value;
+use protocol::request::split_quoted;
+use std::io::{self, Write};
+use std::net::TcpStream;
+use std::os::fd::AsFd;
+use std::time::Duration;
+use survey::{Error, table};
+
+/// The memory below `maxmemory` that must stay free, unless a tenth of `maxmemory` is less.
+const RESERVE_BYTES: u64 = 64 << 20;
+/// The longest wait for more lines.
+const READ_TIMEOUT: Duration = Duration::from_millis(100);
+
+pub(crate) struct Monitor {
+    client: Client,
+    /// The clients whose commands are left out.
+    ignored: Vec<String>,
+    /// The number of received bytes that are known to have no line ending.
+    searched: usize,
+    /// Whether the node has answered QUIT.
+    pub has_ended: bool,
+}
+
+pub(crate) struct Guard {
+    pub client: Client,
+    monitor_id: String,
+    /// The monitor's socket, which the guard can shut down while the reader waits for the disk.
+    monitor_socket: TcpStream,
+    pub first_info: InfoReply,
+    cluster_size: Option<u64>,
+    pub evicted_keys: u64,
+    pub resp3_clients: Vec<String>,
+}
+
+/// Sends a command that the recorder cannot do without.
+fn require(client: &mut Client, command: &[&str]) -> Result<String, Error> {
+    client.ask(command)?.map(|reply| reply.text()).map_err(|refusal| {
+        Error::Usage(format!(
+            "{refusal}\nRecording needs Redis 6.2 or later, with MONITOR, INFO, CLIENT INFO and CLIENT LIST under \
+             their own names. An ACL user needs +monitor +info +client|info +client|list"
+        ))
+    })
+}
+
+fn client_field<'a>(line: &'a str, name: &str) -> &'a str {
+    attribute(line.trim_end(), ' ', name).unwrap_or_default()
+}
+
+/// Connects to a node. If `has_recorded_master` is set, the commands that the node replicates are left out.
+pub(crate) fn connect(
+    address: &Address,
+    auth: &ConnectConfig,
+    has_recorded_master: bool,
+) -> Result<(Monitor, Guard), Error> {
+    let mut client = Client::open(address, auth)?;
+    let mut ignored = vec![client_field(&require(&mut client, &["CLIENT", "INFO"])?, "addr").to_owned()];
+    let clients = require(&mut client, &["CLIENT", "LIST"])?;
+    let addresses = |has: fn(&str) -> bool| {
+        clients.lines().filter(move |line| has(line)).map(|line| client_field(line, "addr").to_owned())
+    };
+    ignored
+        .extend(addresses(|line| client_field(line, "flags").contains('M')).filter(|_| has_recorded_master));
+    let first_info = InfoReply::parse(&require(&mut client, &["INFO"])?);
+
+    // After Ctrl-C, this connection still reads the lines that are on their way.
+    let mut auth = auth.clone();
+    auth.socket.is_canceled = None;
+    let mut monitor = Client::open(address, &auth)?;
+    let socket = monitor.connection().socket().as_fd().try_clone_to_owned();
+    let guard = Guard {
+        monitor_id: client_field(&require(&mut monitor, &["CLIENT", "INFO"])?, "id").to_owned(),
+        monitor_socket: socket.map_err(|error| ClientError::Lost(error).at(address))?.into(),
+        cluster_size: if first_info.is_in_cluster() {
+            client.cluster_info()?.number("cluster_size")
+        } else {
+            None
+        },
+        resp3_clients: addresses(|line| client_field(line, "resp") == "3").collect(),
+        evicted_keys: 0,
+        first_info,
+        client,
+    };
+    Ok((Monitor { client: monitor, ignored, searched: 0, has_ended: false }, guard))
+}
+
+impl Monitor {
+    pub(crate) fn start(&mut self) -> Result<(), Error> {
+        require(&mut self.client, &["MONITOR"])?;
+        Ok(self.client.set_timeout(Some(READ_TIMEOUT))?)
+    }
+
+    /// Asks the node to close the connection after the lines that it has buffered.
+    pub(crate) fn quit(&mut self) {
+        self.client.connection().queue(&["QUIT"]);
+        // If this fails, so does the next read.
+        let _ = self.client.connection().flush();
+    }
+
+    /// Appends the lines that have arrived to `lines`, without passwords. Returns the number of client commands.
+    pub(crate) fn read(&mut self, lines: &mut Vec<u8>) -> Result<u64, Error> {
+        if self.searched == self.client.connection().received().len() {
+            self.client.connection().poll().map_err(|error| error.at(self.client.address()))?;
+        }
+        let received = self.client.connection().received();
+        let end = memchr::memrchr(b'\n', &received[self.searched..]).map_or(0, |at| self.searched + at + 1);
+        let complete = received.split_to(end);
+        self.searched = received.len();
+        let (mut start, mut commands) = (0, 0);
+        for end in memchr::memchr_iter(b'\n', &complete) {
+            let line = complete[start..end].trim_ascii_end();
+            start = end + 1;
+            match line.strip_prefix(b"+").and_then(LineText::split) {
+                Some(text) if self.ignored.iter().any(|client| client.as_bytes() == text.client) => {}
+                Some(text) => {
+                    lines.extend_from_slice(&line[1..line.len() - text.args.len()]);
+                    append_redacted(lines, text.args).expect("writing to a vector does not fail");
+                    commands += u64::from(text.client.contains(&b':'));
+                }
+                None if line == b"+OK" => self.has_ended = true,
+                None => return Err(Error::refused(self.client.address(), "sent an invalid line to MONITOR")),
+            }
+        }
+        Ok(commands)
+    }
+}
+
+/// Appends the quoted arguments of a command. Hides what Balas hides in MONITOR, which is more than other servers do.
+fn append_redacted(out: &mut Vec<u8>, quoted: &[u8]) -> io::Result<()> {
+    let table = command_table::table();
+    let name = quoted.split(|&byte| byte == b'"').nth(1).unwrap_or_default();
+    if let Some(command) = table.find(name)
+        && !(command.subcommands.is_empty() && matches!(command.spec.secrets, SecretArgs::None))
+        && let Some(args) = split_quoted(quoted)
+        && let Some(hidden) = table.resolve(args.as_argv()).map(|called| secrets::of(called, args.as_argv()))
+        && !hidden.is_empty()
+    {
+        for (at, arg) in args.as_argv().iter().enumerate() {
+            write!(out, "\"{}\" ", if hidden.contains(&at) { REDACTED } else { arg }.escape_ascii())?;
+        }
+    } else {
+        out.write_all(quoted)?;
+    }
+    out.write_all(b"\n")
+}
+
+impl Guard {
+    /// Fails if recording could harm the node, or if the node's role has changed.
+    pub(crate) fn check(&mut self, args: &RecordArgs) -> Result<(), Error> {
+        let info = self.client.info()?;
+        let monitor: Value = self.client.request(&["CLIENT", "LIST", "ID", &self.monitor_id])?;
+        let buffered = client_field(&monitor.text(), "omem").parse().unwrap_or(0);
+        let evicted = |info: &InfoReply| info.number("evicted_keys").unwrap_or(0);
+        self.evicted_keys = evicted(&info).saturating_sub(evicted(&self.first_info));
+        let reserve = RESERVE_BYTES.min(info.number("maxmemory").unwrap_or(0) / 10);
+        let reason = if info.role() != self.first_info.role() {
+            "has changed its role in a failover".to_owned()
+        } else if buffered > u64::from(args.max_buffer) << 20 {
+            format!("held {} for the recorder, which is more than --max-buffer", table::bytes(buffered))
+        } else if let Some(free) = info.free_bytes().filter(|&free| free < reserve && !args.allow_eviction) {
+            format!(
+                "is only {} below maxmemory, so the buffer of MONITOR could evict keys or make writes fail. Raise \
+                 maxmemory, or pass --allow-eviction",
+                table::bytes(free)
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Error::refused(self.client.address(), reason))
+    }
+
+    /// Fails if the cluster's number of masters has changed, because the commands of a new master would be missing.
+    pub(crate) fn check_shards(&mut self) -> Result<(), Error> {
+        if self.cluster_size.is_some()
+            && self.client.cluster_info()?.number("cluster_size") != self.cluster_size
+        {
+            return Err(Error::refused(
+                self.client.address(),
+                "reports that the cluster has gained or lost a shard",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Makes the node free the monitor's buffer.
+    pub(crate) fn disconnect_monitor(&self) {
+        // This fails only if the connection has already ended.
+        let _ = self.monitor_socket.shutdown(std::net::Shutdown::Both);
+    }
+}
