@@ -1,4 +1,4 @@
-//! The tools of Balas: `backup`, `restore`, `diff`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
+//! The tools of Balas: `backup`, `restore`, `diff`, `record`, `replay`, `cli`, `benchmark`, `cluster`, `sentinel` and `top`.
 
 mod backup;
 mod backup_faults;
@@ -29,6 +29,8 @@ mod problems;
 mod protection;
 mod pty;
 mod reading;
+mod record;
+mod replay;
 mod resizing;
 mod restore;
 mod restore_limits;

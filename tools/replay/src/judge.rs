@@ -39,17 +39,24 @@ pub(crate) struct Judge<'a> {
     pub abandoned: HashSet<Key>,
     /// The numbers of the steps on which only Balas disagreed, even if that did not count.
     pub suspects: BTreeSet<u64>,
+    /// The suspects of the first replay, if this is the second.
+    earlier_suspects: &'a BTreeSet<u64>,
     /// How far a key's TTL can differ between the servers. A command reaches all of them within the longest batch.
     pub tolerance_ms: u64,
 }
 
 impl<'a> Judge<'a> {
-    pub(crate) fn new(servers: Servers<'a>, report: Report) -> Judge<'a> {
+    pub(crate) fn new(
+        servers: Servers<'a>,
+        report: Report,
+        earlier_suspects: &'a BTreeSet<u64>,
+    ) -> Judge<'a> {
         Judge {
             servers,
             report,
             abandoned: HashSet::new(),
             suspects: BTreeSet::new(),
+            earlier_suspects,
             tolerance_ms: CLOCK_MARGIN_MS,
         }
     }
@@ -133,14 +140,19 @@ impl<'a> Judge<'a> {
         if verdict == Verdict::Different && self.suspects.len() < SUSPECTS_MAX {
             self.suspects.insert(step);
         }
+        // Chance rarely hits the same step twice. Beyond the last of too many suspects, nothing is known.
+        let earlier = self.earlier_suspects;
+        let is_listed = earlier.last().is_some_and(|&last| step <= last || earlier.len() < SUSPECTS_MAX);
+        if verdict == Verdict::Different && is_listed && !earlier.contains(&step) {
+            verdict = Verdict::NotComparable;
+        }
         let has_doubts = !unsettled.is_empty() || !self.abandoned.is_empty();
         // Such a write can store a time or a random choice without showing it in its reply.
         let varies = call.comparison == Comparison::Varies && call.command.has(Flags::RUNS_SCRIPT);
         if verdict != Verdict::Equal || call.may_write() && (has_doubts || varies) {
             let keys = call.keys();
-            let reads_any_key =
-                call.command.has(Flags::PATTERNS) || keys.is_empty() && call.command.has(Flags::READONLY);
-            let is_affected = has_doubts && reads_any_key
+
+            let is_affected = has_doubts && call.reads_any_key()
                 || keys.iter().any(|key| unsettled.contains(key) || self.abandoned.contains(key));
             if verdict == Verdict::Different && is_affected {
                 verdict = Verdict::NotComparable;

@@ -20,6 +20,7 @@ mod source;
 mod record;
 mod reply;
 mod rules;
+mod scripts;
 mod times;
 mod report;
 mod settings;

@@ -158,7 +158,7 @@ impl Recorder<'_> {
                 draining = Some(Stopwatch::start());
             }
             lines.clear();
-            result = monitor.read(&mut lines).map(|count| drop(self.commands.fetch_add(count, Relaxed)));
+            result = monitor.read(&mut lines).map(|count| _ = self.commands.fetch_add(count, Relaxed));
             file.write_all(&lines)?;
             if flushed.elapsed_ms() >= FLUSH_MS {
                 file.flush()?;

@@ -12,6 +12,7 @@ use protocol::request::split_quoted;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufRead, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use survey::Error;
 use twox_hash::XxHash3_64;
@@ -76,7 +77,7 @@ pub(crate) fn commands_path(directory: &Path, node: usize) -> PathBuf {
 
 pub(crate) fn create_commands(path: &Path) -> io::Result<FrameEncoder<File>> {
     let frame = FrameInfo::new().block_size(BlockSize::Max64KB).block_checksums(true);
-    Ok(FrameEncoder::with_frame_info(frame, config::private_file().truncate(true).open(path)?))
+    Ok(FrameEncoder::with_frame_info(frame, config::private_file().mode(0o600).open(path)?))
 }
 
 /// The parts of `1700000000.000001 [0 10.0.0.1:50000] "get" "key"`.

@@ -56,8 +56,8 @@ fn compare(args: &ReplayArgs) -> Result<Report, Error> {
     };
     let (mut report, suspects) = replay.pass(&BTreeSet::new())?;
     // Within a batch, one difference can hide or cause others. A step that runs alone is repaired before the next.
-    if !suspects.is_empty() && report.outcome() == Outcome::Different {
-        print_line!("Some replies differ. Replaying again, to confirm each on its own.");
+    if !suspects.is_empty() {
+        print_line!("Some replies may differ. Replaying again, with each of those commands on its own.");
         let first = report;
         (report, _) = replay.pass(&suspects)?;
         for (name, row) in first
@@ -89,11 +89,14 @@ impl Replay<'_> {
         print_line!("Replaying the commands of {} on {balas} and {reference}.", printable(&manifest.source));
         report.programs = Sides { reference, balas };
         report.notes = data::load(&servers, &args.directory.join(DATA), manifest.started_unix_ms)?;
+        let libraries = client::libraries(&servers.all[0].tool.request(&["FUNCTION", "LIST", "WITHCODE"])?);
+        libraries.values().for_each(|code| traffic.scripts.add_library(code));
         for server in &mut servers.all {
             server.tool.request(&["CONFIG", "RESETSTAT"])?;
         }
+        let before = read_info(&mut servers)?;
 
-        let mut judge = Judge::new(servers, report);
+        let mut judge = Judge::new(servers, report, isolated);
         let bar = progress::of_bytes("replaying", traffic.progress().1);
         let mut batch = Batch::default();
         for number in 0.. {
@@ -106,7 +109,7 @@ impl Replay<'_> {
         }
         judge.run(&batch)?;
         drop(bar);
-        measure(&mut judge)?;
+        measure(&mut judge.report, &before, &read_info(&mut judge.servers)?);
         data::compare(&mut judge)?;
         if !judge.abandoned.is_empty() {
             let keys = counted(judge.abandoned.len() as u64, "key was", "keys were");
@@ -126,8 +129,7 @@ impl Replay<'_> {
         }
         if report.unknown_script_calls > 0 {
             report.notes.push(format!(
-                "The recording lacks the code for {}, so the commands that it ran were replayed instead. Clients send the \
-                 code when they start.",
+                "For {}, the recording has no code, so the script's commands were replayed instead.",
                 counted(report.unknown_script_calls, "script call", "script calls")
             ));
         }
@@ -138,18 +140,22 @@ impl Replay<'_> {
     }
 }
 
+fn read_info(servers: &mut Servers<'_>) -> Result<Sides<InfoReply>, Error> {
+    let [reference, balas, _] = servers.all.each_mut().map(|server| server.tool.info_section("everything"));
+    Ok(Sides { reference: reference?, balas: balas? })
+}
+
 /// Adds the servers' own figures for time and memory to the report.
-fn measure(judge: &mut Judge<'_>) -> Result<(), Error> {
-    let [reference, balas, _] = &mut judge.servers.all;
-    let (reference, balas) =
-        (reference.tool.info_section("everything")?, balas.tool.info_section("everything")?);
-    let memory = |info: &InfoReply| info.number("used_memory").unwrap_or(0);
-    judge.report.used_memory = Sides { reference: memory(&reference), balas: memory(&balas) };
-    for (name, row) in judge.report.commands.iter_mut().filter(|(_, row)| row.calls > row.not_replayed) {
-        let time = |info: &InfoReply| {
-            attribute(info.text(&format!("cmdstat_{name}")), ',', "usec_per_call")?.parse().ok()
-        };
-        row.usec_per_call = Sides { reference: time(&reference), balas: time(&balas) };
+fn measure(report: &mut Report, before: &Sides<InfoReply>, after: &Sides<InfoReply>) {
+    let cpu = |info: &InfoReply| -> f64 {
+        ["used_cpu_user", "used_cpu_sys"].iter().flat_map(|name| info.text(name).parse::<f64>()).sum()
+    };
+    let (start, end) = (before.map(cpu), after.map(cpu));
+    report.cpu_seconds = Sides { reference: end.reference - start.reference, balas: end.balas - start.balas };
+    report.used_memory = after.map(|info| info.number("used_memory").unwrap_or(0));
+    for (name, row) in report.commands.iter_mut().filter(|(_, row)| row.calls > row.not_replayed) {
+        let field = format!("cmdstat_{name}");
+        row.usec_per_call =
+            after.map(|info| attribute(info.text(&field), ',', "usec_per_call")?.parse().ok());
     }
-    Ok(())
 }

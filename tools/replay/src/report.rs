@@ -20,10 +20,16 @@ pub(crate) enum Outcome {
 }
 
 /// A figure or text for each of the two programs.
-#[derive(Clone, Default, Serialize)]
+#[derive(Default, Serialize)]
 pub(crate) struct Sides<T> {
     pub reference: T,
     pub balas: T,
+}
+
+impl<T> Sides<T> {
+    pub(crate) fn map<U>(&self, convert: impl Fn(&T) -> U) -> Sides<U> {
+        Sides { reference: convert(&self.reference), balas: convert(&self.balas) }
+    }
 }
 
 #[derive(Serialize)]
@@ -75,6 +81,7 @@ pub(crate) struct Report {
     pub programs: Sides<String>,
     pub commands: BTreeMap<String, CommandRow>,
     pub data: DataReport,
+    pub cpu_seconds: Sides<f64>,
     pub used_memory: Sides<u64>,
     /// The calls of scripts whose code is not in the recording.
     pub unknown_script_calls: u64,
@@ -153,8 +160,9 @@ impl Report {
         print_line!(
             "Keys: {equal_keys} equal, {difference_count} different, {not_comparable_keys} not comparable."
         );
-        let memory = [self.used_memory.reference, self.used_memory.balas].map(table::bytes);
-        print_line!("Memory: {} in {reference}, {} in {balas}.", memory[0], memory[1]);
+        let (cpu, memory) = (&self.cpu_seconds, self.used_memory.map(|bytes| table::bytes(*bytes)));
+        print_line!("CPU time: {:.2} s in {reference}, {:.2} s in {balas}.", cpu.reference, cpu.balas);
+        print_line!("Memory: {} in {reference}, {} in {balas}.", memory.reference, memory.balas);
         let (calls, compared) = (self.total(|row| row.calls), self.total(|row| row.equal + row.different));
         let share = (compared * 1000 / calls.max(1)) as f64 / 10.0;
         print_line!("Compared {compared} of {} ({share:.1}%).", counted(calls, "command", "commands"));
@@ -178,8 +186,8 @@ impl Report {
             "not comparable",
             "not replayed",
             "errors",
-            "us: reference",
-            "Balas",
+            "reference us",
+            "Balas us",
         ];
         let columns = [("command", Align::Left)].into_iter().chain(figures.map(|name| (name, Align::Right)));
         let mut table = Table::new(&Vec::from_iter(columns));

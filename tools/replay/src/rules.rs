@@ -90,14 +90,3 @@ fn describes_server(command: &Command) -> bool {
         _ => name.ends_with("|help"),
     }
 }
-
-/// Returns how a script is compared, given how it was compared so far and a command that it has run.
-pub(crate) fn of_script(so_far: Comparison, command: &Command, argv: Argv<'_>) -> Comparison {
-    match (so_far, comparison(command, argv)) {
-        // Queues trim their event streams in most scripts, and ignore the result.
-        _ if command.full_name == "xtrim" => so_far,
-        (_, Comparison::Content(Order::Fixed)) => so_far,
-        (Comparison::Content(_), Comparison::Content(_)) => Comparison::Content(Order::AnyAtEachLevel),
-        _ => Comparison::Varies,
-    }
-}

@@ -4,21 +4,22 @@
 //! when it begins to wait. The nodes of a cluster are merged by time.
 
 use crate::recording::{self, ClientId, Line, LineReader, Manifest, client_id};
-use crate::reply::{self, Order};
+use crate::reply;
 use crate::report::{Example, Report, Sides};
 use crate::rules::{self, Comparison, Treatment};
+use crate::scripts::{Script, Scripts};
 use crate::settings::Settings;
 use crate::times;
-use command_table::secrets::REDACTED;
+
 use command_table::{Command, Flags, table};
 use protocol::{ArgVec, Argv};
-use sha1::{Digest, Sha1};
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::path::Path;
 use survey::Error;
 
-/// The limit for the numbers of scripts, of clients with a state, and of commands in a transaction. MONITOR does not
-/// show disconnects, so nothing else limits them.
+/// The limit for the numbers of clients with a state, and of commands in a transaction. MONITOR does not show
+/// disconnects, so nothing else limits them.
 const REMEMBERED_MAX: usize = 100_000;
 
 /// A database and a key name.
@@ -50,8 +51,7 @@ pub(crate) struct Step {
 pub(crate) struct Traffic<'a> {
     settings: &'a Settings,
     nodes: Vec<NodeTraffic>,
-    /// How each loaded script is compared, by its SHA1 in hex, and each function by its name.
-    scripts: HashMap<Vec<u8>, Comparison>,
+    pub scripts: Scripts,
     ready: VecDeque<Step>,
 }
 
@@ -64,17 +64,32 @@ struct NodeTraffic {
 }
 
 impl Call {
-    /// Returns the keys in the arguments, and those that a script used on the source.
+    /// Returns the command, and those that a script ran on the source, with their databases.
+    fn commands(&self) -> impl Iterator<Item = (u64, &'static Command, Argv<'_>)> {
+        let inner = self.inner.iter().map(|line| (line.db, line.args.as_argv()));
+        let all = [(self.db, self.args.as_argv())].into_iter().chain(inner);
+        all.filter_map(|(db, argv)| {
+            Some((db, table().resolve(argv).filter(|found| found.spec.arity_fits(argv))?, argv))
+        })
+    }
+
     pub(crate) fn keys(&self) -> Vec<Key> {
         let mut keys = Vec::new();
-        let inner = self.inner.iter().map(|line| (line.db, line.args.as_argv()));
-        for (db, argv) in [(self.db, self.args.as_argv())].into_iter().chain(inner) {
-            if let Some(command) = table().resolve(argv).filter(|command| command.spec.arity_fits(argv)) {
+        for (db, command, argv) in self.commands() {
+            let other_db = (2..argv.len()).filter(|&at| command.spec.names_database(argv, at));
+            for db in other_db.filter_map(|at| str::from_utf8(argv.get(at)).ok()?.parse().ok()).chain([db]) {
                 // A call whose keys cannot be found fails without using any.
                 let _ = command.spec.each_key(argv, |at, _| keys.push((db, argv.get(at).to_vec())));
             }
         }
         keys
+    }
+
+    /// Whether the call can read keys that it does not name, as KEYS does.
+    pub(crate) fn reads_any_key(&self) -> bool {
+        self.commands().any(|(_, command, _)| {
+            command.has(Flags::PATTERNS) || command.has(Flags::READONLY) && command.spec.keys.is_empty()
+        })
     }
 
     pub(crate) fn may_write(&self) -> bool {
@@ -101,7 +116,7 @@ impl<'a> Traffic<'a> {
                 pending: BTreeMap::new(),
             });
         }
-        Ok(Traffic { settings, nodes, scripts: HashMap::new(), ready: VecDeque::new() })
+        Ok(Traffic { settings, nodes, scripts: Scripts::default(), ready: VecDeque::new() })
     }
 
     /// Returns the number of bytes that have been read, and of all bytes.
@@ -232,20 +247,20 @@ impl<'a> Traffic<'a> {
         &mut self,
         command: &'static Command,
         line: Line,
-        inner: Vec<Line>,
+        mut inner: Vec<Line>,
         calls: &mut Vec<Call>,
         report: &mut Report,
     ) {
         let Line { unix_us, db, mut args, .. } = line;
-        let is_known = self.follow_scripts(command, args.as_argv());
-        if !is_known || rules::treatment(command) == Treatment::Skip {
+        let script = self.scripts.follow(command, args.as_argv());
+        if script == Script::Unknown || rules::treatment(command) == Treatment::Skip {
             report.count(&command.full_name).not_replayed += 1;
             report.unknown_script_calls += u64::from(!inner.is_empty());
             for mut line in inner {
-                let command = self.resolve(&mut line, report);
-                // No script can run these, and they would change the state of the connection.
-                if let Some(command) = command
-                    .filter(|command| !command.spec.flags.intersects(Flags::NOT_QUEUED | Flags::PUSHES))
+                // No script can run the excluded commands, and they would change the state of the connection.
+                let excluded = Flags::NOT_QUEUED | Flags::PUSHES;
+                if let Some(command) =
+                    self.resolve(&mut line, report).filter(|found| !found.spec.flags.intersects(excluded))
                 {
                     self.add_calls(command, line, Vec::new(), calls, report);
                 }
@@ -253,48 +268,17 @@ impl<'a> Traffic<'a> {
             return;
         }
         times::rewrite(command, &mut args, unix_us / 1000);
-        let mut comparison = rules::comparison(command, args.as_argv());
-        let mut inner = inner;
-        if let Some(id) = script_id(command, args.as_argv()).filter(|_| command.has(Flags::RUNS_SCRIPT)) {
-            // Earlier calls count too, because a script can take another path than it took on the source.
-            comparison = self.scripts.get(&id).copied().unwrap_or(comparison);
-            for line in &mut inner {
-                if let Some(command) = self.resolve(line, report) {
-                    comparison = rules::of_script(comparison, command, line.args.as_argv());
-                }
+        let comparison = match script {
+            Script::Known(id) => {
+                let commands = inner
+                    .iter_mut()
+                    .filter_map(|line| Some((self.resolve(line, report)?, line.args.as_argv())));
+                let commands = Vec::from_iter(commands);
+                self.scripts.comparison(id, &commands)
             }
-            self.scripts.insert(id, comparison);
-        }
+            _ => rules::comparison(command, args.as_argv()),
+        };
         calls.push(Call { command, db, args, comparison, inner });
-    }
-
-    /// Notes which scripts the servers have. Returns false if the command needs code that is not in the recording.
-    fn follow_scripts(&mut self, command: &Command, argv: Argv<'_>) -> bool {
-        let name = command.full_name.as_str();
-        if name == "script|flush" || self.scripts.len() >= REMEMBERED_MAX {
-            self.scripts.clear();
-        }
-        let has_code = ["eval", "eval_ro", "script|load", "function|load"].contains(&name);
-        if has_code && argv.iter().any(|arg| arg == REDACTED) {
-            return false;
-        }
-        if name == "script|load" {
-            let id = script_id(command, argv).unwrap_or_default();
-            self.scripts.entry(id).or_insert(Comparison::Content(Order::Fixed));
-        }
-        !command.has(Flags::BY_SHA)
-            || script_id(command, argv).is_some_and(|id| self.scripts.contains_key(&id))
-    }
-}
-
-/// Returns the name of a function, or the SHA1 of a script.
-fn script_id(command: &Command, argv: Argv<'_>) -> Option<Vec<u8>> {
-    let sha = |code| base16ct::lower::encode_string(&Sha1::digest(code)).into_bytes();
-    match command.full_name.as_str() {
-        "eval" | "eval_ro" => argv.iter().nth(1).map(sha),
-        "script|load" => argv.iter().nth(2).map(sha),
-        _ if command.has(Flags::RUNS_SCRIPT) => argv.iter().nth(1).map(<[u8]>::to_ascii_lowercase),
-        _ => None,
     }
 }
 
