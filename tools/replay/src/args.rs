@@ -39,7 +39,7 @@ pub struct RecordArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) master: Option<String>,
     /// How long to wait for a failover, a migration or an unresponsive node
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_S, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) timeout: u32,
     #[command(flatten)]
     pub(crate) place: SeedFlagArgs,
@@ -80,7 +80,7 @@ pub struct ReplayArgs {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) config: Option<PathBuf>,
     /// How long to wait for a reply
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_S, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = WAIT_S, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) timeout: u32,
     /// Print one line of JSON
     #[arg(long)]

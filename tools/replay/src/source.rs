@@ -4,7 +4,6 @@ use crate::args::RecordArgs;
 use crate::recording::LineText;
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, attribute};
 use command_table::secrets::{self, REDACTED, SecretArgs};
-use protocol::Value;
 use protocol::request::split_quoted;
 use std::io::{self, Write};
 use std::net::TcpStream;
@@ -153,7 +152,7 @@ impl Guard {
     /// Fails if recording could harm the node, or if the node's role has changed.
     pub(crate) fn check(&mut self, args: &RecordArgs) -> Result<(), Error> {
         let info = self.client.info()?;
-        let monitor: Value = self.client.request(&["CLIENT", "LIST", "ID", &self.monitor_id])?;
+        let monitor = self.client.request(&["CLIENT", "LIST", "ID", &self.monitor_id])?;
         let buffered = client_field(&monitor.text(), "omem").parse().unwrap_or(0);
         let evicted = |info: &InfoReply| info.number("evicted_keys").unwrap_or(0);
         self.evicted_keys = evicted(&info).saturating_sub(evicted(&self.first_info));

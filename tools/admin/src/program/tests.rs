@@ -10,6 +10,7 @@ use std::ffi::OsString;
 const WITHOUT_REPORT_OR_PLAN: &[&str] = &[
     "balas completions",
     "balas man",
+    "balas record",
     "balas cluster run",
     "balas cluster control",
     "balas backup release",
