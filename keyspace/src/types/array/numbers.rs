@@ -40,22 +40,12 @@ impl ElementNumber {
         }
     }
 
-    #[inline]
-    pub fn plus(self, other: ElementNumber) -> ElementNumber {
-        if let (ElementNumber::Int(left), ElementNumber::Int(right)) = (self, other)
-            && let Some(sum) = left.checked_add(right)
-        {
-            return ElementNumber::Int(sum);
-        }
+    fn plus(self, other: ElementNumber) -> ElementNumber {
         let sum = self.float().zip(other.float()).and_then(|(left, right)| left.checked_add(right));
         sum.map_or(ElementNumber::NotANumber, ElementNumber::Float)
     }
 
-    #[inline]
-    pub fn is_below(self, other: ElementNumber) -> bool {
-        if let (ElementNumber::Int(left), ElementNumber::Int(right)) = (self, other) {
-            return left < right;
-        }
+    fn is_below(self, other: ElementNumber) -> bool {
         let difference =
             self.float().zip(other.float()).and_then(|(left, right)| left.checked_add(right.negated()));
         difference.is_some_and(|difference| difference.is_below_zero())
@@ -72,6 +62,55 @@ impl ElementNumber {
 
     pub fn text(self) -> String {
         self.float().map_or_else(|| "nan".to_owned(), |value| value.general_text())
+    }
+}
+
+/// A way to combine numbers.
+#[derive(Clone, Copy)]
+pub enum Reduction {
+    Sum,
+    Min,
+    Max,
+}
+
+impl Reduction {
+    /// Combines the elements that are numbers, in their order.
+    pub fn of<'a>(self, elements: impl Iterator<Item = Element<'a>>) -> Option<ElementNumber> {
+        match self {
+            Reduction::Sum => self.run(elements, i64::checked_add),
+            Reduction::Min => self.run(elements, |min, it| Some(min.min(it))),
+            Reduction::Max => self.run(elements, |max, it| Some(max.max(it))),
+        }
+    }
+
+    /// The result is updated in place. Copying it for each integer would take three times as long.
+    fn run<'a>(
+        self,
+        elements: impl Iterator<Item = Element<'a>>,
+        of_integers: impl Fn(i64, i64) -> Option<i64>,
+    ) -> Option<ElementNumber> {
+        let mut result = None;
+        elements.for_each(|element| {
+            if let (Some(ElementNumber::Int(all)), Element::Int(next)) = (&mut result, element)
+                && let Some(combined) = of_integers(*all, next)
+            {
+                *all = combined;
+            } else {
+                self.include(&mut result, element);
+            }
+        });
+        result
+    }
+
+    #[inline(never)]
+    fn include(self, result: &mut Option<ElementNumber>, element: Element<'_>) {
+        let Some(next) = ElementNumber::of(element) else { return };
+        match (self, result) {
+            (Reduction::Sum, Some(sum)) => *sum = sum.plus(next),
+            (Reduction::Min, Some(min)) if !next.is_below(*min) => {}
+            (Reduction::Max, Some(max)) if !max.is_below(next) => {}
+            (_, result) => *result = Some(next),
+        }
     }
 }
 

@@ -17,7 +17,9 @@ pub use estimates::Distribution;
 use super::allocated;
 use super::value_type::ValueType;
 use crate::defragmenter::Defragmenter;
+use blocks::shrink::Buffer;
 use blocks::sorted::SortedList;
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::OnceLock;
 use triomphe::Arc;
@@ -26,6 +28,7 @@ use triomphe::Arc;
 pub const COMPRESSION_MAX: u32 = (i32::MAX as u32 - 10) / 6;
 /// The number of observations must fit in an `i64`.
 const WEIGHT_LIMIT: f64 = i64::MAX as f64;
+const LATEST_MAX: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Centroid {
@@ -79,8 +82,10 @@ struct Digest {
     totals: DigestTotals,
     /// The centroids of several observations, sorted.
     groups: Option<Arc<[Centroid]>>,
-    /// The means of the others, sorted.
+    /// The means of the others, sorted, except for `latest`.
     singles: SortedList<f64>,
+    /// A few new observations, sorted. Inserting them together saves cache misses in `singles`.
+    latest: Vec<f64>,
     /// The number and weight of the centroids that were added since the last merge or load, for TDIGEST.INFO.
     recent: (usize, f64),
     /// The merged copy for queries and unions, kept until the next write.
@@ -127,12 +132,12 @@ impl TDigestValue {
 
     /// Returns all centroids, sorted by mean.
     pub fn centroids(&self) -> Vec<Centroid> {
-        merge::joined(self.0.groups(), self.0.singles(), self.len())
+        merge::joined(&self.0.groups_and_latest(), self.0.singles(), self.len())
     }
 
     /// Returns the centroids that a merge would leave.
     pub fn merged_centroids(&self) -> Vec<Centroid> {
-        merge::merged(self.0.groups(), self.0.singles(), self.totals())
+        merge::merged(&self.0.groups_and_latest(), self.0.singles(), self.totals())
     }
 
     /// Returns the view for queries, or `None` if the digest has no observations.
@@ -150,17 +155,22 @@ impl TDigestValue {
             return Err(WeightOverflow);
         }
         self.0.merged.take();
+        let are_few = self.0.latest.len() + observations.len() <= LATEST_MAX;
+        if !are_few {
+            std::mem::take(&mut self.0.latest).into_iter().for_each(|mean| self.0.insert_single(mean));
+        }
         for &observation in observations {
             if self.len() + 1 >= self.0.totals.capacity() {
                 let totals = DigestTotals { merges: self.0.totals.merges.wrapping_add(1), ..self.0.totals };
                 *self.0 = Digest::of(totals, self.merged_centroids());
             }
             let digest = &mut *self.0;
-            // Of two equal numbers, only zeros can differ, and the negative one comes first.
-            if observation.is_sign_negative() {
-                digest.singles.insert(observation, |other| other < observation);
+            if are_few {
+                digest.latest.grow_for(1);
+                let place = digest.latest.partition_point(|other| other.total_cmp(&observation).is_le());
+                digest.latest.insert(place, observation);
             } else {
-                digest.singles.insert(observation, |other| other <= observation);
+                digest.insert_single(observation);
             }
             digest.recent = (digest.recent.0 + 1, digest.recent.1 + 1.0);
             digest.totals.weight += 1.0;
@@ -206,6 +216,7 @@ impl TDigestValue {
         allocated(size_of::<Digest>())
             + self.0.groups.as_deref().map_or(0, shared_bytes)
             + self.0.singles.memory_bytes()
+            + self.0.latest.capacity() * size_of::<f64>()
     }
 }
 
@@ -222,6 +233,7 @@ impl Digest {
             totals,
             groups: (!centroids.is_empty()).then(|| Arc::from(&centroids[..])),
             singles: SortedList::of(&singles),
+            latest: Vec::new(),
             recent: (0, 0.0),
             merged: OnceLock::new(),
         }
@@ -230,6 +242,23 @@ impl Digest {
     #[inline]
     fn groups(&self) -> &[Centroid] {
         self.groups.as_deref().unwrap_or_default()
+    }
+
+    fn groups_and_latest(&self) -> Cow<'_, [Centroid]> {
+        if self.latest.is_empty() {
+            return self.groups().into();
+        }
+        let latest = self.latest.iter().map(|&mean| Centroid { mean, weight: 1.0 });
+        merge::joined(self.groups(), latest, self.groups().len() + self.latest.len()).into()
+    }
+
+    fn insert_single(&mut self, mean: f64) {
+        // Of two equal numbers, only zeros can differ, and the negative one comes first.
+        if mean.is_sign_negative() {
+            self.singles.insert(mean, |other| other < mean);
+        } else {
+            self.singles.insert(mean, |other| other <= mean);
+        }
     }
 
     fn singles(&self) -> impl Iterator<Item = Centroid> {
@@ -245,7 +274,7 @@ impl ValueType for TDigestValue {
     /// Returns the number of centroids.
     #[inline]
     fn len(&self) -> usize {
-        self.0.groups().len() + self.0.singles.len()
+        self.0.groups().len() + self.0.singles.len() + self.0.latest.len()
     }
 
     /// A digest with no observations keeps its key.
@@ -270,6 +299,7 @@ impl ValueType for TDigestValue {
         defragmenter.once(|defragmenter| {
             let digest = defragmenter.boxed(&mut self.0);
             digest.merged.take();
+            defragmenter.vec(&mut digest.latest);
             if let Some(groups) = digest.groups.as_mut().filter(|groups| groups.is_unique())
                 && defragmenter.must_move(&groups[0], shared_bytes(groups))
             {

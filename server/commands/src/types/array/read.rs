@@ -5,7 +5,7 @@ use crate::common::element;
 use crate::common::prelude::*;
 use keyspace::ValueType;
 use keyspace::listpack::Element;
-use keyspace::types::array::numbers::ElementNumber;
+use keyspace::types::array::numbers::{ElementNumber, Reduction};
 use keyspace::types::array::{ArrayValue, INDEX_MAX};
 use protocol::ReplyWriter;
 
@@ -101,9 +101,7 @@ fn arscan(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 #[derive(Clone, Copy)]
 enum Aggregate<'a> {
-    Sum,
-    Min,
-    Max,
+    Numeric(Reduction),
     And,
     Or,
     Xor,
@@ -120,9 +118,9 @@ impl<'a> Aggregate<'a> {
                 .ok_or(ReplyError::fixed("ERR MATCH requires a value argument"));
         }
         let named = [
-            ("SUM", Aggregate::Sum),
-            ("MIN", Aggregate::Min),
-            ("MAX", Aggregate::Max),
+            ("SUM", Aggregate::Numeric(Reduction::Sum)),
+            ("MIN", Aggregate::Numeric(Reduction::Min)),
+            ("MAX", Aggregate::Numeric(Reduction::Max)),
             ("AND", Aggregate::And),
             ("OR", Aggregate::Or),
             ("XOR", Aggregate::Xor),
@@ -135,8 +133,7 @@ impl<'a> Aggregate<'a> {
 
     fn reply(self, reply: &mut ReplyWriter<'_>, array: Option<&ArrayValue>, range: IndexRange) {
         let values = || array.into_iter().flat_map(|array| array.values(range.ascending()));
-        let numbers = || values().filter_map(ElementNumber::of);
-        let integers = || numbers().filter_map(ElementNumber::truncated);
+        let integers = || values().filter_map(|value| ElementNumber::of(value)?.truncated());
         let number = match self {
             Aggregate::Match(text) => {
                 let wanted = Element::of(text);
@@ -148,21 +145,12 @@ impl<'a> Aggregate<'a> {
             Aggregate::And => return integer_or_null(reply, integers().reduce(|all, it| all & it)),
             Aggregate::Or => return integer_or_null(reply, integers().reduce(|all, it| all | it)),
             Aggregate::Xor => return integer_or_null(reply, integers().reduce(|all, it| all ^ it)),
-            Aggregate::Sum => reduce(numbers(), range, ElementNumber::plus),
-            Aggregate::Min => reduce(numbers(), range, |min, it| if it.is_below(min) { it } else { min }),
-            Aggregate::Max => reduce(numbers(), range, |max, it| if max.is_below(it) { it } else { max }),
+            // The direction affects how a sum is rounded.
+            Aggregate::Numeric(reduction) if range.end < range.start => reduction.of(values().rev()),
+            Aggregate::Numeric(reduction) => reduction.of(values()),
         };
         reply.bulk_or_null(number.map(ElementNumber::text).as_deref().map(str::as_bytes));
     }
-}
-
-/// Combines numbers in the direction of the range, which affects how a sum is rounded, and the sign of an extreme of 0.
-fn reduce(
-    ascending: impl DoubleEndedIterator<Item = ElementNumber>,
-    range: IndexRange,
-    combine: impl Fn(ElementNumber, ElementNumber) -> ElementNumber,
-) -> Option<ElementNumber> {
-    if range.end < range.start { ascending.rev().reduce(combine) } else { ascending.reduce(combine) }
 }
 
 fn integer_or_null(reply: &mut ReplyWriter<'_>, integer: Option<i64>) {
