@@ -303,7 +303,7 @@ impl HnswGraph {
         let top_level = self.links.top_level(node);
         for level in 0..=top_level {
             let (sources, targets) = self.links.isolate(node, level);
-            self.repair(points, &sources, &targets, level);
+            self.repair(points, node, &sources, &targets, level);
         }
         self.links.remove_node(node);
         if top_level > 0 {
@@ -314,19 +314,34 @@ impl HnswGraph {
         }
     }
 
-    /// Replaces a link from `source` to a removed node with a link to the nearest of that node's neighbors, `targets`, to which it
-    /// has none. Returns that neighbor.
-    pub fn bridge(
-        &mut self,
+    /// Replaces a link from `source` to a removed node with a link to one of that node's neighbors, `targets`.
+    pub fn bridge(&mut self, points: &impl Points, source: u32, targets: &[u32], level: usize) {
+        let own = self.links.targets(source, level);
+        let candidates = points.sorted(source, &others_than(targets, source, own));
+        let is_uncovered = |candidate: &&NeighborCandidate| {
+            let vector = points.vector(candidate.node());
+            own.iter().all(|&other| points.near(vector, other).rank() >= candidate.rank())
+        };
+        if let Some(chosen) = candidates.iter().find(is_uncovered).or(candidates.first()) {
+            self.connect(points, source, chosen.node(), level);
+        }
+    }
+
+    /// Returns the nearest of a removed node's `targets` that is closer to that node than to `source`, and not linked yet. A link to
+    /// it leads in the direction of the lost one. Each target stores its distance from the removed node.
+    fn nearest_beyond(
+        &self,
         points: &impl Points,
         source: u32,
-        targets: &[u32],
+        targets: &[NeighborCandidate],
         level: usize,
     ) -> Option<u32> {
-        let others = others_than(targets, source, self.links.targets(source, level));
-        let nearest = points.nearest(source, &others)?;
-        self.connect(points, source, nearest, level);
-        Some(nearest)
+        let (own, vector) = (self.links.targets(source, level), points.vector(source));
+        let beyond = targets.iter().filter(|target| !own.contains(&target.node())).filter_map(|target| {
+            Some(points.near(vector, target.node()))
+                .filter(|near| target.rank() < near.rank() && near.node() != source)
+        });
+        beyond.min().map(NeighborCandidate::node)
     }
 
     /// Returns a node's outgoing links on each of its levels.
@@ -382,19 +397,24 @@ impl HnswGraph {
 
     /// Reconnects the graph around a removed node. The nodes that linked to it (`sources`) get new outgoing links, and
     /// the nodes that it linked to (`targets`) get new incoming links.
-    fn repair(&mut self, points: &impl Points, sources: &[u32], targets: &[u32], level: usize) {
+    fn repair(&mut self, points: &impl Points, removed: u32, sources: &[u32], targets: &[u32], level: usize) {
         // Each target is used once before any is used again, so that the long links between clusters survive.
-        let mut unused = targets.to_vec();
+        let all = points.sorted(removed, targets);
+        let mut unused = all.clone();
         for &source in sources {
-            match self.bridge(points, source, &unused, level) {
-                Some(used) => unused.retain(|&target| target != used),
-                None => _ = self.bridge(points, source, targets, level),
+            let beyond = |targets| self.nearest_beyond(points, source, targets, level);
+            match beyond(&unused).or_else(|| beyond(&all)) {
+                Some(chosen) => {
+                    self.connect(points, source, chosen, level);
+                    unused.retain(|target| target.node() != chosen);
+                }
+                None => self.bridge(points, source, targets, level),
             }
         }
         let has_room =
             |graph: &Self, node| graph.links.targets(node, level).len() < graph.links.capacity(level);
         // There can be more targets than sources. Each of the rest must be reachable from some source, too.
-        for target in unused {
+        for target in unused.into_iter().map(NeighborCandidate::node) {
             if self.links.sources(target, level).iter().any(|linked| sources.contains(linked)) {
                 continue;
             }

@@ -186,6 +186,31 @@ fn removals_keep_distant_clusters_connected() {
 }
 
 #[test]
+fn random_removals_leave_each_cluster_a_way_out() {
+    for seed in 0..4 {
+        let mut model = Model::new(seed, 1000);
+        let centers = [(); 10].map(|()| model.random_vector());
+        // Clusters that are added one after the other have the fewest links between them.
+        for node in 0..1000 {
+            let (center, noise) = (centers[node as usize / 100], model.random_vector());
+            model.insert(node, std::array::from_fn(|at| center[at] + noise[at] / 20.0));
+        }
+        let mut nodes = Vec::from_iter(0..1000);
+        model.rng.shuffle(&mut nodes);
+        nodes.drain(..800).for_each(|node| model.remove(node));
+        for start in nodes {
+            let (mut reached, mut next) = (BTreeSet::from([start]), vec![start]);
+            while let Some(node) = next.pop() {
+                next.extend(
+                    model.graph.levels(node).next().unwrap().iter().filter(|&&to| reached.insert(to)),
+                );
+            }
+            assert_eq!(reached.len(), 200, "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn a_failed_search_does_not_affect_the_next() {
     let mut model = Model::new(1, 200);
     for node in 0..200 {
