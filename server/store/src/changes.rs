@@ -115,7 +115,9 @@ impl Dataset {
         if db.index() == 0 {
             self.indexes.rebuild();
         }
-        db.each_slot_with_clients(|slot| self.record_change(slot, change, effects));
+        if !db.is_empty() {
+            db.each_slot_with_clients(|slot| self.record_change(slot, change, effects));
+        }
     }
 
     /// Records a change to all databases that was not made by a command. Blocked clients stay blocked until the next
