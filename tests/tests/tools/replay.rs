@@ -144,6 +144,27 @@ fn each_planted_difference_is_reported_once() {
 }
 
 #[test]
+fn a_varying_reply_hides_neither_a_failed_script_nor_a_wrong_message() {
+    const SCRIPT: &str = "EVAL return(redis.call('PTTL',KEYS[1])+ARGV[1]) 1 lock x";
+    const FAULTS: &[(&str, &str)] = &[(SCRIPT, "PTTL lock"), ("PUBLISH news a", "PUBLISH news b")];
+    let server = Server::start(Kind::Balas, &[NO_DELAY]);
+    let mut recording = Recording::start(&server.address());
+    let mut subscriber = server.client();
+    subscriber.call_line("SUBSCRIBE news");
+    let mut client = server.client();
+    for line in ["SET lock 1 EX 1000", SCRIPT, "SUBSCRIBE other"] {
+        server.client().call_line(line);
+    }
+    for line in ["TIME", "PUBLISH news a"] {
+        client.call_line(line);
+    }
+    recording.stop("INT");
+    let (code, report) = replay_with_faults(&recording, FAULTS);
+    let counts = ["eval", "(messages)"].map(|name| &report["commands"][name]["different"]);
+    assert_eq!((code, json!(counts)), (Some(1), json!([1, 1])), "{report}");
+}
+
+#[test]
 fn time_chance_and_the_state_of_clients_are_no_differences() {
     let random = "EVAL redis.call('SET',KEYS[2],redis.call('SRANDMEMBER',KEYS[1])) 2 pair choice";
     #[rustfmt::skip]
@@ -266,6 +287,14 @@ fn a_replay_that_cannot_tell_exits_with_2() {
         2,
         "The comparison is incomplete",
     );
+
+    for (line, against, reason) in [
+        ("PING", &program, "no command used a key"),
+        ("EVAL return(redis.call('TIME')) 0", &program, "depend on time or chance"),
+        ("BF.ADD filter a", &Kind::Stock.program(), "no command BF.ADD"),
+    ] {
+        assert_output(balas(&replay_line(&forged(&server, &[line]), against)), 2, reason);
+    }
 
     let recording = Recording::of(&server, &["SET key value"]);
     let with = |against: &Path| balas(&replay_line(&recording, against));

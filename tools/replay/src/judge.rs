@@ -7,13 +7,13 @@
 //! it is then copied from the first reference. A key that cannot be copied is *abandoned*, and never compared again.
 
 use crate::batch::{ABORTED, Batch, Replies};
-use crate::reply::{self, Reply, are_near};
+use crate::reply::{self, Order, Reply, are_near};
 use crate::report::{DataDifference, Example, MESSAGES, Report, Sides};
 use crate::rules::Comparison;
 use crate::servers::{Server, Servers, read_pushes};
 use crate::traffic::{Call, Key};
 use client::{ClientError, printable};
-use command_table::Flags;
+use command_table::{CommandGroup, Flags};
 use protocol::Value;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use survey::Error;
@@ -78,12 +78,21 @@ impl<'a> Judge<'a> {
         self.tolerance_ms = self.tolerance_ms.max(watch.elapsed_ms() + CLOCK_MARGIN_MS);
         let expired = self.read_expiries()?;
         let mut unsettled = BTreeSet::from_iter(expired.keys().cloned());
-        let mut are_all_equal = true;
+        let mut are_messages_comparable = true;
         for (at, (step, call)) in batch.calls.iter().enumerate() {
             let replies = replies.each_ref().map(|replies| &replies.of_calls[at]);
-            are_all_equal &= self.judge(*step, call, replies, &mut unsettled) == Verdict::Equal;
+            require_module(call, replies[0])?;
+            let is_equal = self.judge(*step, call, replies, &mut unsettled) == Verdict::Equal;
+            if call.command.has(Flags::RUNS_SCRIPT) {
+                // A script can publish whatever it reads.
+                let is_exact = call.comparison == Comparison::Content(Order::Fixed);
+                are_messages_comparable &=
+                    is_equal && is_exact && unsettled.is_empty() && self.abandoned.is_empty();
+            } else if call.command.spec.group == CommandGroup::Pubsub {
+                are_messages_comparable &= is_equal;
+            }
         }
-        self.judge_messages(&replies, are_all_equal && unsettled.is_empty());
+        self.judge_messages(&replies, are_messages_comparable);
         self.judge_expiries(batch, &expired)?;
         let keys = Vec::from_iter(unsettled.into_iter().filter(|key| !self.abandoned.contains(key)));
         keys.chunks(KEYS_PER_COPY).try_for_each(|keys| self.copy(keys))?;
@@ -120,7 +129,10 @@ impl<'a> Judge<'a> {
             _ if agree(balas) && agree(second) => return Verdict::Equal,
             // The command that made the transaction fail is the difference.
             _ if replies.iter().any(|reply| reply.error_code() == Some(ABORTED)) => false,
-            Comparison::Varies if call.command.has(Flags::RUNS_SCRIPT) => false,
+            // A script may choose its own error codes by time or chance, but a failure has the code ERR.
+            Comparison::Varies if call.command.has(Flags::RUNS_SCRIPT) => {
+                replies.map(Reply::error_code) == [None, Some(&b"ERR"[..]), None]
+            }
             Comparison::Varies => {
                 first.error_code() == second.error_code() && first.error_code() != balas.error_code()
             }
@@ -162,6 +174,10 @@ impl<'a> Judge<'a> {
             {
                 unsettled.extend(keys);
             }
+        }
+        if !call.command.spec.keys.is_empty() {
+            self.report.calls_on_keys += 1;
+            self.report.compared_calls_on_keys += u64::from(verdict != Verdict::NotComparable);
         }
         let row = self.report.count(&call.command.full_name);
         row.errors += u64::from(replies[0].error_code().is_some());
@@ -261,6 +277,19 @@ impl<'a> Judge<'a> {
             self.abandoned.extend(failed.map(|(key, _)| key.clone()));
         }
         Ok(())
+    }
+}
+
+/// Fails if the reference lacks the module of a command, because it then cannot stand for the source.
+fn require_module(call: &Call, of_reference: &Reply) -> Result<(), Error> {
+    match (&of_reference.value, call.command.spec.group) {
+        (Value::Error(text), CommandGroup::Module(_)) if text.starts_with(b"ERR unknown command") => {
+            Err(Error::Usage(format!(
+                "the reference has no command {}, which the source ran. Pass --config with the source's loadmodule lines",
+                call.command.full_name.to_uppercase()
+            )))
+        }
+        _ => Ok(()),
     }
 }
 

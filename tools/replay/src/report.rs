@@ -86,6 +86,11 @@ pub(crate) struct Report {
     /// The calls of scripts whose code is not in the recording.
     pub unknown_script_calls: u64,
     pub notes: Vec<String>,
+    /// The replayed calls of commands that can use keys, unlike PING or INFO.
+    #[serde(skip)]
+    pub calls_on_keys: u64,
+    #[serde(skip)]
+    pub compared_calls_on_keys: u64,
 }
 
 impl CommandRow {
@@ -124,10 +129,23 @@ impl Report {
         self.commands.values().map(|row| row.different).sum::<u64>() + self.data.difference_count
     }
 
+    /// Returns why a replay without differences proves too little.
+    fn gap(&self) -> Option<&'static str> {
+        if self.calls_on_keys == 0 {
+            Some("no command used a key")
+        } else if 2 * self.compared_calls_on_keys < self.calls_on_keys {
+            Some("most commands on keys depend on time or chance")
+        } else if self.data.equal_keys == 0 && self.data.not_comparable_keys > 0 {
+            Some("all keys depend on time or chance")
+        } else {
+            (!self.data.not_compared.is_empty()).then_some("some data could not be read")
+        }
+    }
+
     pub(crate) fn outcome(&self) -> Outcome {
         if self.differences() > 0 {
             Outcome::Different
-        } else if self.total(|row| row.equal) == 0 || !self.data.not_compared.is_empty() {
+        } else if self.gap().is_some() {
             Outcome::Incomplete
         } else {
             Outcome::Equal
@@ -174,7 +192,9 @@ impl Report {
                     counted(self.differences(), "difference", "differences")
                 )
             }
-            Outcome::Incomplete => print_line!("The comparison is incomplete."),
+            Outcome::Incomplete => {
+                print_line!("The comparison is incomplete: {}.", self.gap().unwrap_or_default())
+            }
         }
     }
 

@@ -70,6 +70,8 @@ pub(crate) fn comparison(command: &Command, argv: Argv<'_>) -> Comparison {
         "client|id" | "function|dump" | "function|list" | "vinfo" | "vlinks" | "vsim" | "vrandmember" => {
             Comparison::Varies
         }
+        // Without a pattern of keys, BY leaves a set in the order of its hash table.
+        "sort" | "sort_ro" if has_option("BY") && !has_by_pattern(argv) => Comparison::Varies,
         "xreadgroup" if has_option("CLAIM") => Comparison::Varies,
         "ts.incrby" | "ts.decrby" if !has_option("TIMESTAMP") => Comparison::Varies,
         // GT and LT compare two readings of the clock.
@@ -89,4 +91,9 @@ fn describes_server(command: &Command) -> bool {
         CommandGroup::Module(_) => OF_MODULES.iter().any(|part| name.contains(part)),
         _ => name.ends_with("|help"),
     }
+}
+
+fn has_by_pattern(argv: Argv<'_>) -> bool {
+    let mut pairs = argv.iter().zip(argv.iter().skip(1)).skip(2);
+    pairs.any(|(word, next)| word.eq_ignore_ascii_case(b"BY") && next.contains(&b'*'))
 }

@@ -84,7 +84,7 @@ impl<'a> Servers<'a> {
             launcher.start(Some(&program), &settings.of_reference).map_err(|error| match error {
                 Error::Interrupted => error,
                 _ => Error::Usage(format!(
-                    "the reference must be Redis 7 or later, or Valkey, and accept a configuration file: {error}"
+                    "{error}\nThe reference must be Redis 7 or later, or Valkey, and accept a configuration file"
                 )),
             })
         };
