@@ -76,7 +76,7 @@ impl Server {
         &mut self.process
     }
 
-    /// Saves the record of a process that exits. `recovery/tests/sequences.rs` covers records that are out of date.
+    /// Saves the record of a process that exits. `failover/recovery/tests/sequences.rs` covers records that are out of date.
     pub(super) fn close_record(&mut self) {
         self.process.save_record(FileFacts { is_intact: self.is_intact, ..FileFacts::default() });
     }

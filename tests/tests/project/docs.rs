@@ -28,7 +28,6 @@ pub(super) fn pages_in(dir: &Path) -> Vec<PathBuf> {
 
 fn pages() -> Vec<PathBuf> {
     let mut pages = pages_in(&root().join("docs"));
-    pages.extend(pages_in(&root().join("changelog")));
     let others = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "configs/README.md"];
     pages.extend(others.map(|page| root().join(page)));
     pages
@@ -49,31 +48,22 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
     prose(text).flat_map(|line| line.split('`').skip(1).step_by(2))
 }
 
+/// The directories in the root of the repository.
+#[rustfmt::skip]
+pub(super) const DIRS: [&str; 14] = [
+    "bench", "cluster-bus", "configs", "data", "deploy", "docs", "failover", "packages", "persistence", "protocol",
+    "server", "support", "tests", "tools",
+];
+
 /// Whether a text is a path in this repository, and not one in the data directory of a server.
 fn is_path(word: &str) -> bool {
-    const DIRS: &[&str] = &[
-        "src",
-        "protocol",
-        "json",
-        "keyspace",
-        "persistence",
-        "cluster-bus",
-        "server",
-        "tools",
-        "bench",
-        "search",
-        "tests",
-        "configs",
-        "deploy",
-        "docs",
-    ];
     let named_here = word.split_once('/').is_some_and(|(dir, _)| DIRS.contains(&dir));
     !word.contains([' ', '*']) && (named_here || word.contains('/') && word.ends_with(".rs"))
 }
 
 /// Whether a path exists. Pages about a crate may leave out its directory.
 fn exists(word: &str) -> bool {
-    ["", "keyspace", "keyspace/src", "persistence", "persistence/src", "cluster-bus"]
+    ["", "data/keyspace", "data/keyspace/src", "persistence", "persistence/src", "cluster-bus"]
         .iter()
         .any(|base| root().join(base).join(word).exists())
 }

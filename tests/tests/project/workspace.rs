@@ -35,9 +35,10 @@ fn each<T>(list: &Value, read: impl Fn(&Value) -> T) -> Vec<T> {
     list.as_array().expect("a list").iter().map(read).collect()
 }
 
-/// Returns the Rust files beside and below the root file of a target. A build script stands alone.
+/// Returns the Rust files beside and below the root file of a target. A file beside Cargo.toml stands alone.
 pub(super) fn sources(root: &Path) -> Vec<PathBuf> {
-    if root.ends_with("build.rs") { vec![root.to_owned()] } else { below(root.parent().expect("a folder")) }
+    let stands_alone = root.with_file_name("Cargo.toml").exists();
+    if stands_alone { vec![root.to_owned()] } else { below(root.parent().expect("a folder")) }
 }
 
 fn below(dir: &Path) -> Vec<PathBuf> {

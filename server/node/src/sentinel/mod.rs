@@ -1,4 +1,4 @@
-//! Sentinel mode: connects the state machine in `server/sentinel` to sockets, the clock, scripts and sentinel.conf.
+//! Sentinel mode: connects the state machine in `failover/sentinel` to sockets, the clock, scripts and sentinel.conf.
 //!
 //! ```text
 //!  `sentinel` thread                   IO threads

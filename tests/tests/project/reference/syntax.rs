@@ -40,8 +40,8 @@ const LONG_CALLS: &[&str] = &[
 
 /// The files that parse the options of the commands of modules.
 const PARSERS: [(&str, &str); 4] = [
-    ("search/src", "options highlight vocabulary aggregate/syntax aggregate/hybrid vector/space"),
-    ("search/src/definition", "mod field vector"),
+    ("data/search/src", "options highlight vocabulary aggregate/syntax aggregate/hybrid vector/space"),
+    ("data/search/src/definition", "mod field vector"),
     ("server/commands/src/search", "aggregations definitions documents queries word_lists"),
     (
         "server/commands/src/types",
