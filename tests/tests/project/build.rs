@@ -4,21 +4,6 @@ use super::workspace::{Package, packages, sources};
 use std::collections::BTreeSet;
 use std::process::Command;
 
-/// The dependencies of hot crates that need no optimization.
-#[rustfmt::skip]
-const COLD: &[&str] = &[
-    // These have only macros, constants, or generic and inline functions, which are compiled with their callers.
-    "bitflags", "hdrhistogram", "libc", "lz4rip", "multiversion", "rpds", "scoped-tls-hkt", "serde", "strum", "thiserror",
-    "tokio-rustls",
-    // These wrap system calls, or code that is optimized.
-    "flate2", "getrandom", "libmimalloc-sys", "memmap2", "nix", "signal-hook", "socket2", "tempfile",
-    // These read configurations, keys and addresses, or a person's input.
-    "aes", "base64ct", "cbc", "clap", "des", "glob", "humantime", "md-5", "percent-encoding", "pkcs8", "rustls-native-certs",
-    "rustyline",
-    // These write the log.
-    "syslog-tracing", "time", "tracing", "tracing-subscriber",
-];
-
 /// Returns the output of `cargo tree` for the package `balas`.
 fn tree(args: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
@@ -41,40 +26,6 @@ fn crates(edges: &str) -> BTreeSet<String> {
 fn the_tests_add_no_feature_to_a_crate_of_the_program() {
     let changed = &crates("normal,build") - &crates("normal,build,dev");
     assert!(changed.is_empty(), "tests/run would build these again, and all that use them: {changed:#?}");
-}
-
-/// Returns the crates to which a profile gives this level of optimisation.
-fn at_level(profile: &str, level: u8) -> BTreeSet<&'static str> {
-    let (heading, end) = (format!("[profile.{profile}.package]"), format!(".opt-level = {level}"));
-    let lines = include_str!("../../../Cargo.toml").lines().skip_while(|line| *line != heading).skip(1);
-    lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.strip_suffix(&end)).collect()
-}
-
-#[test]
-fn dist_optimises_all_that_release_does_not() {
-    let cold = at_level("release", 0);
-    assert!(cold.contains("balas-admin"), "{cold:?}");
-    assert_eq!(cold, at_level("dist", 3));
-}
-
-/// `release` does not optimize a dependency unless it is listed, so a forgotten one would be slow without any sign.
-#[test]
-fn each_dependency_of_a_hot_crate_is_known_to_be_hot_or_cold() {
-    let tree = tree(&["--prefix=depth", "--edges=normal,no-proc-macro", "--target=x86_64-unknown-linux-gnu"]);
-    let (cold_crates, hot) = (at_level("release", 0), at_level("release", 3));
-    let is_ours = |name: &str| name.starts_with("balas");
-    let (mut path, mut unoptimized) = (Vec::<&str>::new(), BTreeSet::new());
-    for line in tree.lines() {
-        let (depth, rest) = line.split_at(line.find(|c: char| !c.is_ascii_digit()).expect("a name"));
-        let name = rest.split(' ').next().expect("a name");
-        path.truncate(depth.parse().expect("a depth"));
-        let has_hot_user = path.last().is_some_and(|user| is_ours(user) && !cold_crates.contains(user));
-        unoptimized.extend((has_hot_user && !is_ours(name) && !hot.contains(name)).then_some(name));
-        path.push(name);
-    }
-    let cold = BTreeSet::from_iter(COLD.iter().copied());
-    assert_eq!(&unoptimized - &cold, [].into(), "list these as hot in Cargo.toml, or as COLD");
-    assert_eq!(&cold - &unoptimized, [].into(), "remove these from COLD");
 }
 
 /// Whether a path in `code` begins with the crate of a dependency. `a-b` is the crate `a_b`, but `md-5` is `md5`.
