@@ -62,7 +62,7 @@ impl BusStateMachine {
             id: node.id,
             ip: node.address.ip,
             port: self.client_port(&node.address),
-            is_stock: node.abilities.knows_sets == Some(false),
+            is_stock: node.abilities.is_stock,
         }))
     }
 }

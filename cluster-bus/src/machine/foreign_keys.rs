@@ -113,7 +113,7 @@ impl BusStateMachine {
                 migrating.extend(slots.iter().copied());
             }
         }
-        let keys_are_stale = self.knows_imports && self.nodes[sender].abilities.reports_migrations;
+        let keys_are_stale = self.knows_imports && self.nodes[sender].abilities.is_balas;
         let mut kept = SlotSet::default();
         for slot in std::mem::take(&mut self.lost.unconfirmed).iter() {
             if !self.expects_no_keys(slot) {
@@ -134,8 +134,8 @@ impl BusStateMachine {
             notice(
                 cx,
                 format!(
-                    "Keeping the keys in slots of node {owner}, because they may belong to a migration that Redis, \
-                     Valkey or Balas 0.4.0 left unfinished. If so, run `balas cluster fix`. If they are stale, run \
+                    "Keeping the keys in slots of node {owner}, because they may belong to a migration that Redis \
+                     or Valkey left unfinished. If so, run `balas cluster fix`. If they are stale, run \
                      CLUSTER FLUSHSLOT here instead, for each slot in these ranges: {slots}"
                 ),
             );

@@ -19,7 +19,7 @@ impl BusStateMachine {
     pub(super) fn keep_idle_link(&mut self, cx: &mut Cx<'_>, idx: NodeIdx) {
         let node = &self.nodes[idx];
         let is_wanted = MASTERS.contains(&self.state.size)
-            && node.abilities.knows_idle_links
+            && node.abilities.is_balas
             && self.exchanges_leases_with(node)
             && self.me().id < node.id;
         let outgoing = node.link.filter(|_| is_wanted).and_then(|link| self.links.get(link));

@@ -21,8 +21,7 @@ pub(super) struct ReplicaDistribution {
 impl BusStateMachine {
     /// Returns a master's replicas. If this shard is synchronous, omits replicas that cannot join an in-sync set.
     fn useful_replicas(&self, master: NodeIdx) -> impl Iterator<Item = NodeIdx> {
-        let can_join =
-            |node: &Node| !node.has(NodeFlags::NOFAILOVER) && node.abilities.knows_sets != Some(false);
+        let can_join = |node: &Node| !node.has(NodeFlags::NOFAILOVER) && !node.abilities.is_stock;
         let replicas = self.nodes[master].replicas.iter().copied();
         replicas.filter(move |idx| !self.is_synchronous() || can_join(&self.nodes[*idx]))
     }

@@ -34,17 +34,13 @@ pub(crate) enum SupportedExtensions {
 pub(crate) struct NodeCapabilities {
     /// The node's messages contain [`BalasHeaderFields`](crate::wire::BalasHeaderFields).
     pub is_balas: bool,
+    /// The node's messages lack those fields. Before its first message, a node is neither Balas nor stock.
+    pub is_stock: bool,
     /// The node runs Valkey 8 or later.
     pub is_valkey: bool,
     pub grants_leases: bool,
-    pub knows_idle_links: bool,
-    /// The node supports in-sync sets, which list the electable nodes of a shard with synchronous replication. `None`
-    /// before its first message.
-    pub knows_sets: Option<bool>,
+    /// Like `is_balas`, but it is also stored in nodes.conf, and assumed for a failing node that has never sent a message.
     pub knows_reelection: bool,
-    /// The node supports the Balas protocol for atomic slot migration.
-    pub knows_transfers: bool,
-    pub reports_migrations: bool,
     pub knows_imports: bool,
 }
 
@@ -52,13 +48,10 @@ impl NodeCapabilities {
     fn of(header: &MessageHeader<'_>) -> NodeCapabilities {
         NodeCapabilities {
             is_balas: header.balas.is_some(),
+            is_stock: header.balas.is_none(),
             is_valkey: header.flags.any(NodeFlags::VALKEY),
             grants_leases: header.grants_leases,
-            knows_idle_links: header.balas.is_some_and(|fields| fields.knows_idle_links),
-            knows_sets: Some(header.balas.is_some_and(|fields| fields.knows_sets)),
-            knows_reelection: header.balas.is_some_and(|fields| fields.knows_reelection),
-            knows_transfers: header.balas.is_some_and(|fields| fields.knows_transfers),
-            reports_migrations: header.balas.is_some_and(|fields| fields.reports_migrations),
+            knows_reelection: header.balas.is_some(),
             knows_imports: header.balas.is_some_and(|fields| fields.knows_imports),
         }
     }
@@ -208,7 +201,7 @@ impl Node {
 
     /// Whether the node supports atomic migrations, or has not been heard from yet.
     pub(super) fn may_know_transfers(&self) -> bool {
-        self.abilities.knows_transfers || !self.seen_alive
+        self.abilities.is_balas || !self.seen_alive
     }
 
     /// Whether the node is reachable, and is loading its files at startup.

@@ -125,7 +125,7 @@ impl BusStateMachine {
             && self.me().replicas.iter().any(|&idx| self.nodes[idx].is_failed())
     }
 
-    /// Whether all nodes support re-election. A winner that runs Redis, Valkey or an older Balas would break this
+    /// Whether all nodes support re-election. A winner that runs Redis or Valkey would break this
     /// module's invariant.
     pub(crate) fn all_know_reelection(&self) -> bool {
         self.nodes

@@ -142,7 +142,7 @@ impl BusStateMachine {
             && node.succession == master.succession
             && node.config_epoch > master.config_epoch
             && (node.slots.is_empty()
-                || node.abilities.knows_transfers && (old == self.me || master.abilities.knows_transfers));
+                || node.abilities.is_balas && (old == self.me || master.abilities.is_balas));
         if is_successor && master.slots.iter().all(|slot| self.transfers.may_have_taken(slot)) {
             self.move_slots(old, sender);
             self.become_replica_of_new_owner(cx, sender);

@@ -32,8 +32,6 @@ const PRIORITY: usize = 2218;
 const ENDPOINTS: usize = 2222;
 const BALAS: usize = 2230;
 const RUN_ID: usize = 2232;
-// Offset 2240 must stay 0: older Balas releases treat a link as direct (not proxied) if they find its source port
-// there.
 const ELECTION: usize = 2242;
 const STATUS: usize = 2243;
 const LEASES: usize = 2244;
@@ -93,24 +91,14 @@ pub struct BalasHeaderFields {
     pub is_candidate: bool,
     /// The election is a fast failover: the process of the sender's master has exited.
     pub is_early: bool,
-    /// The sender supports idle links. An idle link is an extra connection, besides the inbound and outbound links,
-    /// that serves only to detect process exits.
-    pub knows_idle_links: bool,
-    /// This message was sent on an idle link.
+    /// This message was sent on an idle link: an extra connection, besides the inbound and outbound links, that serves
+    /// only to detect process exits.
     pub is_on_idle_link: bool,
-    /// The sender supports synchronous replication: in-sync sets, and the `Echo` and `Beat` short messages.
-    pub knows_sets: bool,
-    /// The sender follows the rules that make it safe to re-elect a synchronous master.
-    pub knows_reelection: bool,
-    /// The sender supports the extensions for atomic slot migration.
-    pub knows_transfers: bool,
     /// The sender is a replica that refuses to sync from its master, in order to preserve writes that the master lost
     /// in a restart.
     pub is_rescuer: bool,
     /// The sender is loading its files at startup.
     pub is_starting: bool,
-    /// The sender's replies list the slots that it is migrating key by key to the receiver's shard.
-    pub reports_migrations: bool,
     /// The sender's dataset contains no keys from a migration that the sender does not know about.
     pub knows_imports: bool,
     /// This PONG is not the reply to a PING or MEET.
@@ -120,17 +108,16 @@ pub struct BalasHeaderFields {
 impl BalasHeaderFields {
     const CANDIDATE: u8 = 1;
     const EARLY: u8 = 2;
-    const KNOWS_SETS: u8 = 4;
     const RESCUER: u8 = 8;
-    const KNOWS_TRANSFERS: u8 = 16;
-    const KNOWS_REELECTION: u8 = 32;
-    const KNOWS_IDLE_LINKS: u8 = 64;
     const ON_IDLE_LINK: u8 = 128;
 
     const STARTING: u8 = 1;
-    const REPORTS_MIGRATIONS: u8 = 2;
     const KNOWS_IMPORTS: u8 = 4;
     const UNSOLICITED: u8 = 8;
+
+    /// Bits of the two bytes that are always sent and never read. Balas 0.6.0 takes a node without them for one that
+    /// lacks in-sync sets, re-elections, idle links and the migration protocols.
+    const ALWAYS_SET: [u8; 2] = [4 | 16 | 32 | 64, 2];
 
     fn decode(frame: &[u8]) -> Result<Option<BalasHeaderFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
@@ -141,14 +128,9 @@ impl BalasHeaderFields {
             endpoints: EndpointsDigest::from_bits(u64_at(frame, ENDPOINTS)?),
             is_candidate: election & Self::CANDIDATE != 0,
             is_early: election & Self::EARLY != 0,
-            knows_idle_links: election & Self::KNOWS_IDLE_LINKS != 0,
             is_on_idle_link: election & Self::ON_IDLE_LINK != 0,
-            knows_sets: election & Self::KNOWS_SETS != 0,
-            knows_reelection: election & Self::KNOWS_REELECTION != 0,
-            knows_transfers: election & Self::KNOWS_TRANSFERS != 0,
             is_rescuer: election & Self::RESCUER != 0,
             is_starting: status & Self::STARTING != 0,
-            reports_migrations: status & Self::REPORTS_MIGRATIONS != 0,
             knows_imports: status & Self::KNOWS_IMPORTS != 0,
             is_unsolicited: status & Self::UNSOLICITED != 0,
         };
@@ -156,19 +138,16 @@ impl BalasHeaderFields {
     }
 
     fn election_byte(self) -> u8 {
-        u8::from(self.is_candidate) * Self::CANDIDATE
+        Self::ALWAYS_SET[0]
+            + u8::from(self.is_candidate) * Self::CANDIDATE
             + u8::from(self.is_early) * Self::EARLY
-            + u8::from(self.knows_idle_links) * Self::KNOWS_IDLE_LINKS
             + u8::from(self.is_on_idle_link) * Self::ON_IDLE_LINK
-            + u8::from(self.knows_sets) * Self::KNOWS_SETS
-            + u8::from(self.knows_reelection) * Self::KNOWS_REELECTION
-            + u8::from(self.knows_transfers) * Self::KNOWS_TRANSFERS
             + u8::from(self.is_rescuer) * Self::RESCUER
     }
 
     fn status_byte(self) -> u8 {
-        u8::from(self.is_starting) * Self::STARTING
-            + u8::from(self.reports_migrations) * Self::REPORTS_MIGRATIONS
+        Self::ALWAYS_SET[1]
+            + u8::from(self.is_starting) * Self::STARTING
             + u8::from(self.knows_imports) * Self::KNOWS_IMPORTS
             + u8::from(self.is_unsolicited) * Self::UNSOLICITED
     }

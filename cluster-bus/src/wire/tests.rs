@@ -55,7 +55,7 @@ prop_compose! {
             flags: NodeFlags::from_bits(flags), state_ok: bools.0, grants_leases: bools.3,
             message_flags: MessageFlags { paused: bools.1, force_ack: bools.2, ext_data: true },
             balas: balas.map(|(run_id, bits, is_candidate, is_early)| {
-                BalasHeaderFields { run_id, priority: bits as u32, endpoints: protocol::link::EndpointsDigest::from_bits(bits), is_candidate, is_early, knows_idle_links: run_id & 16 == 0, is_on_idle_link: run_id & 32 == 0, knows_sets: run_id & 1 == 0, knows_reelection: run_id & 8 == 0, knows_transfers: run_id & 4 == 0, is_rescuer: run_id & 2 == 0, is_starting: run_id & 64 == 0, reports_migrations: run_id & 128 == 0, knows_imports: run_id & 256 == 0, is_unsolicited: run_id & 512 == 0 }
+                BalasHeaderFields { run_id, priority: bits as u32, endpoints: protocol::link::EndpointsDigest::from_bits(bits), is_candidate, is_early, is_on_idle_link: run_id & 32 == 0, is_rescuer: run_id & 2 == 0, is_starting: run_id & 64 == 0, knows_imports: run_id & 256 == 0, is_unsolicited: run_id & 512 == 0 }
             }),
         }
     }

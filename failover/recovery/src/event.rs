@@ -132,7 +132,7 @@ pub enum Event<'a> {
     },
     /// The dataset is about to be emptied for a full sync.
     Discarding,
-    /// A sync has succeeded. `lineage` is empty if the master did not report one. `has_dump` is whether the RDB file has
+    /// A sync has succeeded. `lineage` is empty if the master is not Balas. `has_dump` is whether the RDB file has
     /// data, and matters only if the lineage is blank.
     Synced {
         master: &'a str,

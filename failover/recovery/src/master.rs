@@ -16,12 +16,13 @@ impl Recovery {
     /// Returns the report for a replica whose replication ID is `replid`: `LOSS OFFSET LINEAGE`, followed by
     /// [`PERSISTS_NOTHING`] and the age of the last override, if they apply.
     ///
-    /// OFFSET is where the term `replid` ended here, or `-`. LOSS is for older replicas, which do not read LINEAGE.
+    /// OFFSET is where the term `replid` ended here, or `-`. Replicas skip LOSS, but 0.6.0 finds the other words by position.
     pub fn report(&self, facts: &Facts, replid: &str) -> String {
         let lineage = self.lineage(facts);
         let ended = lineage.find(replid).filter(|at| at + 1 < lineage.terms.len());
         let left_at = ended.map_or("-".to_owned(), |at| lineage.terms[at].end.to_string());
-        let mut words = vec![self.loss(facts, replid).to_owned(), left_at, lineage.to_string()];
+        let loss = if self.is_intact(facts, replid) { "intact" } else { "lost" };
+        let mut words = vec![loss.to_owned(), left_at, lineage.to_string()];
         if !facts.persists() && self.has_persistent_peer != Some(true) {
             words.push(PERSISTS_NOTHING.to_owned());
         }
@@ -29,19 +30,12 @@ impl Recovery {
         words.join(" ")
     }
 
-    /// Returns whether this node may have lost writes of the term `replid`: `intact`, `empty` or `crashed`.
-    fn loss(&self, facts: &Facts, replid: &str) -> &'static str {
+    /// Whether this node cannot have lost writes of the term `replid`.
+    fn is_intact(&self, facts: &Facts, replid: &str) -> bool {
         let lineage = self.lineage(facts);
         let was_left_on_purpose = |at: usize| lineage.terms[at + 1..].iter().any(|term| !term.is_provisional);
-        let is_intact = !lineage.is_provisional()
-            || lineage
-                .find(replid)
-                .is_some_and(|at| at + 1 == lineage.terms.len() || was_left_on_purpose(at));
-        match (is_intact, lineage.has_keys) {
-            (true, _) => "intact",
-            (false, false) => "empty",
-            (false, true) => "crashed",
-        }
+        !lineage.is_provisional()
+            || lineage.find(replid).is_some_and(|at| at + 1 == lineage.terms.len() || was_left_on_purpose(at))
     }
 
     /// Returns the master that this node replaced, and the offset of that promotion. Returns `None` unless this node lost
@@ -58,7 +52,7 @@ impl Recovery {
     /// An objecting replica keeps asking, which keeps the term provisional.
     pub(crate) fn history_asked(&mut self, cx: &mut Cx<'_>, replid: &str) {
         self.settle_if_due(cx);
-        if self.loss(cx.facts, replid) != "intact" {
+        if !self.is_intact(cx.facts, replid) {
             self.objected_ms = Some(cx.facts.now_ms);
         }
     }

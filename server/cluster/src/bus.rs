@@ -6,7 +6,7 @@ use crate::identity::HandshakeError;
 use crate::link_states::UnsentBytes;
 use crate::policy::LinkSecurity;
 use crate::queues::{OutgoingMessage, QueuedMessage, ReceivedMessage, send_limit_bytes};
-use crate::secure::{LinkError, LinkOpener, LinkResult, TlsFailedAddresses};
+use crate::secure::{LinkError, LinkOpener, LinkResult};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::wire::{is_from_stock, raw_sender, raw_type};
 use cluster_bus::{BusAction, BusEvent, LinkId, NodeId, NodeIp, Stranger};
@@ -115,7 +115,6 @@ struct BusEventLoop<'s> {
     from_links: mpsc::UnboundedReceiver<(LinkId, LinkMessage)>,
     to_thread: mpsc::UnboundedSender<(LinkId, LinkMessage)>,
     accepted: u64,
-    failed_addresses: Arc<TlsFailedAddresses>,
     /// The DNS lookups in progress, by hostname and bus port.
     lookups: HashMap<(String, u16), JoinHandle<()>>,
     /// The most recent background save of nodes.conf, which may still be running.
@@ -136,7 +135,6 @@ impl<'s> BusEventLoop<'s> {
             from_links,
             to_thread,
             accepted: 0,
-            failed_addresses: Arc::default(),
             lookups: HashMap::new(),
             saving: None,
             saves: 0,
@@ -430,9 +428,8 @@ impl<'s> BusEventLoop<'s> {
         let link = LinkId::incoming(self.accepted);
         let ips = (NodeIp::from(peer.ip().to_canonical()), NodeIp::from(local.ip().to_canonical()));
         let security = LinkOpener::of(self.cluster);
-        let failed = self.failed_addresses.clone();
         self.start(link, Some(ips), async move {
-            security.accept(socket, &failed).await.inspect_err(|error| log_failure("from", peer, error))
+            security.accept(socket).await.inspect_err(|error| log_failure("from", peer, error))
         });
         let is_from_outside = self.cluster.config.settings().is_protected_from(peer.ip())
             && self.cluster.acl.default.rules().needs_no_password;

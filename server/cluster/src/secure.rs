@@ -6,7 +6,7 @@
 //! ```text
 //!  first bytes          with authentication     without (stock nodes)
 //!  plain link           BALASBUS …              RCmb …
-//!  inside of TLS        both offer a protocol balas-bus/…; stock nodes offer none
+//!  inside of TLS        both offer the protocol balas-bus/2; stock nodes offer none
 //! ```
 //!
 //! A node rejects a handshake by closing the connection. The connecting node then reconnects, and tries the next
@@ -19,18 +19,13 @@ use crate::secrets::{BusSecret, KeyCache};
 use crate::socket::{BusSocket, SocketAddrs};
 use cluster_bus::{NodeId, NodeIp};
 use config::Settings;
-use parking_lot::Mutex;
-use std::collections::HashSet;
 use std::io;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
-use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
-use transport::context::BUS_PROTOCOLS;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The timeout for the TLS and authentication handshakes.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
@@ -74,26 +69,6 @@ pub(crate) enum LinkError {
     NoSecret,
     #[error("TLS is not configured")]
     NoTls,
-}
-
-/// The addresses of older Balas nodes that have failed to authenticate over TLS.
-///
-/// These nodes offer only the ALPN protocol `balas-bus/1`, and cannot fall back to an unauthenticated link by
-/// themselves. If authentication is optional, this node therefore selects no ALPN protocol on such a peer's next
-/// connection. The peer then takes this node for Redis, and skips authentication.
-#[derive(Default)]
-pub(crate) struct TlsFailedAddresses(Mutex<HashSet<IpAddr>>);
-
-impl TlsFailedAddresses {
-    const MOST: usize = 1024;
-
-    fn add(&self, ip: IpAddr) {
-        let mut addresses = self.0.lock();
-        if addresses.len() >= Self::MOST {
-            addresses.clear();
-        }
-        addresses.insert(ip);
-    }
 }
 
 /// Opens and accepts links, using a snapshot of the security settings.
@@ -173,37 +148,19 @@ impl LinkOpener {
     }
 
     /// Opens a link on a socket that this node has accepted.
-    pub(crate) async fn accept(&self, stream: BusSocket, failed: &TlsFailedAddresses) -> LinkResult {
+    pub(crate) async fn accept(&self, stream: BusSocket) -> LinkResult {
         let ends = stream.ends;
         match &self.tls {
             None if self.policy.has_tls => Err(LinkError::NoTls),
             None => limited(self.identify(Box::new(stream), ends)).await,
-            Some((_, server)) => limited(self.accept_tls(stream, server.clone(), failed)).await,
+            Some((_, server)) => limited(self.accept_tls(stream, server.clone())).await,
         }
     }
 
-    async fn accept_tls(
-        &self,
-        stream: BusSocket,
-        mut config: Arc<ServerConfig>,
-        failed: &TlsFailedAddresses,
-    ) -> LinkResult {
+    async fn accept_tls(&self, stream: BusSocket, config: Arc<ServerConfig>) -> LinkResult {
         let ends = stream.ends;
-        let ip = ends.peer.ip();
-        let begun =
-            LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(transport::explained)?;
-        let [_, without_fallback] = BUS_PROTOCOLS;
-        let needs_help = !self.policy.is_auth_required
-            && begun.client_hello().alpn().is_some_and(|offered| offered.eq([without_fallback]));
-        if needs_help && failed.0.lock().remove(&ip) {
-            Arc::make_mut(&mut config).alpn_protocols.clear();
-        }
-        let stream = begun.into_stream(config).await.map_err(transport::explained)?;
-        let result = self.identify(Box::new(stream), ends).await;
-        if needs_help && matches!(result, Err(LinkError::Handshake(HandshakeError::Noise(_)))) {
-            failed.add(ip);
-        }
-        result
+        let stream = TlsAcceptor::from(config).accept(stream).await.map_err(transport::explained)?;
+        self.identify(Box::new(stream), ends).await
     }
 
     /// Detects whether the connecting node wants to authenticate, and if so performs the handshake.

@@ -79,7 +79,7 @@ bitflags::bitflags! {
         /// Counts the keys in all slots. Needs exclusive access inside a script, and also inside a transaction if there
         /// is more than one IO thread.
         const COUNTS_KEYS = 1 << 49;
-        /// Is not denied by `-@blocking`, for compatibility with Redis 7 and Balas 0.1.0, where the command is not in
+        /// Is not denied by `-@blocking`, for compatibility with Redis 7, where the command is not in
         /// that category.
         const ALLOWED_WITHOUT_BLOCKING = 1 << 50;
         /// Can appear in the replication stream, but is not written to the AOF.

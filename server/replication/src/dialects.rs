@@ -20,7 +20,6 @@
 //! node's data directory already uses that dialect. A snapshot that such a replica has loaded proves that it supports the
 //! snapshot's contents.
 
-use crate::json_marks::ValkeyReaderTracker;
 use crate::log_entries::{LogEntry, all_entries, all_logged};
 use crate::{ConnectedReplica, Replication, replica_label};
 use command_table::table;
@@ -87,7 +86,8 @@ pub(crate) struct ReplicaDialects {
     uncommon_types: AtomicCell<TypeSet>,
     /// For each type, one more than the log offset before its latest new key, or 0.
     created_at: [AtomicU64; DataType::ALL.len()],
-    pub(crate) json: ValkeyReaderTracker,
+    /// The number of live [`ValkeyReaderGuard`](crate::ValkeyReaderGuard) handles.
+    pub(crate) valkey_readers: Arc<AtomicUsize>,
 }
 
 /// Tracks which part of the log is compatible with one dialect.
@@ -218,7 +218,6 @@ impl ReplicaDialects {
     pub(crate) fn forget_history(&self) {
         *self.logs.lock() = Default::default();
         self.created_at.iter().for_each(|offset| offset.store(0, Ordering::Relaxed));
-        self.json.forget_history();
     }
 
     /// Records a full sync that has failed or may fail. Returns whether it is the first such sync recorded for the

@@ -163,7 +163,6 @@ impl Replication {
             && running.kind.is_sent_like(replica.kind)
             && running.encoding == Some(encoding)
             && self.can_continue(replica.kind.newest_dialect(), offset)
-            && !self.dialects.json.has_valkey_only_from(offset)
             && !replica.kind.diskless
             && replica.expects_fullresync
             && !replica.snapshot_only

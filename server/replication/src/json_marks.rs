@@ -2,31 +2,18 @@
 //!
 //! Redis and Valkey give some JSON commands different semantics. A master propagates each write in a form that all its
 //! readers understand. A replica cannot do so, because it forwards its master's stream and must preserve the offsets.
-//! Instead, it *marks* each write with the semantics that apply (Redis or Valkey), and disconnects sub-replicas that
-//! would use the wrong semantics. `dialects.rs` handles Redis and Valkey sub-replicas. This file handles Balas releases
-//! that do not support marks.
+//! Instead, it *marks* each write with the semantics that apply (Redis or Valkey). `dialects.rs` disconnects Redis and
+//! Valkey sub-replicas that would use the wrong semantics.
 
 use crate::Replication;
-use os::log;
 use persistence::ServerFamily;
 use persistence::json_writers::writer_of_redis;
-use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin, SemanticsMark};
+use protocol::json_rules::{self, JsonSemantics, JsonWriteOrigin};
 use protocol::{ArgVec, Argv};
-use session::{Conn, ReplicaHandshake};
+use session::Conn;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
-
-/// The capability that a replica announces if it supports marks.
-pub const READS_JSON_MARKS: &str = "balas-json-marks";
-
-#[derive(Default)]
-pub(crate) struct ValkeyReaderTracker {
-    /// The number of live [`ValkeyReaderGuard`] handles.
-    of_valkey: Arc<AtomicUsize>,
-    /// One more than the offset of the last write that requires Valkey semantics, or 0 if there is none.
-    valkey_only_end: AtomicU64,
-}
 
 /// A guard that registers a write log reader other than a replica, such as a migration target, as possibly running
 /// Valkey.
@@ -38,32 +25,16 @@ impl Drop for ValkeyReaderGuard {
     }
 }
 
-impl ValkeyReaderTracker {
-    /// Whether a write at or after `offset` requires Valkey semantics.
-    pub(crate) fn has_valkey_only_from(&self, offset: u64) -> bool {
-        offset < self.valkey_only_end.load(Relaxed)
-    }
-
-    pub(crate) fn forget_history(&self) {
-        self.valkey_only_end.store(0, Relaxed);
-    }
-}
-
-/// Whether a replica runs an older Balas that applies Redis semantics to all JSON writes.
-pub(crate) fn ignores_marks(said: &ReplicaHandshake) -> bool {
-    said.is_balas && !said.reads_json_marks && said.listening_port != 0
-}
-
 impl Replication {
     /// Whether JSON writes must be propagated in a form that Valkey replays correctly.
     #[inline]
     pub fn has_valkey_reader(&self) -> bool {
-        self.dialects.json.of_valkey.load(Relaxed) > 0 || self.dialects.has_fork(ServerFamily::Valkey)
+        self.dialects.valkey_readers.load(Relaxed) > 0 || self.dialects.has_fork(ServerFamily::Valkey)
     }
 
     pub fn add_valkey_reader(&self) -> ValkeyReaderGuard {
-        self.dialects.json.of_valkey.fetch_add(1, Relaxed);
-        ValkeyReaderGuard(self.dialects.json.of_valkey.clone())
+        self.dialects.valkey_readers.fetch_add(1, Relaxed);
+        ValkeyReaderGuard(self.dialects.valkey_readers.clone())
     }
 
     /// Returns which server's JSON semantics to assume for the stream of a Redis or Valkey master or migration source.
@@ -87,9 +58,6 @@ impl Replication {
         bytes: &[u8],
     ) -> Option<(ArgVec, Vec<u8>)> {
         let marks = conn.session_mut().take_json_marks();
-        if marks.contains(&Some(SemanticsMark { rules: JsonSemantics::Valkey, is_portable: false })) {
-            self.stop_replicas_that_ignore_marks();
-        }
         if !json_rules::is_write(argv.name()) {
             conn.master_link()?.0.mark_held(&marks);
             return None;
@@ -99,20 +67,5 @@ impl Replication {
         let name = json_rules::name_offset(&bytes)?;
         mark.put(&mut bytes[name..]);
         Some(([&mark.on(argv.name())[..]].into_iter().collect(), bytes))
-    }
-
-    fn stop_replicas_that_ignore_marks(&self) {
-        self.dialects.json.valkey_only_end.store(self.data.log().end() + 1, Relaxed);
-        let replicas = self.replicas.lock();
-        for feed in self.feeds.load().iter() {
-            if let Some(replica) = replicas.get(&feed.client()).filter(|replica| replica.ignores_json_marks)
-                && feed.close_if_begun()
-            {
-                log::warning(&format!(
-                    "Replica {} needs a full sync: its Balas version cannot replay a Valkey JSON write. Upgrade it.",
-                    replica.address()
-                ));
-            }
-        }
     }
 }

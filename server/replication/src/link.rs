@@ -1,7 +1,7 @@
 //! The replica's side of replication: the thread that connects to the master.
 
 use crate::attempt::{MasterLinkAttempt, sync_error};
-use crate::master_check::{CAPABILITY, CAPABLE_REPLY, KNOWS_STOP_MARK, MasterCheckResult, READS_RDB_17};
+use crate::master_check::{CAPABILITY, CAPABLE_REPLY, FOR_LAST_RELEASE, MasterCheckResult, READS_RDB_17};
 use crate::payload::{MARK_LEN, SnapshotFileError};
 use crate::target::MasterEndpoint;
 use crate::transfer::AnnouncedFullSync;
@@ -234,18 +234,11 @@ impl MasterLinkAttempt<'_> {
             return Err(sync_error(format!("Unable to AUTH to MASTER: {refusal}")));
         }
         announce_address(wire, &settings)?;
-        let capabilities = [
-            "eof",
-            "psync2",
-            CAPABILITY,
-            READS_RDB_17,
-            KNOWS_STOP_MARK,
-            crate::READS_JSON_MARKS,
-            crate::RESTORES_PARTS,
-        ]
-        .into_iter()
-        .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
-        .chain(protocol::TypeSet::supported().capabilities());
+        let capabilities = ["eof", "psync2", CAPABILITY, READS_RDB_17, crate::RESTORES_PARTS]
+            .into_iter()
+            .chain(FOR_LAST_RELEASE)
+            .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
+            .chain(protocol::TypeSet::supported().capabilities());
         let words = std::iter::once("REPLCONF").chain(capabilities.flat_map(|name| ["capa", name]));
         let answer = wire.ask(&words.map(str::as_bytes).collect::<Vec<_>>())?;
         let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);

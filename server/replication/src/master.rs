@@ -111,8 +111,6 @@ impl Replication {
             doubted_from: None,
             restores_parts: handshake.restores_parts,
             is_balas: handshake.is_balas,
-            knows_stop_mark: handshake.knows_stop_mark,
-            ignores_json_marks: crate::json_marks::ignores_marks(&handshake),
         };
         let feed = Arc::new(ReplicaFeed::new(conn.session().id(), socket, cursor));
         let dialect = replica.dialect;
@@ -162,7 +160,7 @@ impl Replication {
     /// Notifies fully caught-up replicas that this process is shutting down cleanly.
     pub(crate) fn announce_stop(&self, _: ExclusiveProof<'_>) {
         for feed in self.feeds.load().iter() {
-            if self.replicas.lock().get(&feed.client()).is_some_and(|replica| replica.knows_stop_mark) {
+            if self.replicas.lock().get(&feed.client()).is_some_and(|replica| replica.is_balas) {
                 feed.end_with(self.data.log(), STOP_MARK);
             }
         }
@@ -292,9 +290,6 @@ impl Replication {
             return None;
         }
         let cursor = self.data.log().cursor_at(offset as u64 - 1).ok()?;
-        if crate::json_marks::ignores_marks(said) && self.dialects.json.has_valkey_only_from(cursor.get()) {
-            return None;
-        }
         if self.may_lack_data(said, address, cursor.get()) {
             return None;
         }

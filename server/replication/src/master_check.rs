@@ -27,8 +27,9 @@ use std::io::{self, Read};
 pub const CAPABILITY: &str = "balas";
 /// Announced after [`CAPABILITY`] by a replica that can read Redis 8.12 snapshots.
 pub const READS_RDB_17: &str = "balas-rdb-17";
-/// The capability announced by a replica that can distinguish its master's clean shutdown from a crash.
-pub const KNOWS_STOP_MARK: &str = "balas-stop";
+/// Capabilities that are sent but never read. Without them, a master that runs Balas 0.6.0 would neither announce its
+/// clean shutdown nor send all JSON writes.
+pub(crate) const FOR_LAST_RELEASE: [&str; 2] = ["balas-stop", "balas-json-marks"];
 /// The capability announced by a replica or a migration target that has the command RESTORE-PARTS.
 pub const RESTORES_PARTS: &str = "balas-restore-parts";
 /// The reply to REPLCONF CAPA from a master that supports [`CAPABILITY`].
@@ -39,7 +40,7 @@ const REPLY_MAX: u64 = 64 * 1024;
 /// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum MasterCheckResult {
-    /// The master's dataset may replace this node's. The lineage is empty if the master did not report one.
+    /// The master's dataset may replace this node's. The lineage is empty if the master is not Balas.
     Acceptable(Lineage),
     /// The check was inconclusive. The master's dataset is acceptable only if it has keys or continues this node's
     /// replication history.
@@ -93,22 +94,18 @@ impl MasterLinkAttempt<'_> {
         let replid = self.replication.data.history().ids().replid;
         let reply = wire.ask(&[b"REPLCONF", b"history", replid.as_bytes()])?;
         let words: Vec<&str> = reply.strip_prefix('+').unwrap_or_default().splitn(4, ' ').collect();
-        let [node_id, loss, left_at, rest @ ..] = &words[..] else {
+        let [node_id, _loss, left_at, rest] = words[..] else {
             return Err(sync_error(format!(
                 "Master is currently unable to PSYNC but should be in the future: {reply}"
             )));
         };
-        self.check_node_id(Some(*node_id).filter(|id| *id != "-"))?;
+        self.check_node_id(Some(node_id).filter(|id| *id != "-"))?;
         self.replication.step(Event::MasterReported(&reply));
-        let left_at = left_at.parse().ok();
-        left_at.map_or(Ok(()), |offset| self.go_back_to(offset))?;
-        match rest.first().and_then(|text| Lineage::parse(text)) {
-            Some(lineage) => self.decide(&lineage, "").map(|()| MasterCheckResult::Acceptable(lineage)),
-            None => {
-                let lineage = lineage_of_format_3(replid, loss, left_at);
-                self.decide(&lineage, "").map(|()| MasterCheckResult::Acceptable(Lineage::default()))
-            }
-        }
+        let lineage = Lineage::parse(rest).ok_or_else(|| {
+            sync_error(format!("Unexpected reply to REPLCONF history from master: {reply}"))
+        })?;
+        left_at.parse().map_or(Ok(()), |offset| self.go_back_to(offset))?;
+        self.decide(&lineage, "").map(|()| MasterCheckResult::Acceptable(lineage))
     }
 
     /// Checks a Redis or Valkey master, as far as the replication user's permissions allow.
@@ -272,21 +269,4 @@ impl MasterLinkAttempt<'_> {
 /// Returns the lineage of a server that has started without data.
 fn empty_start_lineage(replid: &str) -> Lineage {
     Lineage { terms: vec![LineageTerm::provisional(replid, 0)], ..Lineage::default() }
-}
-
-/// Builds a lineage for an older Balas master, which reports only its `loss` and the offset at which the term `replid`
-/// ended.
-fn lineage_of_format_3(replid: String, loss: &str, left_at: Option<u64>) -> Lineage {
-    let terms = match (loss, left_at) {
-        ("empty", _) => return empty_start_lineage("-"),
-        ("crashed", _) => left_at
-            .map(|end| LineageTerm::new(replid, end))
-            .into_iter()
-            .chain([LineageTerm::provisional("-", 0)])
-            .collect(),
-        (_, Some(end)) => vec![LineageTerm::new(replid, end), LineageTerm::new("-", 0)],
-        // The master is still in this term, or the two lineages cannot be compared.
-        (_, None) => vec![LineageTerm::new(replid, u64::MAX)],
-    };
-    Lineage { terms, has_keys: true, origin: FileOrigin::Unknown, is_blank: false }
 }

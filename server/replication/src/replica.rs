@@ -62,8 +62,6 @@ pub struct ConnectedReplica {
     pub doubted_from: Option<u64>,
     pub(crate) restores_parts: bool,
     pub(crate) is_balas: bool,
-    pub(crate) knows_stop_mark: bool,
-    pub(crate) ignores_json_marks: bool,
 }
 
 impl ConnectedReplica {

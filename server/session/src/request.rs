@@ -71,11 +71,6 @@ pub struct ReplicaHandshake {
     /// The data format variant that the replica can read. `None` for Redis 7.0 to 7.4, which cannot be told apart.
     pub dialect: Option<persistence::Dialect>,
     pub is_balas: bool,
-    /// The replica understands the marker that announces a master's clean shutdown.
-    pub knows_stop_mark: bool,
-    /// The replica understands the [marks](protocol::json_rules) that select Redis or Valkey semantics for a JSON
-    /// write.
-    pub reads_json_marks: bool,
     /// The replica has neither save points nor an AOF.
     pub persists_nothing: bool,
     /// The optional types that the replica can store. Only Balas replicas report them.

@@ -18,9 +18,8 @@ use rustls::version::TLS12;
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 use std::sync::Arc;
 
-/// The ALPN protocols that Balas nodes offer on the cluster bus. Redis offers none. Offering `balas-bus/2` signals that
-/// the node will reconnect with another authentication method if the peer rejects its cluster bus secret.
-pub const BUS_PROTOCOLS: [&[u8]; 2] = [b"balas-bus/2", b"balas-bus/1"];
+/// The ALPN protocol that Balas nodes offer on the cluster bus. Redis offers none.
+const BUS_PROTOCOL: &[u8] = b"balas-bus/2";
 
 /// `tls-auth-clients`: whether clients must have a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -120,7 +119,7 @@ impl TlsContext {
         let client = client_expecting(expected.clone())?;
         let mut bus_client = client.clone();
         let mut bus_server = base.server(options, &identities, ClientAuth::Required, expected.clone())?;
-        bus_server.alpn_protocols = BUS_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
+        bus_server.alpn_protocols = vec![BUS_PROTOCOL.to_vec()];
         bus_client.alpn_protocols = bus_server.alpn_protocols.clone();
         Ok(TlsContext {
             server: Arc::new(base.server(options, &identities, options.client_auth, None)?),

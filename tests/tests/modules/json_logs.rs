@@ -79,13 +79,12 @@ fn the_stream_of_valkey_keeps_its_rules_in_the_aof_and_for_further_replicas() {
         server.wait_until_linked();
     }
     late.replicate(1);
-    let others = ["capa balas", "capa rdb-channel-repl"].map(|introduction| follow(&replica, introduction));
+    let redis = follow(&replica, "capa rdb-channel-repl");
     replicate(&master, &[&WRITES[..], &["MULTI", "SET plain 1"], &EMPTYING, &["EXEC"]].concat());
     wait_until("the writes have arrived", SOON, || next.ask_line("EXISTS cart") == "1");
-    // Replicas with the rules of Redis get only what means the same for them.
-    for names in others.map(json_names) {
-        assert!(names.is_empty() || names == ["JSON.SET"], "{names:?}");
-    }
+    // A Redis replica gets only what means the same for it.
+    let names = json_names(redis);
+    assert!(names.is_empty() || names == ["JSON.SET"], "{names:?}");
 
     run(&replica, &["REPLICAOF NO ONE"]);
     run(&replica, &WRITES.map(|line| line.replace(" k ", " own ")).each_ref().map(String::as_str));

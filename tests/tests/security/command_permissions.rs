@@ -191,7 +191,7 @@ fn each_of_the_necessary_rights_is_checked() {
 }
 
 #[test]
-fn rules_that_allow_wait_in_an_earlier_release_still_do() {
+fn rules_that_allow_wait_in_redis_7_still_do() {
     let mut stage = Stage::standalone(&[]);
     for rules in ["+@all -@blocking", "+@connection +@blocking -@blocking", "+@blocking"] {
         stage.admin.ok(&split_line(&format!("ACL SETUSER user reset on nopass {rules}")));

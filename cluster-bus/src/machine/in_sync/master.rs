@@ -145,7 +145,7 @@ impl BusStateMachine {
             acked_offset,
             has_answered,
             is_applying: echo.is_some_and(|echo| echo.is_applying),
-            is_eligible: node.abilities.knows_sets != Some(false)
+            is_eligible: !node.abilities.is_stock
                 && !node.has(NodeFlags::NOFAILOVER)
                 && !echo.is_some_and(|echo| echo.is_leaving),
             is_ready: echo.is_some_and(|echo| echo.is_intact) && state.lease_until_ms > Some(cx.steady_ms),
@@ -290,9 +290,7 @@ impl BusStateMachine {
             return self.is_intact_member(replica) || self.witnesses().all(is_no_better);
         }
         let node = &self.nodes[replica];
-        if let Some(master) =
-            self.in_sync.as_master.as_mut().filter(|_| node.abilities.knows_sets == Some(true))
-        {
+        if let Some(master) = self.in_sync.as_master.as_mut().filter(|_| node.abilities.is_balas) {
             master.roster.admit(node.id);
         }
         true
@@ -486,7 +484,7 @@ impl BusStateMachine {
             // that its sender recognizes as voters, and confirmations count only if their senders recognize each other.
             // An updated list may therefore complete the quorum.
             (open_since_ms.is_some() || peer.stored != Some(stamp))
-                && node.abilities.knows_sets == Some(true)
+                && node.abilities.is_balas
                 && (node.is_voter() || node.master == Some(self.me))
                 && peer
                     .proposed
@@ -515,7 +513,7 @@ impl BusStateMachine {
         let voters = || self.nodes.iter().map(|(_, node)| node).filter(|node| node.is_voter());
         let count = voters().count();
         (count >= 2 || !self.me().is_voter())
-            && voters().filter(|node| node.abilities.knows_sets != Some(false)).count() > count / 2
+            && voters().filter(|node| !node.abilities.is_stock).count() > count / 2
     }
 
     fn count_answers(&mut self, cx: &mut Cx<'_>) {

@@ -128,7 +128,7 @@ impl BusStateMachine {
 
     /// Sends an echo on both links, because Pub/Sub traffic can delay either one.
     fn send_echo(&self, cx: &mut Cx<'_>, master: NodeIdx) {
-        if self.nodes[master].abilities.knows_sets != Some(true) {
+        if !self.nodes[master].abilities.is_balas {
             return;
         }
         let is_intact = self.is_intact_replica();

@@ -34,7 +34,7 @@ impl BusStateMachine {
         extensions: &[PingExtension<'_>],
     ) {
         let node = &self.nodes[sender];
-        if node.abilities.knows_sets == Some(false)
+        if node.abilities.is_stock
             && node.is_voter()
             && self.in_sync.sets.contains_key(&node.shard)
             && !self.is_superseded(sender, node.config_epoch, None)
@@ -240,7 +240,7 @@ impl BusStateMachine {
     /// unnoticed for longer than the node timeout.
     pub(crate) fn election_link(&self, idx: NodeIdx) -> Option<LinkId> {
         let node = &self.nodes[idx];
-        if self.in_sync.sets.is_empty() || node.abilities.knows_sets != Some(true) {
+        if self.in_sync.sets.is_empty() || !node.abilities.is_balas {
             return self.any_link(idx);
         }
         let heard_ms = |link: &LinkId| self.links.get(*link).map(|link| link.received_ms);
@@ -249,9 +249,7 @@ impl BusStateMachine {
 
     /// Sends a node a PONG with these extensions.
     fn send_about_sets(&mut self, cx: &mut Cx<'_>, to: NodeIdx, extensions: Vec<PingExtension<'static>>) {
-        if let Some(link) =
-            self.election_link(to).filter(|_| self.nodes[to].abilities.knows_sets == Some(true))
-        {
+        if let Some(link) = self.election_link(to).filter(|_| self.nodes[to].abilities.is_balas) {
             self.send_heartbeat_with(cx, link, HeartbeatKind::Pong, extensions);
         }
     }

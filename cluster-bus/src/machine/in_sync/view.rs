@@ -87,10 +87,9 @@ impl BusStateMachine {
         if !self.me().is_voter() {
             return None;
         }
-        if let Some((_, node)) = self.nodes.iter().find(|(_, node)| node.abilities.knows_sets == Some(false))
-        {
+        if let Some((_, node)) = self.nodes.iter().find(|(_, node)| node.abilities.is_stock) {
             return Some(format!(
-                "Node {} is Redis, Valkey or an older Balas, and cannot join or store an in-sync set. Until it is replaced, a \
+                "Node {} is Redis or Valkey, and cannot join or store an in-sync set. Until it is replaced, a \
                  failover can take the node timeout, need an operator, or lose acknowledged writes",
                 node.id
             ));

@@ -371,7 +371,7 @@ fn a_node_that_was_dead_before_another_one_joined_does_not_prevent_its_reelectio
 }
 
 #[test]
-fn no_master_is_reelected_beside_a_node_of_an_older_release() {
+fn no_master_is_reelected_beside_a_stock_node() {
     let mut cluster = lose_candidate(with_member(), &[1, 2]);
     let is_saved = |m: &BusStateMachine| m.nodes_conf_text().contains("allKnowReelection");
     assert!(is_saved(&cluster.machines[0]));

@@ -8,12 +8,12 @@ const MASTER: usize = 0;
 const WINNER: usize = 3;
 
 /// The master crashes, and restarts after the election. Only the nodes in `informed` hear of the winner.
-fn after_election(informed: &'static [usize], may_lack_data: bool, is_winner_old: bool) -> Cluster {
+fn after_election(informed: &'static [usize], may_lack_data: bool, is_winner_stock: bool) -> Cluster {
     let mut cluster = elections::with_replica();
     let conf = NodesConf::parse(cluster.machines[MASTER].nodes_conf_text().as_bytes(), false).unwrap();
     cluster.machines.iter_mut().for_each(|m| m.config.node_timeout_ms = 15_000);
     cluster.filter = Some(Box::new(move |from, to, message| {
-        message.header.balas.as_mut().unwrap().knows_reelection = !is_winner_old || from != WINNER;
+        message.header.balas.take_if(|_| is_winner_stock && from == WINNER);
         match from {
             WINNER => message.header.master.is_some() || informed.contains(&to),
             _ => !matches!(message.body, MessageBody::Update { .. }),

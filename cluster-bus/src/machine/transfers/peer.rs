@@ -207,7 +207,7 @@ impl BusStateMachine {
     fn notice_stock_successor(&mut self, cx: &Cx<'_>, at: usize, sender: NodeIdx) {
         let entry = &self.transfers.entries[at];
         let stage = entry.transfer.stage;
-        if self.nodes[sender].abilities.knows_transfers
+        if self.nodes[sender].abilities.is_balas
             || entry.transfer.has_stock_peer
             || !(matches!(stage, TransferStage::Released | TransferStage::Prepared)
                 || self.awaits_source(entry))

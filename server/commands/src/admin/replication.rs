@@ -359,8 +359,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         } else if is("set-cluster-node-id") {
             handshake.node_id = cluster_bus::NodeId::parse(value).map(|id| id.to_string());
         } else if is("capa") && value == replication::CAPABILITY.as_bytes() {
-            // Assume the Redis 7.4 formats for a Balas replica. Every Balas release can read them, and they can carry
-            // the extra state that Balas saves for streams.
+            // Assume the Redis 7.4 formats for a Balas replica. They can carry the extra
+            // state that Balas saves for streams.
             handshake.is_balas = true;
             handshake.dialect = Some(Dialect::Redis74);
             reply = replication::CAPABLE_REPLY;
@@ -464,9 +464,7 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         // from this capability, which implies 8.0 or later. The capability itself, receiving the RDB over a second
         // connection, is only an offer that a master may ignore.
         b"rdb-channel-repl" => handshake.dialect = Some(Dialect::Redis88),
-        _ if name == replication::KNOWS_STOP_MARK.as_bytes() => handshake.knows_stop_mark = true,
         _ if name == replication::RESTORES_PARTS.as_bytes() => handshake.restores_parts = true,
-        _ if name == replication::READS_JSON_MARKS.as_bytes() => handshake.reads_json_marks = true,
         _ if name == replication::PERSISTS_NOTHING.as_bytes() => handshake.persists_nothing = true,
         _ if name == replication::READS_RDB_17.as_bytes() => handshake.dialect = Some(Dialect::Redis812),
         _ => handshake.types.note_capability(name),
