@@ -130,8 +130,7 @@ impl SearchHits {
         let mut out = WireWriter(vec![VERSION]);
         out.number(self.total);
         out.list(&self.hits, write_hit);
-        // The maximum score, payloads and explanations go in an optional trailer, which nodes on older releases cannot
-        // decode. Those nodes never request these values, so omitting an empty trailer keeps the format compatible.
+        // The maximum score, payloads and explanations go in an optional trailer, which most queries omit.
         if self.max_score > 0.0
             || self.hits.iter().any(|hit| hit.payload.is_some() || !hit.explanation.is_empty())
         {

@@ -1,8 +1,8 @@
 //! Settings that the coordinator (the node that the client is connected to) attaches to a query, so that all shards
 //! interpret the query the same way.
 //!
-//! These options are sent as PARAMS whose names no query can refer to. This keeps them compatible with older nodes,
-//! which ignore unused parameters but reject unknown arguments.
+//! These options are sent as PARAMS whose names no query can refer to. A node ignores unused parameters, so a release
+//! can add an option without breaking a rolling upgrade.
 
 use crate::arguments::ArgCursor;
 use crate::error::Error;
@@ -11,7 +11,6 @@ use crate::limits;
 const MIN_AFFIX: &[u8] = b"node:min-affix";
 const MAX_EXPANSIONS: &[u8] = b"node:max-expansions";
 const MAX_RESULTS: &[u8] = b"node:max-results";
-const INTEGERS: &[u8] = b"node:integers";
 
 #[derive(Clone, Copy, Debug)]
 pub struct NodeOptions {
@@ -22,19 +21,11 @@ pub struct NodeOptions {
     pub max_expansions: usize,
     /// The maximum offset and count for LIMIT. `None` selects the command's default.
     pub max_results: Option<usize>,
-    /// Whether the coordinator can decode exact large integers in FT.AGGREGATE rows. Older versions cannot, so shards
-    /// round such values to doubles unless this is set.
-    pub reads_integers: bool,
 }
 
 impl Default for NodeOptions {
     fn default() -> NodeOptions {
-        NodeOptions {
-            min_affix_bytes: 2,
-            max_expansions: limits::EXPANSIONS,
-            max_results: None,
-            reads_integers: false,
-        }
+        NodeOptions { min_affix_bytes: 2, max_expansions: limits::EXPANSIONS, max_results: None }
     }
 }
 
@@ -46,7 +37,6 @@ impl NodeOptions {
             (MIN_AFFIX, Some(self.min_affix_bytes).filter(|&own| own != default.min_affix_bytes)),
             (MAX_EXPANSIONS, Some(self.max_expansions).filter(|&own| own < default.max_expansions)),
             (MAX_RESULTS, self.max_results),
-            (INTEGERS, self.reads_integers.then_some(1)),
         ];
         let args = options.into_iter().filter_map(|(name, value)| {
             Some([b"PARAMS", &b"2"[..], name, value?.to_string().as_bytes()].map(Vec::from))
@@ -61,7 +51,6 @@ impl NodeOptions {
             MIN_AFFIX => self.min_affix_bytes = count()?,
             MAX_EXPANSIONS => self.max_expansions = count()?,
             MAX_RESULTS => self.max_results = Some(count()?),
-            INTEGERS => self.reads_integers = true,
             _ => return Ok(false),
         }
         Ok(true)

@@ -65,11 +65,12 @@ impl ShardRequest for AggregationPlan {
     }
 
     fn args_for_shards() -> Vec<Vec<u8>> {
-        NodeOptions { reads_integers: true, ..NodeOptions::default() }.to_args()
+        // Without this parameter, a shard that runs Balas 0.6.0 rounds large integers.
+        ["PARAMS", "2", "node:integers", "1"].map(Vec::from).into()
     }
 
     fn encode(&self, rows: &RowQueue) -> Vec<u8> {
-        self.encode(rows)
+        rows.encode()
     }
 
     fn decode(&self, bytes: &[u8]) -> Option<RowQueue> {
@@ -83,14 +84,11 @@ impl SearchService {
         query: &PreparedQuery<AggregationPlan>,
         place: ShardScope,
     ) -> Result<ResultTable> {
-        if let Some(rounds) = query.request.rounds {
-            match self.aggregate_in(rounds, query, place) {
-                Ok(Some(table)) => return Ok(table),
-                // The two-round plan (select keys, then load their fields) failed. Fall back to a single round, which
-                // is correct despite concurrent writes and works with older nodes.
-                Ok(None) | Err(SearchError::Refused { .. }) => {}
-                Err(error) => return Err(error),
-            }
+        // If concurrent writes have invalidated the two rounds, a single round is still correct.
+        if let Some(rounds) = query.request.rounds
+            && let Some(table) = self.aggregate_in(rounds, query, place)?
+        {
+            return Ok(table);
         }
         Ok(query.request.finish(self.ask(query, place)?, random::seed(), &|| query.deadline.has_passed())?)
     }

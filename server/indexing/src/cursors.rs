@@ -46,12 +46,11 @@ pub struct AggregateCursor {
 
 /// The matching documents whose rows have not been loaded yet.
 struct PendingDocuments {
-    /// Identifies the documents to load: references from the first round of a two-round aggregation (select, then
-    /// load), or plain keys if `rounds` is `None`.
+    /// References to the documents, from the first round of a two-round aggregation (select, then load).
     documents: ResultTable,
     /// The batch being loaded. It is kept until the load succeeds, so that it can be retried.
     next: ResultTable,
-    rounds: Option<RoundPlan>,
+    rounds: RoundPlan,
     /// The arguments of the whole aggregation.
     args: ArgVec,
     /// The minimum number of documents per load.
@@ -79,16 +78,10 @@ impl PendingDocuments {
         let is_timed_out = &|| query.deadline.has_passed();
         self.documents.fill(&mut self.next, count.max(self.batch), is_timed_out)?;
         let documents = self.next.clone().take_keys(usize::MAX, is_timed_out)?;
-        let args = if let Some(rounds) = self.rounds {
-            rounds.load_args(&self.args, &documents)
-        } else {
-            let len = documents.len().to_string();
-            let in_keys = [b"INKEYS", len.as_bytes()].into_iter().chain(documents.iter().map(Vec::as_slice));
-            self.args.as_argv().iter().chain(in_keys).collect()
-        };
+        let args = self.rounds.load_args(&self.args, &documents);
         let mut rows = searches.aggregate(&query.other(args)?, place)?;
         let selected = std::mem::take(&mut self.next);
-        if self.rounds.is_some_and(RoundPlan::has_sorted_pages) {
+        if self.rounds.has_sorted_pages() {
             let whole = query.other::<AggregationPlan>(self.args.clone())?.request;
             rows = whole.finish_page([selected, rows], is_opening, is_timed_out)?;
         }
@@ -151,28 +144,19 @@ impl SearchService {
         options: CursorOptions,
         place: ShardScope,
     ) -> Result<AggregateCursor> {
-        let with_rows = || Ok(AggregateCursor::new(query, user, options, self.aggregate(query, place)?));
-        let with_documents = |args, rounds| {
-            let mut documents = self.aggregate(&query.other(args)?, place)?;
-            let cursor = AggregateCursor::new(query, user, options, documents.start_page());
-            let unread = PendingDocuments {
-                documents,
-                next: ResultTable::default(),
-                rounds,
-                args: query.args.clone(),
-                batch: KEYS_MIN,
-            };
-            Ok(AggregateCursor { unread: Some(unread), ..cursor })
+        let Some(rounds) = query.request.plan_pages() else {
+            return Ok(AggregateCursor::new(query, user, options, self.aggregate(query, place)?));
         };
-        let Some(rounds) = query.request.plan_pages() else { return with_rows() };
-        match with_documents(rounds.select_args(&query.args), Some(rounds)) {
-            // Older nodes reject two-round aggregation (select, then load). Fall back to selecting plain keys if the
-            // query allows it, or else load all rows now.
-            Err(SearchError::Refused { .. }) => {
-                query.request.args_for_keys.clone().map_or_else(with_rows, |args| with_documents(args, None))
-            }
-            result => result,
-        }
+        let mut documents = self.aggregate(&query.other(rounds.select_args(&query.args))?, place)?;
+        let cursor = AggregateCursor::new(query, user, options, documents.start_page());
+        let unread = PendingDocuments {
+            documents,
+            next: ResultTable::default(),
+            rounds,
+            args: query.args.clone(),
+            batch: KEYS_MIN,
+        };
+        Ok(AggregateCursor { unread: Some(unread), ..cursor })
     }
 
     /// Returns the next page and the cursor ID. If the page is not full, closes the cursor and returns ID 0. An error

@@ -6,7 +6,7 @@
 
 use crate::local::MAX_RETRIES;
 use crate::shard_request::{PreparedQuery, ShardScope};
-use crate::{Result, SearchError, SearchService, patterns};
+use crate::{Result, SearchService};
 use search::{Hit, SearchHits};
 
 impl PreparedQuery {
@@ -38,17 +38,8 @@ impl SearchService {
             }
             let keys = page.hits.iter().map(Hit::key);
             let len = page.hits.len().to_string();
-            let limit: &[&[u8]] = &[b"LIMIT", b"0", len.as_bytes()];
-            let in_keys = Vec::from_iter(
-                limit.iter().copied().chain([&b"INKEYS"[..], len.as_bytes()]).chain(keys.clone()),
-            );
-            let mut loaded = match gather(&query.with(&in_keys, None)?) {
-                // Older nodes do not support INKEYS, so restrict the search with key patterns instead.
-                Err(SearchError::Refused { .. }) => {
-                    gather(&query.with(limit, Some(keys.map(patterns::of_key).collect()))?)?
-                }
-                result => result?,
-            };
+            let options = [&b"LIMIT"[..], b"0", len.as_bytes(), b"INKEYS", len.as_bytes()];
+            let mut loaded = gather(&query.with(&Vec::from_iter(options.into_iter().chain(keys)), None)?)?;
             // Keep the first search's scores. A normalized score depends on all matches, and the second search saw only
             // the page's keys.
             loaded.take_scores(&page);

@@ -6,12 +6,7 @@ use std::collections::BTreeSet;
 
 const SPECIAL: &[u8] = b"*?[\\";
 
-/// Returns the pattern that matches only this key.
-pub(crate) fn of_key(key: &[u8]) -> Box<[u8]> {
-    key.iter().flat_map(|&byte| SPECIAL.contains(&byte).then_some(b'\\').into_iter().chain([byte])).collect()
-}
-
-/// Returns the key that a literal pattern matches. This is the inverse of [`of_key`].
+/// Returns the key that a literal pattern matches.
 fn only_key(pattern: &[u8]) -> Option<Vec<u8>> {
     let mut key = Vec::new();
     let mut bytes = pattern.iter().copied();

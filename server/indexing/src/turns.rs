@@ -6,9 +6,6 @@
 //! FT._MERGE records                                  the change, made from all these catalogs
 //! FT._SHARD DIGEST sender END version             ─▶ 1, unless a later turn has begun
 //! ```
-//!
-//! Earlier Balas releases send a digest in place of the checksum. The two never match, so BEGIN always returns the
-//! whole catalog when one side runs such a release.
 
 use crate::catalog_sync::TIMEOUT_MS;
 use crate::order::{CatalogChange, CatalogChangeAction, Vote, Voter};

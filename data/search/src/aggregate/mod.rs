@@ -54,9 +54,8 @@ pub struct AggregationPlan {
     round: Option<ShardQueryRound>,
     /// The two-round plan to use when there is no cursor, or `None` if a second round would not pay off.
     pub rounds: Option<RoundPlan>,
-    /// Arguments that fetch only the matching keys, so that a cursor can load each page with INKEYS. This is the
-    /// fallback for shards that do not support rounds. `None` if the pipeline cannot be paged that way.
-    pub args_for_keys: Option<ArgVec>,
+    /// Whether a cursor can compute each row from its document alone, when it reads the row's page.
+    loads_rows_by_page: bool,
 }
 
 impl AggregationPlan {
@@ -73,11 +72,6 @@ impl AggregationPlan {
     /// Returns whether all indexed fields that the aggregation reads are among the first `count` fields of the schema.
     pub fn needs_only(&self, count: usize) -> bool {
         self.inputs.fields.last().is_none_or(|&last| last < count)
-    }
-
-    /// Encodes the result of [`AggregationPlan::scan`] for the requesting node.
-    pub fn encode(&self, part: &RowQueue) -> Vec<u8> {
-        if self.request.node.reads_integers { part.encode() } else { part.rounded().encode() }
     }
 
     /// Merges the shards' results from [`AggregationPlan::scan`], and runs the remaining stages.

@@ -75,7 +75,7 @@ impl AggregationPlan {
         if self.round.is_some() || self.cursor.is_none() || selections.len() < loading {
             return None;
         }
-        if self.args_for_keys.is_some() {
+        if self.loads_rows_by_page {
             return Some(RoundPlan { selecting: 0, loading });
         }
         let selecting = column_usage::for_selection(&self.stages);

@@ -72,17 +72,6 @@ impl RowQueue {
         out.0
     }
 
-    /// Returns a copy with every [`Value::Integer`] rounded to a double, for nodes that cannot decode that variant.
-    pub(super) fn rounded(&self) -> RowQueue {
-        let mut input = WireReader(&self.buffer.0[self.start..]);
-        let mut buffer = WireWriter::default();
-        while let Ok(mut row) = read_row(&mut input) {
-            row.iter_mut().for_each(Value::round);
-            buffer.list(&row, write_value);
-        }
-        RowQueue { buffer, start: 0, ..*self }
-    }
-
     pub fn decode(bytes: &[u8]) -> Option<RowQueue> {
         let mut input = WireReader(bytes.strip_prefix(&[VERSION])?);
         let total = input.number()?;

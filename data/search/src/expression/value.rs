@@ -60,16 +60,6 @@ impl Value {
         matches!(self, Value::Number(_) | Value::Integer(..))
     }
 
-    /// Replaces each large integer with its nearest double.
-    pub fn round(&mut self) {
-        match self {
-            Value::Integer(nearest, _) => *self = Value::Number(*nearest),
-            Value::List(items) => items.iter_mut().for_each(Value::round),
-            Value::Map(pairs) => pairs.iter_mut().for_each(|(_, value)| value.round()),
-            _ => {}
-        }
-    }
-
     pub fn exists(&self) -> bool {
         !matches!(self, Value::Missing | Value::Null)
     }

@@ -79,8 +79,7 @@ pub(super) fn plan(
     inputs.schedule(&column_usage::of_columns(&stages, |column| {
         !matches!(columns.get(column), Some(ReplyColumn::Hidden))
     }));
-    let args_for_keys = (syntax.cursor.is_some() && has_independent_rows && !inputs.from_key.is_empty())
-        .then(|| syntax.search.iter().copied().chain([&b"LOAD"[..], b"1", b"__key"]).collect());
+    let loads_rows_by_page = has_independent_rows && !inputs.from_key.is_empty();
     let is_counted =
         syntax.is_counted || matches!(stages[0].end, TerminalStep::Select(SortAndLimit { end: 0, .. }));
     let mut whole = AggregationPlan {
@@ -92,7 +91,7 @@ pub(super) fn plan(
         cursor: syntax.cursor,
         round: None,
         rounds: None,
-        args_for_keys,
+        loads_rows_by_page,
     };
     match round {
         Some((stages, round)) => whole.narrow(stages, round),
