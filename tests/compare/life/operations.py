@@ -16,7 +16,7 @@ from life.clients import Application
 from life.cluster import Cluster, Node, View, eventually, parse_slots
 from life.history import History, Key, Value
 from life.scenario import FEWEST_SHARDS, OF_TOOL, Fault, Feature, Operation
-from life.settings import FOLDER, NODES, endpoint
+from life.settings import CACHE_BYTES, FOLDER, NODES, endpoint
 from life.terminal import SHORT_FAULT_SECONDS, Terminal
 
 # A manual failover ends after 5 s.
@@ -76,10 +76,7 @@ class Operator:
             Operation.CHANGE: partial(changes.change, self._cluster, terminal, rng),
             Operation.ROTATE: partial(changes.rotate, self._cluster, terminal, rng),
         }
-        # The last release does not evict keys for the slots that it gets.
-        old = [host for host in self._cluster.members if self._cluster.program_of(host).readlink() != self._program]
-        with self._without_limit(old if terminal.step.operation in (Operation.SHRINK, Operation.REBALANCE) else []):
-            operations[terminal.step.operation]()
+        operations[terminal.step.operation]()
 
     @property
     def _masters(self) -> list[str]:
@@ -234,7 +231,7 @@ class Operator:
         line = f"restore {source} {{any}} {'--merge' if is_merge else '--replace'}"
         # A full cache has room only for its own backup, in place of its keys.
         is_own = all(list(master.slots) in backup.files.values() for master in self._view.masters)
-        fits = is_own and not is_merge and not cluster.settings.has(Feature.LAST_RELEASE)
+        fits = is_own and not is_merge
         with self._without_limit([] if fits else cluster.members):
             output = self._terminal.run(line, self._masters)
             if not is_merge and not cluster.settings.has(Feature.FULL_CACHE):
@@ -263,7 +260,7 @@ class Operator:
 
         limit(0)
         yield
-        limit(cluster.settings.cache_bytes)
+        limit(CACHE_BYTES)
 
     def _forget(self, node: Node) -> None:
         def is_forgotten() -> bool:

@@ -161,7 +161,4 @@ def draw(seed: int, has_last_release: bool) -> Scenario:
     usable = tuple(feature for feature in features if has_last_release or feature is not Feature.LAST_RELEASE)
     minimum = int(Feature.SYNC in features and rng.random() < 0.3)
     config, steps = rng.choice(CONFIGS), _draw_steps(rng)
-    if {Feature.LAST_RELEASE, Feature.INDEX} <= set(usable):
-        # An empty master of the last release takes the definition of an index for a write, and empties its replica.
-        steps = tuple(Step(step.operation, Fault.KILL) if step.fault is Fault.DATA_LOSS else step for step in steps)
     return Scenario(seed, config, usable, steps, minimum)

@@ -45,12 +45,6 @@ class Settings(Deployment):
         directives = tuple(line for line in lines if not line.startswith(("#", "port ", "bind ", "protected-mode ")))
         return Settings(True, 1, timeout, Persistence.EVERYSEC, directives=directives, scenario=scenario)
 
-    @property
-    def cache_bytes(self) -> int:
-        """The last release needs megabytes for each database and thread, which eviction cannot free."""
-        costly = self.has(Feature.DATABASES) + self.has(Feature.THREADS)
-        return CACHE_BYTES + (costly * 3 << 20 if self.has(Feature.LAST_RELEASE) else 0)
-
     def has(self, feature: Feature) -> bool:
         return feature in self.scenario.features
 
@@ -84,7 +78,7 @@ class Settings(Deployment):
         of_feature = {
             # `evictions.py` switches to the policy of the file while it watches a node.
             Feature.FULL_CACHE: [
-                f"maxmemory {self.cache_bytes}",
+                f"maxmemory {CACHE_BYTES}",
                 "maxmemory-policy volatile-lru",
                 "repl-backlog-size 1mb",
             ],

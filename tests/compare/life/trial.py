@@ -14,7 +14,7 @@ from life.cluster import Cluster, View, eventually
 from life.history import INDEX, LIBRARY
 from life.operations import Operator
 from life.scenario import FEWEST_SHARDS, Feature, Scenario
-from life.settings import NODES, Settings, endpoint
+from life.settings import CACHE_BYTES, NODES, Settings, endpoint
 from life.terminal import Terminal, Tool
 from migrate.data import slot_of
 
@@ -52,7 +52,7 @@ def _create(cluster: Cluster, program: Path, last_release: Path, rng: Random) ->
 
 
 def _fill(cluster: Cluster) -> None:
-    goal = cluster.settings.cache_bytes if cluster.settings.has(Feature.FULL_CACHE) else USED_BYTES
+    goal = CACHE_BYTES if cluster.settings.has(Feature.FULL_CACHE) else USED_BYTES
     for master in cluster.agreed_view().masters:
         info = cluster.info(master.host)
         missing = goal - int(info["used_memory"]) + int(info["mem_not_counted_for_evict"])

@@ -1,11 +1,14 @@
 """What the chart renders, and what it refuses without an installed release."""
 
 import json
+import re
+import tarfile
 import unittest
 from typing import Any
 
 import yaml
 
+from harness import ROOT
 from harness.process import ToolFailure
 from support import CHART, Release
 
@@ -242,3 +245,13 @@ class Production(unittest.TestCase):
         self.assertEqual(policy["ingress"], [{"from": own}, clients, monitoring])
         dns = {"ports": [{"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}]}
         self.assertEqual(policy["egress"], [{"to": own}, dns, {"to": []}])
+
+
+class LastRelease(unittest.TestCase):
+    def test_upgrades_are_tested_from_the_last_release_in_the_changelog(self) -> None:
+        """The first section of the changelog is for the current code."""
+        changelog = (ROOT / "CHANGELOG.md").read_text()
+        versions = re.findall(r"^(?:## |- \[)(Unreleased|\d+\.\d+\.\d+)", changelog, re.MULTILINE)
+        with tarfile.open(ROOT / "tests/packaging/deploy/kubernetes/last-release.tgz") as archive:
+            chart = yaml.safe_load(archive.extractfile("balas/Chart.yaml") or "")
+        self.assertEqual(chart["version"], versions[1])

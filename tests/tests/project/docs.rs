@@ -126,12 +126,3 @@ fn the_summary_lists_every_page() {
     missing.retain(|page| !unlisted.contains(page) && !listed.contains(&resolve(page)));
     assert!(missing.is_empty(), "docs/SUMMARY.md lacks {missing:#?}");
 }
-
-/// Operators keep their copy of the rules when they upgrade.
-#[test]
-fn the_runbook_links_of_released_alert_rules_have_a_target() {
-    for link in include_str!("released-runbooks.txt").lines().filter(|line| !line.starts_with('#')) {
-        let (page, heading) = link.split_once('#').expect("a link to a heading");
-        assert!(has_heading(&root().join(page), heading), "released alert rules link to {link}");
-    }
-}

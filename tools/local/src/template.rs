@@ -4,7 +4,7 @@
 //!
 //! - From a command-line option, it is an error.
 //! - From a config file, it only produces a note, because the file may have been written for another machine.
-//! - From `--set` of `balas cluster control`, it also only produces a note, for compatibility with release 0.2.0.
+//! - From `--set` of `balas cluster control`, it also only produces a note, as the manual promises.
 //!   This is how the Python and Node.js test packages pass their `settings`.
 //!
 //! The files do not contain the path of the deployment, so its directory can be renamed and copied.
@@ -16,7 +16,7 @@ use crate::directives::{Directive, DirectiveList, describe};
 use crate::options::{DeploymentOptions, NodeCounts, StartCommand, TopologyKind};
 use crate::{certificates, conf};
 use config::reader::{DirectiveOrigin, DirectiveVisitor};
-use config::text_file::{self, ConfigFileKind};
+use config::text_file;
 use config::{PARAMS, path_of, text_of};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::path::Path;
@@ -117,7 +117,7 @@ impl<'a> DeploymentTemplate<'a> {
     fn find_input_files(&mut self) -> Result<(), Error> {
         if let Some(name) = self.servers.value("aclfile") {
             let path = path_of(&self.servers.in_dir(&name));
-            let users = text_file::read(&path, ConfigFileKind::Users);
+            let users = text_file::read(&path);
             self.users = Some(users.map_err(|error| Error::file("read the aclfile", &path, error))?);
             self.servers.set("aclfile", ACL_FILE);
         }

@@ -7,7 +7,7 @@ all. A failed upgrade may have changed any other object. With `helm template`, `
 The installed release as JSON, or {}:
 
     statefulSet        the object
-    record             its annotation balas/record. Release 0.3 has none
+    record             its annotation balas/record
     configMap, config  the name of the ConfigMap of its pod template, and the redis.conf in that
     masters, replicasPerMaster, allowFewerPods, rotation    the values that it was made from
     isRolling          whether a pod may have an earlier template
@@ -34,12 +34,10 @@ The installed release as JSON, or {}:
 {{- end }}
 {{- end }}
 
-{{- /* `kubectl scale` changes spec.replicas, but not the shards. Without a record, needed-peers is a lower bound. */}}
-{{- $masters := $record.masters | default $files.masters | default $.Values.masters | int }}
-{{- $replicas := max (sub (div $set.spec.replicas $masters) 1) (get $files "needed-peers") }}
-{{- $_ := set $installed "masters" $masters }}
-{{- $_ := set $installed "replicasPerMaster" (dig "replicasPerMaster" $replicas $record) }}
-{{- $_ := set $installed "allowFewerPods" (dig "allowFewerPods" (eq (get $files "allow-fewer-pods") "true") $record) }}
+{{- /* `kubectl scale` changes spec.replicas, but not the shards. */}}
+{{- $_ := set $installed "masters" (dig "masters" $.Values.masters $record | int) }}
+{{- $_ := set $installed "replicasPerMaster" (dig "replicasPerMaster" $.Values.replicasPerMaster $record) }}
+{{- $_ := set $installed "allowFewerPods" (dig "allowFewerPods" false $record) }}
 
 {{- $status := $set.status | default dict }}
 {{- $isUnseen := lt (max $status.observedGeneration 1) (int64 $set.metadata.generation) }}

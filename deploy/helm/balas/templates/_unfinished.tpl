@@ -28,13 +28,6 @@
 {{- if and $isStuck (eq (include "balas.differences" (list $values $deployed)) "[]") }}
 {{- $reverted = list }}
 {{- end }}
-{{- else if and (include "balas.hasFailed" $root) (gt (int $set.metadata.generation) 1) }}
-{{- /* Release 0.3 keeps no record, so the failed upgrade may have set whatever is installed. */}}
-{{- $container := first $set.spec.template.spec.containers }}
-{{- $old := dict "image" $container.image "resources" (toJson $container.resources) "config" (trim $installed.config) }}
-{{- $new := dict "image" (include "balas.container" $root | fromYaml).image "config" (include "balas.config" $root | trim) }}
-{{- $_ := set $new "resources" ($root.Values.resources | default dict | toJson) }}
-{{- $reverted = include "balas.differences" (list $old $new) | fromJsonArray }}
 {{- end }}
 {{- with $reverted }}
 {{- $cause := printf "Helm's last operation has failed, but the pods may have the values of revision %d, which Helm does not reuse." $revision }}

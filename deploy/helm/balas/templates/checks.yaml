@@ -61,16 +61,6 @@
 {{- end }}
 {{- end }}
 
-{{- /* A job of release 0.3 does not notice its successor, and Helm deletes none of a failed revision. */}}
-{{- if include "balas.hasFailed" . }}
-{{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
-{{- $isForm := hasPrefix (print (include "balas.name" $) "-form-") .metadata.name }}
-{{- if and $isForm (dig "status" "active" 0 .) (not (first .spec.template.spec.containers).command) }}
-{{- fail (printf "The job of a failed upgrade still runs. Wait for it, or run 'kubectl delete job %s -n %s'." .metadata.name .metadata.namespace) }}
-{{- end }}
-{{- end }}
-{{- end }}
-
 {{- /* A secret that does not exist yet, or has been deleted, cannot be compared. */}}
 {{- range $container.env }}
 {{- if and (eq .name "REDISCLI_AUTH") (ne $before "switch") }}

@@ -216,18 +216,6 @@ class Helm4(unittest.TestCase):
         release.upgrade({"masters": 4})
         self.assertNotIn("BALAS_FORM_REBALANCE", str(current_job()))
 
-    def test_a_job_of_the_last_chart_must_end_first(self) -> None:
-        # The charts have different default images, and another check refuses to change the image here.
-        image: Values = {"image": {"tag": "a"}}
-        release, grown = self.install(image, LAST_CHART), image | {"masters": 4}
-        self.time_out(release, grown, LAST_CHART)
-        (job,) = release.items("jobs")
-        release.request("PATCH", f"jobs/{job}/status", {"status": {"active": 1}})
-        with self.refuses(f"kubectl delete job {job}"):
-            release.upgrade(grown)
-        release.kubectl("delete", "job", job)
-        release.upgrade(grown)
-
     def test_stopped_pods_are_not_removed(self) -> None:
         smaller: list[Values] = [{}, {"allowFewerPods": True}, {"masters": 4, "replicasPerMaster": 0}]
         for chart in [LAST_CHART, CHART]:
@@ -264,11 +252,12 @@ class Helm4(unittest.TestCase):
         for values in [{}, rich | BACKUP]:
             for option in [REUSE, "--reuse-values", "--reset-values"]:
                 release = self.install(values, LAST_CHART)
+                config_map = release.config_map
                 before = release.config, release.get("secrets/cache-balas")["data"]
                 release.upgrade(values if option == "--reset-values" else {}, option)
                 self.assertEqual((release.config, release.get("secrets/cache-balas")["data"]), before)
             release.helm("rollback", "cache", "1", "--no-hooks")
-            self.assertEqual((release.config_map, release.config), ("cache-balas", before[0]))
+            self.assertEqual((release.config_map, release.config), (config_map, before[0]))
             release.upgrade(values)
 
 

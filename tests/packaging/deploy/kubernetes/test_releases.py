@@ -85,10 +85,11 @@ class Releases(unittest.TestCase):
     def test_a_slow_upgrade_from_the_last_chart_and_deleted_pods_lose_no_write(self) -> None:
         cluster = Cluster(self, VALUES, LAST_CHART)
         release = cluster.release
+        config_map = release.config_map
         with cluster.writes() as written:
             with self.assertRaisesRegex(ToolFailure, "deadline exceeded"):
                 release.upgrade(VALUES, "--wait", "--timeout=5s")
-            self.assertIsNotNone(release.get("configmaps/cache-balas"))
+            self.assertIsNotNone(release.get(f"configmaps/{config_map}"))
             release.upgrade(VALUES, *WAIT)
             cluster.wait_until_whole()
             templates = {pod["spec"]["terminationGracePeriodSeconds"] for pod in release.items("pods").values()}
