@@ -8,7 +8,8 @@ use keyspace::access::LfuConfig;
 use keyspace::compression::CompressionMode;
 use std::net::IpAddr;
 
-/// Defines `PARAMS` and `Settings`. After its description, a row has one of three forms:
+/// Defines `PARAMS` and `Settings`. The input begins with a list of modules, whose `rows!` macros each append their rows
+/// and call this macro again. After its description, a row has one of three forms:
 ///
 /// ```text
 /// param;                    no field
@@ -16,7 +17,11 @@ use std::net::IpAddr;
 /// param => .shared.name;    a part of one of the `shared` fields, which begin with their default
 /// ```
 macro_rules! table {
+    ([$topic:ident $(, $later:ident)*] $($rows:tt)*) => {
+        $topic::rows! { [$($later),*] $($rows)* }
+    };
     (
+        []
         shared { $($(#[$shared_doc:meta])* $shared:ident: $shared_type:ty,)* }
         $(
             $(#[doc = $description:literal])+
@@ -45,14 +50,18 @@ macro_rules! table {
         impl Settings {
             /// Builds the settings from one value per table row.
             pub(crate) fn from_rows(rows: &[super::ParamValue]) -> Settings {
-                let mut rows = rows.iter();
-                $(#[allow(unused_mut)] let mut $shared = <$shared_type>::default();)*
+                let mut values = rows.iter();
                 $(
-                    let _value = rows.next().expect("one value for each row");
+                    let _value = values.next().expect("one value for each row");
                     $(let $field = super::field::SettingType::of(_value);)?
-                    $($($part).+ = super::field::SettingType::of(_value);)?
                 )*
-                Settings { $($shared,)* $($($field,)?)* }
+                let mut settings = Settings { $($shared: Default::default(),)* $($($field,)?)* };
+                let mut values = rows.iter();
+                $(
+                    let _value = values.next().expect("one value for each row");
+                    $(settings.$($part).+ = super::field::SettingType::of(_value);)?
+                )*
+                settings
             }
 
             /// For each row, a function that stores a value in its field.
