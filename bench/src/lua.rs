@@ -14,7 +14,7 @@ struct Loaded {
 type Lua = LazyLock<Loaded>;
 
 fn loaded(code: &'static str) -> Loaded {
-    Loaded { code, sha: Sha1::digest(code).iter().map(|byte| format!("{byte:02x}")).collect() }
+    Loaded { code, sha: base16ct::lower::encode_string(&Sha1::digest(code)) }
 }
 
 static RATE_LIMIT: Lua = Lua::new(|| {

@@ -1,21 +1,15 @@
 //! Prints tables of numbers.
 
 use crate::metrics::Metric;
+use comfy_table::presets::NOTHING;
+use comfy_table::{CellAlignment, Table};
 
 /// Prints a table. The first column is aligned to the left, the others to the right.
 pub fn print(head: &[String], rows: &[Vec<String>]) {
-    let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column)).chain(head.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..head.len()).map(width).collect();
-    for row in [head].into_iter().chain(rows.iter().map(Vec::as_slice)) {
-        let mut line = String::new();
-        for (i, (cell, &width)) in row.iter().zip(&widths).enumerate() {
-            line.push_str(&if i == 0 { format!("{cell:<width$}") } else { format!("  {cell:>width$}") });
-        }
-        println!("{}", line.trim_end());
-    }
+    let mut table = Table::new();
+    table.load_style(NOTHING).set_header(head).add_rows(rows);
+    table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
+    println!("{}", table.trim_fmt());
 }
 
 /// Prints a table for each group. Requires: the figures of a group follow each other.

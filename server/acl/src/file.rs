@@ -6,7 +6,7 @@ use crate::{
     Acl, AclRules, DEFAULT, ReloadedUsers, RuleError, has_space_or_nul, merge_selectors, requirepass,
 };
 use command_table::secrets::REDACTED;
-use config::text_file::{self, ConfigFileKind, SyntaxMistake, is_false_space};
+use config::text_file::{self, SyntaxMistake, is_false_space};
 use config::{Config, Settings, bytes_of, quoted, text_of};
 use os::log;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,7 +73,7 @@ impl Acl {
     /// returned.
     pub fn load_file(&self, settings: &Settings) -> Result<ReloadedUsers, String> {
         let name = &settings.aclfile;
-        let text = text_file::read(&config::path_of(name), ConfigFileKind::Users).map_err(|error| {
+        let text = text_file::read(&config::path_of(name)).map_err(|error| {
             format!("Error loading ACLs, opening file '{name}': {}", config::strerror(&error))
         })?;
         let mut roles = RulesByRole::new();

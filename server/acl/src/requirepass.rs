@@ -9,7 +9,7 @@
 use crate::file::{read_line, saved_words};
 use crate::role::PrincipalKind;
 use crate::{Acl, AclRules, DEFAULT, PasswordHash};
-use config::text_file::{self, ConfigFileKind};
+use config::text_file;
 use config::{Config, Settings, bytes_of, path_of};
 use os::log;
 use std::io;
@@ -128,7 +128,7 @@ pub(crate) fn replace_acl_file(
 
 /// Returns the ACL file with a line for `default`, or `None` if it already gives that user the same passwords.
 fn acl_file_with(settings: &Settings, default: &AclRules, implied: &AclRules) -> io::Result<Option<Vec<u8>>> {
-    let text = text_file::read(&path_of(&settings.aclfile), ConfigFileKind::Users)?;
+    let text = text_file::read(&path_of(&settings.aclfile))?;
     let rules_in = |line: &[u8]| match read_line(line.trim_ascii(), settings.acl_all_channels()) {
         Ok(Some((PrincipalKind::User, name, rules))) if *name == *DEFAULT => Some(rules),
         _ => None,

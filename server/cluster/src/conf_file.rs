@@ -11,7 +11,7 @@
 
 use cluster_bus::NodesConf;
 use config::strerror;
-use config::text_file::{self, ConfigFileKind, SyntaxMistake};
+use config::text_file::{self, SyntaxMistake};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use os::log;
@@ -164,7 +164,7 @@ fn is_whole(file: &[u8]) -> bool {
 
 /// Decodes the file's text. Reports common editing mistakes that the parser's own error would not explain.
 fn decode(file: &[u8], path: &Path) -> io::Result<Vec<u8>> {
-    let text = text_file::decode(file, ConfigFileKind::Nodes).map_err(|error| corrupted(path, error))?;
+    let text = text_file::decode(file).map_err(|error| corrupted(path, error))?;
     if let Err(error) = NodesConf::parse(&text, false)
         && let Some(line) = text.split(|&byte| byte == b'\n').nth(error.line.saturating_sub(1))
         && let Some(pitfall) = SyntaxMistake::of(line)

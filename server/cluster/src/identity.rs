@@ -18,7 +18,7 @@
 use crate::secrets::{BusSecret, PresharedKey};
 use base16ct::lower::encode_string as hex;
 use cluster_bus::NodeId;
-use config::text_file::{self, ConfigFileKind};
+use config::text_file;
 use parking_lot::Mutex;
 use persistence::storage::{parent_dir, write_atomically};
 use sha2::{Digest, Sha256};
@@ -88,7 +88,7 @@ impl IdentityStore {
     /// Loads the keys. If there is no file, generates a key pair, which is saved before the first handshake.
     pub(crate) fn open(conf: &Path) -> io::Result<IdentityStore> {
         let path = PathBuf::from(format!("{}.keys", conf.display()));
-        let keys = match text_file::read(&path, ConfigFileKind::Nodes) {
+        let keys = match text_file::read(&path) {
             Ok(text) => parse(&String::from_utf8_lossy(&text)).ok_or_else(|| {
                 let text = format!(
                     "Unrecoverable error: corrupted file {} with the cluster's authentication keys",

@@ -1,6 +1,6 @@
 //! Parses redis.conf and its included files into directives. Used by both the server and the command-line tools.
 
-use crate::text_file::{self, ConfigFileKind, SyntaxMistake};
+use crate::text_file::{self, SyntaxMistake};
 use crate::{PARAMS, ParamValues, REWRITE_MARKER, bytes_of, path_of, strerror, text_of};
 use glob::MatchOptions;
 use protocol::request::split_quoted;
@@ -101,7 +101,7 @@ pub trait DirectiveVisitor {
         source: &str,
         mut origin: DirectiveOrigin,
     ) -> Result<(), DirectiveError> {
-        let text = text_file::decode(text, ConfigFileKind::Directives).map_err(|error| DirectiveError {
+        let text = text_file::decode(text).map_err(|error| DirectiveError {
             place: ErrorLocation::Source(source.to_owned()),
             reason: error.to_string(),
         })?;

@@ -1,7 +1,7 @@
 //! CONFIG REWRITE: updates the values in the config file while preserving its comments and line order.
 
 use crate::bytes::{bytes_of, quoted, text_of};
-use crate::text_file::{self, ConfigFileKind};
+use crate::text_file;
 use crate::value::RewriteFormat;
 use crate::{PARAMS, ParamValue, ParamValues, PersistenceChoice, io_threads, row_of};
 use persistence::storage::{parent_dir, write_atomically};
@@ -23,7 +23,7 @@ pub fn rewrite(path: &Path, values: &ParamValues, extra: &[String]) -> io::Resul
 
 /// Returns the rewritten contents of the config file at `path`. A missing file is treated as empty.
 pub fn rewritten_file(path: &Path, values: &ParamValues, extra: &[String]) -> io::Result<String> {
-    match text_file::read(path, ConfigFileKind::Directives) {
+    match text_file::read(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         old => Ok(rewritten(&text_of(&old.unwrap_or_default()), values, extra)),
     }
@@ -31,7 +31,7 @@ pub fn rewritten_file(path: &Path, values: &ParamValues, extra: &[String]) -> io
 
 /// Replaces the lines of some text directives. The new lines come last, so that they override included files.
 pub(crate) fn replace_directives(path: &Path, directives: &[(&str, &str)]) -> io::Result<()> {
-    let old = text_of(&text_file::read(path, ConfigFileKind::Directives)?);
+    let old = text_of(&text_file::read(path)?);
     let kept = old.lines().filter(|line| directives.iter().all(|(name, _)| directive_of(line) != *name));
     let added = directives.iter().map(|(name, text)| format!("{name} {}", quoted(text, true)));
     let lines: Vec<String> = kept.map(str::to_owned).chain(added).collect();
@@ -81,9 +81,7 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
         match row_of(name) {
             // Drop the old ACL lines, because `extra` contains the current users and roles.
             None if name == "user" || name == "role" => {}
-            // Keep other lines, but truncate them at the first NUL byte. The parser ignores the rest anyway, and a NUL
-            // in the first line could make the file look like UTF-16.
-            None => out.extend(line.split('\0').next().map(str::to_owned)),
+            None => out.push((*line).to_owned()),
             Some(row) if Some(at) < last_include && overrides_include(row, values) => {}
             // Write the parameter's whole value in place of its first line, and drop any later lines for it.
             Some(row) if written.insert(row) => out.extend(lines_of(row, values)),
@@ -117,7 +115,7 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
     appended.extend(extra.iter().cloned());
     // If a file has only one LF-delimited line, the config parser can treat these characters as line endings, and would
     // split that line. Prevent this by adding the marker as a second line.
-    let needs_second_line = out.iter().any(|line| line.contains(['\r', '\u{85}', '\u{2028}', '\u{2029}']));
+    let needs_second_line = out.iter().any(|line| line.contains(['\u{85}', '\u{2028}', '\u{2029}']));
     if (!appended.is_empty() || needs_second_line)
         && !old.iter().any(|(line, _)| line.trim() == REWRITE_MARKER)
     {

@@ -2,32 +2,25 @@
 
 use crate::field::SettingType;
 use crate::value::ParamValue;
+use ipnet::IpNet;
 use std::net::IpAddr;
 
 /// An address, or a range such as `10.0.0.0/8`.
 #[derive(Clone, Copy)]
-pub struct Subnet {
-    address: IpAddr,
-    host_bits: u32,
-}
+pub struct Subnet(IpNet);
 
 impl Subnet {
     fn parse(text: &str) -> Option<Subnet> {
-        let Some((address, prefix)) = text.split_once('/') else {
-            return Some(Subnet { address: text.parse().ok()?, host_bits: 0 });
-        };
-        let address: IpAddr = address.parse().ok()?;
-        let bits = if address.is_ipv4() { u32::BITS } else { u128::BITS };
-        Some(Subnet { address, host_bits: bits.checked_sub(prefix.parse().ok()?)? })
+        let net: IpNet = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).ok()?;
+        let address = net.addr().to_canonical();
+        // An IPv4 address that is written as IPv6 keeps its number of host bits.
+        let host_bits = net.max_prefix_len() - net.prefix_len();
+        let prefix_len = IpNet::from(address).max_prefix_len().saturating_sub(host_bits);
+        IpNet::new(address, prefix_len).ok().map(Subnet)
     }
 
     pub fn contains(&self, ip: IpAddr) -> bool {
-        let difference = match (self.address.to_canonical(), ip.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(ip)) => u128::from(own.to_bits() ^ ip.to_bits()),
-            (IpAddr::V6(own), IpAddr::V6(ip)) => own.to_bits() ^ ip.to_bits(),
-            _ => return false,
-        };
-        difference.unbounded_shr(self.host_bits) == 0
+        self.0.contains(&ip.to_canonical())
     }
 }
 

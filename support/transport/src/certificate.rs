@@ -1,6 +1,5 @@
 //! Parses the X.509 certificate fields needed for verification.
 
-use crate::ip_asn_extensions::IpOrAsnExtension;
 use crate::signatures::{PublicKey, SignatureAlgorithm, UnsupportedAlgorithm, dotted};
 use crate::subjects::{CaNameConstraints, DistinguishedName, ParsedGeneralName, is_host_name, text_of};
 use crate::syntax::{self, Asn1Type, elements};
@@ -17,8 +16,6 @@ use x509_parser::prelude::{
 const SUBJECT_KEY_ID: &str = "2.5.29.14";
 const AUTHORITY_KEY_ID: &str = "2.5.29.35";
 const DISTRIBUTION_POINTS: &str = "2.5.29.31";
-const ADDRESS_BLOCKS: &str = "1.3.6.1.5.5.7.1.7";
-const AS_NUMBERS: &str = "1.3.6.1.5.5.7.1.8";
 const KEY_USAGE: &str = "2.5.29.15";
 const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 const PROXY: &str = "1.3.6.1.5.5.7.1.14";
@@ -28,8 +25,6 @@ const CHECKED: [(&str, Asn1Type); 11] = [
     (SUBJECT_KEY_ID, Asn1Type::OctetString),
     (AUTHORITY_KEY_ID, syntax::AUTHORITY_KEY_ID),
     (DISTRIBUTION_POINTS, syntax::DISTRIBUTION_POINTS),
-    (ADDRESS_BLOCKS, syntax::ADDRESS_BLOCKS),
-    (AS_NUMBERS, syntax::AS_NUMBERS),
     (KEY_USAGE, Asn1Type::BitString),
     ("2.5.29.17", syntax::NAMES), // subjectAltName
     ("2.5.29.19", syntax::BASIC_CONSTRAINTS),
@@ -98,8 +93,6 @@ struct CertificateExtensions {
     netscape_type: Option<u16>,
     names: Vec<ParsedGeneralName>,
     constraints: CaNameConstraints,
-    addresses: Option<IpOrAsnExtension>,
-    as_numbers: Option<IpOrAsnExtension>,
     bad: Option<ExtensionError>,
 }
 
@@ -253,17 +246,6 @@ impl Certificate {
         self.extensions.bad.as_ref()
     }
 
-    /// Whether the chain's CAs hold the IP addresses and AS numbers that its leaf claims (RFC 3779).
-    pub fn have_nested_resources(chain: &[&Certificate]) -> bool {
-        let (addresses, as_numbers): (Vec<_>, Vec<_>) = chain
-            .iter()
-            .map(|Certificate { extensions, .. }| {
-                (extensions.addresses.as_ref(), extensions.as_numbers.as_ref())
-            })
-            .unzip();
-        IpOrAsnExtension::are_nested(&addresses) && IpOrAsnExtension::are_nested(&as_numbers)
-    }
-
     /// Whether this CA's name constraints allow all names in `other`, a certificate below it in the chain.
     pub fn allows_names_of(&self, other: &Certificate, is_of_peer: bool) -> bool {
         let common_hosts = other.common_hosts.iter().filter(|_| is_of_peer);
@@ -338,8 +320,6 @@ impl CertificateExtensions {
             }
             _ if oid == KEY_USAGE => self.key_usage = Some(KeyUsage { flags: flags_of(value) }),
             _ if oid == NETSCAPE_TYPE => self.netscape_type = Some(flags_of(value)),
-            _ if oid == ADDRESS_BLOCKS => self.addresses = Some(IpOrAsnExtension::of_addresses(value)),
-            _ if oid == AS_NUMBERS => self.as_numbers = Some(IpOrAsnExtension::of_numbers(value)),
             _ if oid == DISTRIBUTION_POINTS => {
                 return elements(value.data).is_some_and(|points| points.iter().all(names_a_source));
             }

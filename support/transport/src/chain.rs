@@ -35,10 +35,6 @@ enum RejectionReason {
     PathLength,
     #[error("has a name that the name constraints of an authority do not allow")]
     Name,
-    #[error(
-        "claims addresses or AS numbers (RFC 3779) that are not valid, or that an authority above it does not have"
-    )]
-    Resources,
     #[error("has a signature that does not match its issuer")]
     Signature,
     #[error("has a key or a signature that is too weak for the @SECLEVEL in tls-ciphers")]
@@ -95,11 +91,7 @@ impl TrustStore {
             let checked = checked.and_then(|()| check_use(&chain, at, purpose, now));
             checked.map_err(|flaw| refusal(chain[at], flaw))?;
         }
-        if Certificate::have_nested_resources(&chain) {
-            Ok(())
-        } else {
-            Err(refusal(peer, RejectionReason::Resources))
-        }
+        Ok(())
     }
 
     /// Returns the trusted intermediate CAs between this server's certificate and its root.

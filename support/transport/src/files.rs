@@ -3,17 +3,14 @@
 use crate::certificate::Certificate;
 use crate::encrypted_keys;
 use crate::error::TlsError;
-use crate::pem::{self, PemSection};
+use crate::pem;
+use ::pem::Pem;
 use rustls::pki_types::PrivateKeyDer;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-fn sections(
-    directive: &'static str,
-    path: &str,
-    is_wanted: fn(&str) -> bool,
-) -> Result<Vec<PemSection>, TlsError> {
+fn sections(directive: &'static str, path: &str, is_wanted: fn(&str) -> bool) -> Result<Vec<Pem>, TlsError> {
     let file = fs::read(path).map_err(|error| TlsError::file(directive, path, error.to_string()))?;
     pem::sections(&file, is_wanted).map_err(|error| TlsError::file(directive, path, error.to_string()))
 }
@@ -26,7 +23,7 @@ pub(crate) fn certificates(directive: &'static str, path: &str) -> Result<Vec<Ce
     let mut found = Vec::new();
     for section in sections(directive, path, is_certificate)? {
         let damaged = || unreadable(format!("certificate number {} is damaged", found.len() + 1));
-        found.push(Certificate::parse_stored(&section.der).ok_or_else(damaged)?);
+        found.push(Certificate::parse_stored(section.contents()).ok_or_else(damaged)?);
     }
     if found.is_empty() { Err(unreadable("it contains no certificate".into())) } else { Ok(found) }
 }
@@ -82,10 +79,10 @@ pub(crate) fn private_key(
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
     let unreadable = |reason: String| TlsError::file(directive, path, reason);
     let first = sections(directive, path, |label| label.ends_with("PRIVATE KEY"))?.into_iter().next();
-    let PemSection { label, encryption, der } =
-        first.ok_or_else(|| unreadable("it contains no private key".into()))?;
-    let der = match encryption {
-        Some(info) => encrypted_keys::traditional(&der, &info, password),
+    let section = first.ok_or_else(|| unreadable("it contains no private key".into()))?;
+    let (label, der) = (section.tag(), section.contents().to_vec());
+    let der = match section.headers().get("DEK-Info") {
+        Some(info) => encrypted_keys::traditional(&der, info, password),
         None if label == "ENCRYPTED PRIVATE KEY" => encrypted_keys::pkcs8(&der, password),
         None => Ok(der),
     };

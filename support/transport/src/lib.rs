@@ -19,7 +19,6 @@ mod signatures;
 mod signers;
 mod key_exchange;
 mod syntax;
-mod ip_asn_extensions;
 mod subjects;
 mod certificate;
 mod chain;

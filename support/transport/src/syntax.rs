@@ -1,4 +1,4 @@
-//! ASN.1 syntax checks for the extensions that OpenSSL always decodes (RFC 5280, RFC 3779). The checks are needed
+//! ASN.1 syntax checks for the extensions that OpenSSL always decodes (RFC 5280). The checks are needed
 //! because `x509-parser` accepts extra fields, wrong tags and malformed names. As in OpenSSL, BER and trailing bytes
 //! are allowed.
 
@@ -14,7 +14,6 @@ pub(crate) enum Asn1Type {
     Integer,
     BitString,
     OctetString,
-    Null,
     Oid,
     Sequence(&'static [Asn1Type]),
     SequenceOf(&'static Asn1Type),
@@ -63,14 +62,6 @@ pub(crate) const DISTRIBUTION_POINTS: Asn1Type = SequenceOf(&Sequence(&[
     Optional(&Implicit(2, &NAMES)),
 ]));
 
-const ADDRESSES: Asn1Type =
-    Choice(&[Null, SequenceOf(&Choice(&[BitString, Sequence(&[BitString, BitString])]))]);
-pub(crate) const ADDRESS_BLOCKS: Asn1Type = SequenceOf(&Sequence(&[OctetString, ADDRESSES]));
-
-const NUMBERS: Asn1Type = Choice(&[Null, SequenceOf(&Choice(&[Integer, Sequence(&[Integer, Integer])]))]);
-pub(crate) const AS_NUMBERS: Asn1Type =
-    Sequence(&[Optional(&Explicit(0, &NUMBERS)), Optional(&Explicit(1, &NUMBERS))]);
-
 impl Asn1Type {
     /// Parses the first value in `bytes`, if it conforms to this type.
     pub(crate) fn parse<'a>(&self, bytes: &'a [u8]) -> Option<Any<'a>> {
@@ -92,7 +83,6 @@ impl Asn1Type {
             Integer => (Class::Universal, Tag::Integer),
             BitString => (Class::Universal, Tag::BitString),
             OctetString => (Class::Universal, Tag::OctetString),
-            Null => (Class::Universal, Tag::Null),
             Oid => (Class::Universal, Tag::Oid),
             Sequence(_) | SequenceOf(_) => (Class::Universal, Tag::Sequence),
             SetOf(_) => (Class::Universal, Tag::Set),
@@ -105,13 +95,12 @@ impl Asn1Type {
         let has_parts = value.header.is_constructed();
         match self {
             Anything | Tagged(_) => true,
-            Boolean | Integer | BitString | Null | Oid if has_parts => false,
+            Boolean | Integer | BitString | Oid if has_parts => false,
             Sequence(_) | Explicit(..) if !has_parts => false,
             Boolean => bytes.len() == 1,
             Integer => !matches!(bytes, [] | [0, 0..0x80, ..] | [0xff, 0x80..=0xff, ..]),
             BitString => matches!(bytes, [0..8, ..]),
             OctetString => !has_parts || elements(bytes).is_some(),
-            Null => bytes.is_empty(),
             Oid => {
                 let mut numbers = bytes.split_inclusive(|byte| *byte < 0x80);
                 matches!(bytes, [.., 0..0x80]) && numbers.all(|number| number[0] != 0x80)

@@ -3,7 +3,7 @@
 use acl::Acl;
 use cluster_bus::NodesConf;
 use command_table::ProcessMode;
-use config::text_file::{self, ConfigFileKind};
+use config::text_file;
 use config::{Config, ParamValues, Settings, rewritten, text_of};
 use protocol::request::split_quoted;
 use server::process::config_file::ParsedConfig;
@@ -20,7 +20,7 @@ static ACL_FILE: LazyLock<(NamedTempFile, Config)> = LazyLock::new(|| {
 
 pub fn check(input: &[u8]) {
     crate::register_commands();
-    if let Ok(text) = text_file::decode(input, ConfigFileKind::Directives)
+    if let Ok(text) = text_file::decode(input)
         && !includes_files(&text)
     {
         directives(&text_of(&text));

@@ -10,12 +10,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 /// Returns a file in each form that editors give it.
-fn forms(text: &str) -> [Vec<u8>; 5] {
+fn forms(text: &str) -> [Vec<u8>; 4] {
     [
         format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes(),
         format!("\u{feff}{}", text.replace('\n', "\r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        text.replace('\n', "\r").into_bytes(),
+        format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
         text.replace(' ', " \t").into_bytes(),
     ]
 }
@@ -41,7 +40,7 @@ fn every_form_of_the_files_gives_the_same_server() {
         ("users.acl", forms("# users\nuser app on nopass\nuser default on >secret ~* +@all\n")),
         ("nodes.conf", forms(&nodes)),
     ];
-    for form in 0..5 {
+    for form in 0..4 {
         files.iter().for_each(|(name, forms)| write(&server, name, &forms[form]));
         for _before_and_after_a_rewrite in 0..2 {
             server.restart();
@@ -86,6 +85,9 @@ fn an_ambiguous_line_is_refused_with_its_cause_and_without_its_password() {
         ("users.acl", "user default\u{a0}on\u{a0}>swordfish", "no-break space"),
         ("users.acl", "user default on +@all\u{a0}>swordfish", "no-break space"),
         ("users.acl", "user default on >swordfish # note", "comment"),
+        ("more.conf", "# note\rrequirepass swordfish\r", "carriage return"),
+        ("more.conf", "port 1\n\u{feff}requirepass swordfish", "byte order mark"),
+        ("users.acl", "# note\ruser default on >swordfish\r", "carriage return"),
         ("nodes.conf", "# note", "comment"),
     ] {
         let directives = ["include more.conf", "aclfile users.acl", "cluster-enabled yes"];
@@ -101,7 +103,7 @@ fn an_ambiguous_line_is_refused_with_its_cause_and_without_its_password() {
 #[test]
 fn odd_characters_in_values_keep_their_meaning() {
     let directives =
-        ["masterauth a\u{a0}b", "masteruser \"a\rport 1\"", "loadmodule other.so", "aclfile users.acl"];
+        ["masterauth a\u{a0}b", "masteruser \"a\\rport 1\"", "loadmodule other.so", "aclfile users.acl"];
     let mut server = Server::new(Kind::Balas, &directives);
     write(&server, "users.acl", "user app on >a\tb\n");
     server.restart();

@@ -208,11 +208,7 @@ fn clients_are_accepted_and_refused_as_by_openssl() {
 #[test]
 fn extensions_are_accepted_and_refused_as_by_openssl() {
     let pki = Pki::new();
-    let (addresses, numbers) = ("sbgp-ipAddrBlock=critical,IPv4:", "sbgp-autonomousSysNum=critical,AS:");
     let authorities = [
-        ("owner", "owner", format!("{addresses}10.0.0.0/8,IPv6:fd00::/8\n{numbers}100-200")),
-        ("heir", "owner", format!("{addresses}inherit\n{numbers}inherit")),
-        ("greedy", "owner", format!("{addresses}10.0.0.0/7")),
         ("bad-points", "ca", "crlDistributionPoints=DER:0500".to_owned()),
         // DNS:a, with a maximum.
         ("bounded", "ca", "nameConstraints=DER:300aa0083006820161810101".to_owned()),
@@ -220,8 +216,7 @@ fn extensions_are_accepted_and_refused_as_by_openssl() {
     for (name, issuer, extensions) in authorities {
         pki.issue(name, issuer, &format!("{CA}\n{extensions}"));
     }
-    pki.join("trusted", &["ca.crt", "owner.crt"]);
-    let (damaged, not_owned) = (Some("damaged or repeated"), Some("RFC 3779"));
+    let damaged = Some("damaged or repeated");
     // The issuer, the extensions, and the reason in the log.
     let clients = [
         ("ca", "subjectKeyIdentifier=critical,hash", Some("as critical")),
@@ -243,20 +238,10 @@ fn extensions_are_accepted_and_refused_as_by_openssl() {
         ("ca", "crlDistributionPoints=DER:30023000", damaged),
         ("bad-points", NO_CA, damaged),
         ("bounded", "subjectAltName=DNS:a", Some("name constraints")),
-        ("ca", "sbgp-ipAddrBlock=DER:0500", damaged),
-        ("ca", "sbgp-ipAddrBlock=IPv4:10.0.0.0/8", not_owned),
-        ("ca", "sbgp-autonomousSysNum=AS:100", not_owned),
+        ("ca", "sbgp-ipAddrBlock=critical,IPv4:10.0.0.0/8", Some("as critical")),
         ("ca", "sbgp-ipAddrBlock=IPv4:inherit", None),
-        ("owner", "sbgp-ipAddrBlock=critical,IPv4:10.0.0.1-10.0.0.9,IPv6:fd01::/16", None),
-        ("owner", "sbgp-ipAddrBlock=IPv6:fc00::/7", not_owned),
-        // 10.0.0.0/9 and 10.128.0.0/9, which must be written as one prefix.
-        ("owner", "sbgp-ipAddrBlock=DER:3012301004020001300a0303070a000303070a80", not_owned),
-        ("heir", "sbgp-ipAddrBlock=IPv4:10.1.0.0/16\nsbgp-autonomousSysNum=AS:100,AS:150-200", None),
-        ("heir", "sbgp-autonomousSysNum=AS:150-201", not_owned),
-        ("greedy", "sbgp-ipAddrBlock=IPv4:10.1.0.0/16", not_owned),
-        ("greedy", NO_CA, None),
     ];
-    let servers = BOTH.map(|kind| pki.serve(kind, &[&format!("tls-ca-cert-file {}", pki.0.file("trusted"))]));
+    let servers = BOTH.map(|kind| pki.serve(kind, &[]));
     for (issuer, extensions, reason) in clients {
         pki.issue("client", issuer, extensions);
         pki.assert_verdict(&servers, &format!("{issuer} {extensions}"), reason);

@@ -4,13 +4,13 @@
 //! version; any other change increments it.
 
 use crate::storage::StorageLocation;
+use chrono::{DateTime, Utc};
 use client::topology::SlotRange;
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::io;
 use survey::Error;
-use time::OffsetDateTime;
 
 pub(crate) const NAME: &str = "manifest.json";
 pub(crate) const AOF_ADVICE: &str = "To restore everything, start a server with 'appendonly yes' in a copy of the data \
@@ -151,8 +151,7 @@ impl Manifest {
     }
 
     pub fn created(&self) -> String {
-        let at = utc(self.created_unix_ms);
-        format!("{} {:02}:{:02}:{:02} UTC", at.date(), at.hour(), at.minute(), at.second())
+        utc(self.created_unix_ms).format("%F %T UTC").to_string()
     }
 
     pub fn keys(&self) -> Option<u64> {
@@ -217,14 +216,11 @@ pub(crate) fn is_of_shard(name: &str) -> bool {
     name.starts_with("shard-") && name.ends_with(".rdb")
 }
 
-pub(crate) fn utc(unix_ms: i64) -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_ms) * 1_000_000)
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH)
+pub(crate) fn utc(unix_ms: i64) -> DateTime<Utc> {
+    DateTime::from_timestamp_millis(unix_ms).unwrap_or_default()
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
+pub(crate) use base16ct::lower::encode_string as hex;
 
 #[cfg(test)]
 mod tests {

@@ -19,8 +19,7 @@ const READERS: usize = 16;
 
 /// Returns the name for a new backup, such as `2026-12-30T03-00-00.000Z`.
 pub(crate) fn name_at(unix_ms: i64) -> String {
-    let at = manifest::utc(unix_ms);
-    format!("{}T{:02}-{:02}-{:02}.{:03}Z", at.date(), at.hour(), at.minute(), at.second(), at.millisecond())
+    manifest::utc(unix_ms).format("%FT%H-%M-%S%.3fZ").to_string()
 }
 
 /// A subdirectory that cannot be read.

@@ -1,54 +1,34 @@
 //! Formats tables, lists and sizes for the terminal.
 
 use client::InfoReply;
+use comfy_table::presets::NOTHING;
+use indicatif::HumanBytes;
 use std::fmt;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Align {
-    Left,
-    Right,
-}
+pub use comfy_table::CellAlignment as Align;
 
-/// A table whose columns are as wide as their widest cell.
-pub struct Table {
-    columns: Vec<(&'static str, Align)>,
-    rows: Vec<Vec<String>>,
-}
+/// An indented table without borders.
+pub struct Table(comfy_table::Table);
 
 impl Table {
     pub fn new(columns: &[(&'static str, Align)]) -> Table {
-        Table { columns: columns.to_vec(), rows: Vec::new() }
+        let mut table = comfy_table::Table::new();
+        table.load_style(NOTHING).set_header(columns.iter().map(|(name, _)| name));
+        for (column, (_, align)) in table.column_iter_mut().zip(columns) {
+            column.set_padding((if column.index == 0 { 2 } else { 3 }, 0)).set_cell_alignment(*align);
+        }
+        Table(table)
     }
 
-    /// Adds a row, padding or truncating it to the number of columns.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        let mut cells: Vec<String> = cells.into_iter().map(client::printable).collect();
-        cells.resize(self.columns.len(), String::new());
-        self.rows.push(cells);
-    }
-
-    fn width(&self, column: usize) -> usize {
-        let cells = self.rows.iter().map(|row| row[column].chars().count());
-        cells.chain([self.columns[column].0.len()]).max().unwrap_or(0)
+        let columns = self.0.column_iter().count();
+        self.0.add_row(cells.into_iter().take(columns).map(client::printable));
     }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let head = self.columns.iter().map(|(name, _)| (*name).to_owned()).collect();
-        let widths: Vec<usize> = (0..self.columns.len()).map(|column| self.width(column)).collect();
-        for row in [&head].into_iter().chain(&self.rows) {
-            let mut line = String::new();
-            for ((cell, &width), (_, align)) in row.iter().zip(&widths).zip(&self.columns) {
-                line.push_str(if line.is_empty() { "  " } else { "   " });
-                match align {
-                    Align::Left => line.push_str(&format!("{cell:<width$}")),
-                    Align::Right => line.push_str(&format!("{cell:>width$}")),
-                }
-            }
-            writeln!(f, "{}", line.trim_end())?;
-        }
-        Ok(())
+        writeln!(f, "{}", self.0.trim_fmt())
     }
 }
 
@@ -58,19 +38,9 @@ pub fn plural(count: impl fmt::Display, noun: &str) -> String {
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
-/// Formats a number of bytes, such as `512 B` or `1.5 MiB`.
+/// Formats a number of bytes, such as `512 B` or `1.50 MiB`.
 pub fn bytes(n: u64) -> String {
-    const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
-    if n < 1024 {
-        return format!("{n} B");
-    }
-    let mut scaled = n as f64 / 1024.0;
-    let mut unit = 0;
-    while scaled >= 1023.95 && unit + 1 < UNITS.len() {
-        scaled /= 1024.0;
-        unit += 1;
-    }
-    format!("{scaled:.1} {}", UNITS[unit])
+    HumanBytes(n).to_string()
 }
 
 /// Formats a replica's lag as a size, or as `link down`. `master` is its master's INFO, if known.
@@ -107,25 +77,13 @@ mod tests {
         let mut table = Table::new(&[("node", Align::Left), ("keys", Align::Right), ("note", Align::Left)]);
         table.row(["127.0.0.1:7000".into(), "5".into(), "é".into()]);
         table.row(["::1".into(), "12345".into()]);
+        table.row(["日本".into(), "0".into()]);
         let expected = concat!(
             "  node              keys   note\n",
             "  127.0.0.1:7000       5   é\n",
             "  ::1              12345\n",
+            "  日本                 0\n",
         );
         assert_eq!(table.to_string(), expected);
-    }
-
-    #[test]
-    fn bytes_use_the_largest_suitable_unit() {
-        for (n, text) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1024, "1.0 KiB"),
-            (1_572_864, "1.5 MiB"),
-            ((1 << 30) - 1, "1.0 GiB"),
-            (u64::MAX, "16384.0 PiB"),
-        ] {
-            assert_eq!(bytes(n), text);
-        }
     }
 }

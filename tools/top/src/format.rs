@@ -1,6 +1,8 @@
 //! Formats numbers in at most five characters, and fits text into columns.
 
+use chrono::DateTime;
 use ratatui::text::Span;
+use unicode_truncate::UnicodeTruncateStr;
 
 /// Formats a count, such as `999`, `12.3k` or `1.2M`.
 pub(crate) fn count(number: f64) -> String {
@@ -51,7 +53,7 @@ pub(crate) fn seconds(seconds: f64) -> String {
 
 /// Formats the time of day in UTC, to match the server logs.
 pub(crate) fn time_of_day(unix_s: u64) -> String {
-    format!("{:02}:{:02}:{:02}", unix_s / 3600 % 24, unix_s / 60 % 60, unix_s % 60)
+    DateTime::from_timestamp(unix_s as i64, 0).unwrap_or_default().format("%T").to_string()
 }
 
 /// Escapes control characters, as well as invisible Unicode characters that can reorder or hide the surrounding text.
@@ -76,40 +78,19 @@ pub(crate) fn width(text: &str) -> usize {
     Span::raw(text).width()
 }
 
-/// Splits `text` into the longest prefix that fits in `columns`, and the remainder.
-fn split_at_width(text: &str, columns: usize) -> (&str, &str) {
-    let mut used = 0;
-    let mut overflows = |c: char| {
-        used += width(c.encode_utf8(&mut [0; 4]));
-        used > columns
-    };
-    text.split_at(text.char_indices().find(|(_, c)| overflows(*c)).map_or(text.len(), |(at, _)| at))
-}
-
 /// Truncates `text` to `columns`, ending it with `…` if anything was removed.
 pub(crate) fn cut(text: &str, columns: usize) -> String {
     match columns {
         _ if width(text) <= columns => text.to_owned(),
         0 => String::new(),
-        _ => format!("{}…", split_at_width(text, columns - 1).0),
+        _ => format!("{}…", text.unicode_truncate(columns - 1).0),
     }
 }
 
 /// Wraps `text` into lines, breaking at spaces where possible.
-pub(crate) fn wrap(mut text: &str, columns: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    loop {
-        // Allow at least three columns, the width of the widest character, so that the loop always makes progress.
-        let (line, rest) = split_at_width(text, columns.max(3));
-        if rest.is_empty() {
-            lines.push(line.to_owned());
-            return lines;
-        }
-        let end = if rest.starts_with(' ') { None } else { line.rfind(' ').filter(|at| *at > 0) };
-        let (line, rest) = text.split_at(end.unwrap_or(line.len()));
-        lines.push(line.to_owned());
-        text = rest.strip_prefix(' ').unwrap_or(rest);
-    }
+pub(crate) fn wrap(text: &str, columns: usize) -> Vec<String> {
+    let options = textwrap::Options::new(columns.max(2)).word_splitter(textwrap::WordSplitter::NoHyphenation);
+    textwrap::wrap(text, options).into_iter().map(String::from).collect()
 }
 
 /// Draws a sparkline, scaled to the highest value. Missing values are blank.

@@ -36,7 +36,7 @@ fn index_digests(catalog: &IndexCatalog) -> String {
         let words = record.words.iter().map(Vec::as_slice).chain(catalog.names_for(RecordKind::Alias, name));
         let mut bytes = Vec::new();
         write_command(&mut bytes, Vec::from_iter(words).into_iter());
-        String::from_iter(Sha1::digest(bytes)[..4].iter().map(|byte| format!("{byte:02x}")))
+        base16ct::lower::encode_string(&Sha1::digest(bytes)[..4])
     };
     Vec::from_iter(catalog.iter(RecordKind::Index).map(digest)).join(" ")
 }

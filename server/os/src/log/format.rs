@@ -2,10 +2,10 @@
 
 use super::Level;
 use crate::text::one_line;
+use chrono::{DateTime, SecondsFormat, Utc};
 use config::{LogFormat, LogTimestamps};
 use serde_json::Value;
 use std::fmt;
-use time::OffsetDateTime;
 use tracing::field::{Field, Visit};
 
 /// The fields of a `tracing` event. Integers are kept as numbers, and all other values are converted to strings.
@@ -104,26 +104,16 @@ impl LogLine<'_> {
 
 /// Formats a time in ISO 8601, such as `2026-11-20T10:04:06.123Z`.
 pub fn iso_timestamp(now_ms: i64) -> String {
-    let time = utc(now_ms);
-    let (hour, minute, second) = time.to_hms();
-    let year = time.year();
-    let month = u8::from(time.month());
-    let day = time.day();
-    let ms = now_ms.rem_euclid(1000);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    utc(now_ms).to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-fn utc(now_ms: i64) -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(now_ms.div_euclid(1000)).unwrap_or(OffsetDateTime::UNIX_EPOCH)
+fn utc(now_ms: i64) -> DateTime<Utc> {
+    DateTime::from_timestamp_millis(now_ms).unwrap_or_default()
 }
 
 /// Formats a time as `20 Nov 2026 10:04:06.123`, in UTC.
 fn timestamp(now_ms: i64) -> String {
-    let time = utc(now_ms);
-    let month = &time.month().to_string()[..3];
-    let (hour, minute, second) = time.to_hms();
-    let ms = now_ms.rem_euclid(1000);
-    format!("{:02} {month} {} {hour:02}:{minute:02}:{second:02}.{ms:03}", time.day(), time.year())
+    utc(now_ms).format("%d %b %Y %T%.3f").to_string()
 }
 
 #[cfg(test)]

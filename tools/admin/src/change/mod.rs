@@ -136,12 +136,12 @@ mod tests {
     #[test]
     fn a_password_is_what_an_editor_shows_or_is_refused() {
         let wide: Vec<u8> = "\u{feff}sé cret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for file in
-            ["sé cret".as_bytes(), "\u{feff}sé cret\r\n".as_bytes(), "sé cret\n\x1a".as_bytes(), &wide]
-        {
+        for file in ["sé cret".as_bytes(), "\u{feff}sé cret\r\n".as_bytes(), &wide] {
             assert_eq!(secret_in(file, "password").unwrap(), "sé cret".as_bytes());
         }
-        for file in ["\u{feff}", "a \r\n", "\ta", "a\rb", "a\u{200b}", "a\u{a0}b", "\u{feff}NOAUTH a"] {
+        for file in
+            ["\u{feff}", "a \r\n", "\ta", "a\rb", "a\n\x1a", "a\u{200b}", "a\u{a0}b", "\u{feff}NOAUTH a"]
+        {
             assert!(secret_in(file.as_bytes(), "password").is_err(), "{file:?}");
         }
         assert_eq!(secret_in(b"'a'\n", "password").unwrap(), b"'a'");

@@ -244,7 +244,7 @@ pub fn include_warning(nodes: &str) -> String {
 
 /// Returns the hex-encoded SHA-256 digest of `bytes`.
 pub fn digest(bytes: &[u8]) -> Vec<u8> {
-    Sha256::digest(bytes).iter().flat_map(|byte| format!("{byte:02x}").into_bytes()).collect()
+    base16ct::lower::encode_string(&Sha256::digest(bytes)).into_bytes()
 }
 
 /// Looks up `name` in an array of alternating names and values. Returns an empty slice if it is missing.

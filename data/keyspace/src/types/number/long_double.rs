@@ -4,11 +4,11 @@
 //! Parsing, addition and printing round exactly like the x87 FPU and glibc (to nearest, ties to even), so results match
 //! Redis digit for digit.
 
-use super::big::BigUint;
 use super::{
     HexNumber, general_layout, hex_mantissa, special, split_digits, split_exponent, split_sign,
     strip_hex_prefix,
 };
+use num_bigint::BigUint;
 
 /// The exponent of the lowest bit of the smallest subnormal number.
 const MIN_EXPONENT: i32 = -16_445;
@@ -128,10 +128,8 @@ impl LongDouble {
             return [sign, if self.is_finite() { "0" } else { "inf" }].concat();
         };
         // The exact decimal digits. Dividing by 2 is multiplying by 5 and moving the point.
-        let (mut exact, mut digits) = (BigUint::from_u64(mantissa), Vec::new());
-        exact.shift_left(exponent.max(0) as usize);
-        (exponent..0).for_each(|_| exact.multiply_add(5, 0));
-        exact.append_digits(&mut digits);
+        let fives = BigUint::from(5u8).pow(exponent.min(0).unsigned_abs());
+        let mut digits = ((fives * mantissa) << exponent.max(0)).to_string().into_bytes();
         let mut exponent = digits.len() as i32 - 1 + exponent.min(0);
         digits.resize(digits.len().max(GENERAL_DIGITS + 1), b'0');
         let (kept, dropped) = digits.split_at(GENERAL_DIGITS);
@@ -151,9 +149,7 @@ impl LongDouble {
         match self.magnitude {
             Magnitude::Infinite => out.extend_from_slice(b"inf"),
             Magnitude::Finite { mantissa, exponent } if exponent >= 0 => {
-                let mut integer = BigUint::from_u64(mantissa);
-                integer.shift_left(exponent as usize);
-                integer.append_digits(&mut out);
+                out = (BigUint::from(mantissa) << exponent).to_string().into_bytes();
             }
             Magnitude::Finite { mantissa, exponent } => append_fixed(&mut out, mantissa, -exponent as u32),
         }
@@ -259,22 +255,17 @@ fn parse_decimal(text: &[u8]) -> Option<Magnitude> {
     if let Some(magnitude) = parse_short(digits.integer.iter().chain(digits.fraction), exponent) {
         return Some(magnitude);
     }
-    let mut dividend = BigUint::from_digits(digits.integer.iter().chain(digits.fraction));
-    if dividend.is_zero() {
+    let dividend = BigUint::parse_bytes(&[digits.integer, digits.fraction].concat(), 10)?;
+    if dividend == BigUint::ZERO {
         return Some(Magnitude::Finite { mantissa: 0, exponent: 0 });
     }
     // Reject numbers that are far out of range. Borderline cases are checked after rounding.
-    let magnitude = dividend.bit_len() as i32 * 30 / 100 + exponent;
+    let magnitude = dividend.bits() as i32 * 30 / 100 + exponent;
     if !(-6000..6000).contains(&magnitude) {
         return None;
     }
-    let mut divisor = BigUint::from_u64(1);
-    if exponent >= 0 {
-        dividend.multiply_by_power_of_ten(exponent.unsigned_abs());
-    } else {
-        divisor.multiply_by_power_of_ten(exponent.unsigned_abs());
-    }
-    in_range(divide(dividend, divisor))
+    let power = BigUint::from(10u8).pow(exponent.unsigned_abs());
+    in_range(if exponent >= 0 { divide(dividend * power, 1u8.into()) } else { divide(dividend, power) })
 }
 
 /// Fast path: computes `digits` × 10^`exponent` without `BigUint`. Returns `None` unless the digits form a nonzero
@@ -295,15 +286,12 @@ fn parse_short<'a>(mut digits: impl Iterator<Item = &'a u8>, exponent: i32) -> O
 }
 
 /// Returns the rounded quotient of two nonzero numbers.
-fn divide(mut dividend: BigUint, mut divisor: BigUint) -> Magnitude {
+fn divide(dividend: BigUint, divisor: BigUint) -> Magnitude {
     // Scale the numbers so that the quotient has 66 or 67 bits.
-    let shift = 66 + divisor.bit_len() as i32 - dividend.bit_len() as i32;
-    if shift >= 0 {
-        dividend.shift_left(shift.unsigned_abs() as usize);
-    } else {
-        divisor.shift_left(shift.unsigned_abs() as usize);
-    }
-    let (quotient, sticky) = dividend.divide(divisor, 68);
+    let shift = 66 + divisor.bits() as i32 - dividend.bits() as i32;
+    let (dividend, divisor) = (dividend << shift.max(0), divisor << (-shift).max(0));
+    let sticky = &dividend % &divisor != BigUint::ZERO;
+    let quotient = u128::try_from(dividend / divisor).expect("it has at most 67 bits");
     round(quotient << 1 | u128::from(sticky), false, -shift - 1)
 }
 

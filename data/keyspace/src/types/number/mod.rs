@@ -1,6 +1,5 @@
 //! Conversion between numbers and text, with the same input and output formats as Redis.
 
-mod big;
 mod double_text;
 mod long_double;
 mod powers_of_ten;
