@@ -1,7 +1,7 @@
 //! Searches, insertions and removals.
 
 use crate::links::AdjacencyLists;
-use crate::points::{Geometry, NeighborCandidate, Points};
+use crate::points::{NeighborCandidate, NeighborSelection, Points};
 use crate::visited::VisitedNodes;
 use blocks::sorted::SortedList;
 use std::cmp::Reverse;

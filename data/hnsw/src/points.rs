@@ -24,9 +24,9 @@ pub trait Points {
     }
 }
 
-impl<P: Points> Geometry for P {}
+impl<P: Points> NeighborSelection for P {}
 
-pub(crate) trait Geometry: Points {
+pub(crate) trait NeighborSelection: Points {
     #[inline]
     fn near(&self, query: &Self::Vector, node: u32) -> NeighborCandidate {
         NeighborCandidate::new(self.distance(query, node), node)

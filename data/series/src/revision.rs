@@ -4,7 +4,7 @@
 //! [amended](Bucket::amended) instead, starting from the open bucket or from the value in the destination.
 
 use crate::bucket::Difference;
-use crate::samples::Retained;
+use crate::samples::RetainedSamples;
 use crate::{Aggregator, Bucket, DestinationWrite, Direction, OpenBucket, Rule, Sample, Semantics};
 use std::ops::RangeInclusive;
 
@@ -13,8 +13,8 @@ pub(crate) struct SourceEdit<'s> {
     pub(crate) times: RangeInclusive<u64>,
     pub(crate) semantics: Semantics,
     /// The samples before the change. `None` if no bucket is treated as cut.
-    pub(crate) before: Option<Retained<'s>>,
-    pub(crate) after: Retained<'s>,
+    pub(crate) before: Option<RetainedSamples<'s>>,
+    pub(crate) after: RetainedSamples<'s>,
     /// The newest sample that has expired.
     pub(crate) expired: Option<Sample>,
     /// The time of the last sample before the change.
@@ -37,7 +37,7 @@ impl SourceEdit<'_> {
 pub(crate) struct Revision<'r> {
     rule: &'r mut Rule,
     edit: &'r SourceEdit<'r>,
-    destination: Option<Retained<'r>>,
+    destination: Option<RetainedSamples<'r>>,
     /// The changes to the destination, and whether [`Semantics::Legacy`] makes them too.
     pub(crate) writes: Vec<(DestinationWrite, bool)>,
     /// False if a result depends on expired samples. A closed bucket then keeps its value, and the open one is recomputed.
@@ -48,7 +48,7 @@ impl<'r> Revision<'r> {
     pub(crate) fn new(
         rule: &'r mut Rule,
         edit: &'r SourceEdit<'r>,
-        destination: Option<Retained<'r>>,
+        destination: Option<RetainedSamples<'r>>,
     ) -> Revision<'r> {
         Revision { rule, edit, destination, writes: Vec::new(), is_exact: true }
     }
@@ -185,7 +185,7 @@ impl<'r> Revision<'r> {
 
     /// Whether a closed bucket depends on the same numbers as before.
     fn is_unchanged(&self, times: &RangeInclusive<u64>) -> bool {
-        let beside = |samples: Retained<'_>| {
+        let beside = |samples: RetainedSamples<'_>| {
             (samples.number_before(*times.start()), samples.number_after(*times.end()))
         };
         self.difference(times, None).is_some_and(|change| change.keeps_numbers())

@@ -351,12 +351,12 @@ fn delay_of(name: &[u8]) -> usize {
 
 /// The samples within the retention.
 #[derive(Clone, Copy)]
-pub(crate) struct Retained<'s> {
+pub(crate) struct RetainedSamples<'s> {
     pub(crate) samples: &'s Samples,
     pub(crate) earliest_time: u64,
 }
 
-impl<'s> Retained<'s> {
+impl<'s> RetainedSamples<'s> {
     pub(crate) fn batches(
         self,
         times: RangeInclusive<u64>,

@@ -1,6 +1,6 @@
 //! A series: its samples, settings, labels and links to other series.
 
-use crate::samples::Retained;
+use crate::samples::RetainedSamples;
 use crate::{Direction, KeyName, Labels, Rule, Sample, Samples};
 use std::ops::RangeInclusive;
 
@@ -69,7 +69,7 @@ impl Default for SeriesSettings {
 
 /// The keys that compaction connects a series with. A link has an effect only while the other series names this one too.
 #[derive(Clone, Default, Debug)]
-pub struct Links {
+pub struct CompactionLinks {
     pub source: Option<KeyName>,
     pub rules: Vec<Rule>,
     /// The newest expired sample, once the series cannot keep it hidden among its samples. It is not saved.
@@ -93,7 +93,7 @@ pub struct TimeSeries {
     pub name: KeyName,
     pub settings: SeriesSettings,
     pub labels: Labels,
-    pub links: Option<Box<Links>>,
+    pub links: Option<Box<CompactionLinks>>,
     pub samples: Samples,
 }
 
@@ -106,7 +106,7 @@ impl TimeSeries {
         self.links.as_ref().map_or(&[], |links| &links.rules)
     }
 
-    pub fn edit_links(&mut self, edit: impl FnOnce(&mut Links)) {
+    pub fn edit_links(&mut self, edit: impl FnOnce(&mut CompactionLinks)) {
         let links = self.links.get_or_insert_default();
         edit(links);
         links.rules.shrink_to_fit();
@@ -141,8 +141,8 @@ impl TimeSeries {
         self.retained().iter(times, direction)
     }
 
-    pub(crate) fn retained(&self) -> Retained<'_> {
-        Retained { samples: &self.samples, earliest_time: self.earliest_time() }
+    pub(crate) fn retained(&self) -> RetainedSamples<'_> {
+        RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() }
     }
 
     /// Returns the newest sample that has expired.

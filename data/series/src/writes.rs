@@ -4,7 +4,7 @@
 //! is never refused, and neither is the deletion of all retained samples.
 
 use crate::revision::{Revision, SourceEdit};
-use crate::samples::Retained;
+use crate::samples::RetainedSamples;
 use crate::{
     Aggregator, Bucket, DestinationWrite, Direction, DuplicatePolicy, OpenBucket, Sample, Samples, Semantics,
     SeriesSettings, TimeSeries, Totals, WriteError,
@@ -32,7 +32,7 @@ pub struct RuleWrite {
 }
 
 impl<'d> Compaction<'d> {
-    fn destination(&self, rule: usize) -> Option<Retained<'d>> {
+    fn destination(&self, rule: usize) -> Option<RetainedSamples<'d>> {
         Some((*self.destinations.get(rule)?)?.retained())
     }
 
@@ -162,7 +162,7 @@ impl TimeSeries {
         }
         for at in awaiting {
             let expired = self.newest_expired();
-            let after = Retained { samples: &self.samples, earliest_time: self.earliest_time() };
+            let after = RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() };
             let (times, old_last) = (sample.time..=sample.time, sample.time);
             let edit = SourceEdit { times, semantics, before: Some(after), after, expired, old_last };
             let Some(links) = &mut self.links else { return };
@@ -187,8 +187,9 @@ impl TimeSeries {
             (may_cut && semantics == Semantics::Exact).then(|| (self.samples.clone(), self.links.clone()));
         let expired = original.as_ref().and_then(|_| self.newest_expired());
         let result = change(&mut self.samples)?;
-        let before = original.as_ref().map(|(samples, _)| Retained { samples, earliest_time: old_earliest });
-        let after = Retained { samples: &self.samples, earliest_time: self.earliest_time() };
+        let before =
+            original.as_ref().map(|(samples, _)| RetainedSamples { samples, earliest_time: old_earliest });
+        let after = RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() };
         let edit = SourceEdit { times, semantics, before, after, expired, old_last };
         let (mut is_exact, earlier_writes) = (true, compaction.writes.len());
         for (at, rule) in self.links.iter_mut().flat_map(|links| &mut links.rules).enumerate() {
@@ -334,7 +335,7 @@ impl TimeSeries {
     /// Recomputes what a saved open bucket lacks, if the source has exactly its samples.
     fn complete_open_buckets(&mut self) {
         let (expired, first_time) = (self.newest_expired(), self.first_time_and_len().0);
-        let retained = Retained { samples: &self.samples, earliest_time: self.earliest_time() };
+        let retained = RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() };
         for rule in self.links.iter_mut().flat_map(|links| &mut links.rules) {
             let (aggregator, Some(open)) = (rule.aggregator, &mut rule.open) else { continue };
             let (times, saved) = (open.settled.times.clone(), open.settled.totals);

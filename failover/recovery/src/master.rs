@@ -3,13 +3,13 @@
 use crate::address::Address;
 use crate::event::{Cx, Decision, Facts};
 use crate::lineage::{FileOrigin, LineageTerm};
-use crate::state::{Master, Override, Recovery, Role, Standing};
+use crate::state::{Master, OperatorOverride, Recovery, Role, Standing};
 
 /// How long after a provisional term's first write a replica can still object.
 pub const OBJECTION_MS: i64 = 5000;
 /// Announced by a replica that has neither save points nor an AOF, and reported by a master whose whole shard has none.
 pub const PERSISTS_NOTHING: &str = "balas-no-files";
-/// Begins the word that gives the age of a master's last [`Override`]. An age needs no synchronized clocks.
+/// Begins the word that gives the age of a master's last [`OperatorOverride`]. An age needs no synchronized clocks.
 pub(crate) const AGE_PREFIX: &str = "recovered-ms-ago=";
 
 impl Recovery {
@@ -154,10 +154,10 @@ impl Recovery {
 
     /// Uses up the marker of a confirmed master, so that it cannot undo a later failover.
     pub(crate) fn use_marker(&mut self, cx: &mut Cx<'_>) {
-        if let Override::UnusedMarker(at_ms) = self.last_override
+        if let OperatorOverride::UnusedMarker(at_ms) = self.last_override
             && self.is_confirmed_master(cx.facts)
         {
-            self.last_override = Override::Epoch(at_ms);
+            self.last_override = OperatorOverride::Epoch(at_ms);
             cx.out.push(Decision::MarkerUsed);
         }
     }
@@ -186,7 +186,7 @@ impl Recovery {
     pub(crate) fn recover(&mut self, facts: &Facts, connected: &[Address]) {
         self.history.settle();
         self.history.past.origin = FileOrigin::Restored;
-        self.last_override = Override::Epoch(facts.now_ms);
+        self.last_override = OperatorOverride::Epoch(facts.now_ms);
         self.loaded.changes = facts.changes;
         self.loaded.is_complete = true;
         self.blank_until = None;

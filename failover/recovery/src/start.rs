@@ -6,7 +6,7 @@ use crate::found_files::{FileKind, FoundFiles};
 use crate::history::Position;
 use crate::lineage::{FileOrigin, LineageTerm};
 use crate::record::{RestartAssessment, StartupFiles};
-use crate::state::{FileClaim, LoadedFiles, Master, Override, Recovery, Replica, Role};
+use crate::state::{FileClaim, LoadedFiles, Master, OperatorOverride, Recovery, Replica, Role};
 
 impl Recovery {
     /// Whether the RDB file with this size and modification time is a leftover from a full sync that would become the
@@ -83,7 +83,7 @@ impl Recovery {
             StartupFiles::Aof { .. } => startup.has_unloaded_dump,
         };
         self.blank_until.take_if(|_| facts.has_data || has_past);
-        self.last_override = startup.marker_ms.map_or(Override::None, Override::UnusedMarker);
+        self.last_override = startup.marker_ms.map_or(OperatorOverride::None, OperatorOverride::UnusedMarker);
         if self.is_replica() {
             self.start_as_replica(facts, startup, is_known);
         } else {

@@ -17,7 +17,7 @@ pub struct Recovery {
     pub(crate) history: History,
     pub(crate) role: Role,
     pub(crate) loaded: LoadedFiles,
-    pub(crate) last_override: Override,
+    pub(crate) last_override: OperatorOverride,
     pub(crate) peers: Peers,
     /// This node is a former master that has not accepted another master's data.
     pub(crate) was_master: bool,
@@ -138,7 +138,7 @@ pub(crate) struct FileClaim {
 /// takes over from any master whose last override is older than the marker. Once the node is confirmed as the master, it
 /// has the newest epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) enum Override {
+pub(crate) enum OperatorOverride {
     #[default]
     None,
     UnusedMarker(i64),
@@ -146,11 +146,13 @@ pub(crate) enum Override {
     Epoch(i64),
 }
 
-impl Override {
+impl OperatorOverride {
     pub(crate) fn age_ms(self, facts: &Facts) -> Option<i64> {
         match self {
-            Override::None => None,
-            Override::UnusedMarker(at_ms) | Override::Epoch(at_ms) => Some(facts.now_ms - at_ms),
+            OperatorOverride::None => None,
+            OperatorOverride::UnusedMarker(at_ms) | OperatorOverride::Epoch(at_ms) => {
+                Some(facts.now_ms - at_ms)
+            }
         }
     }
 }
@@ -283,7 +285,7 @@ impl Recovery {
     }
 
     pub fn has_unused_marker(&self) -> bool {
-        matches!(self.last_override, Override::UnusedMarker(_))
+        matches!(self.last_override, OperatorOverride::UnusedMarker(_))
     }
 
     /// Whether this node was shut down cleanly and no node in its shard persists data. If so, there is no need to wait

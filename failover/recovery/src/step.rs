@@ -2,7 +2,7 @@
 
 use crate::event::{Cx, Decision, Event, Facts};
 use crate::history::Position;
-use crate::state::{Consent, Override, Recovery, Standing};
+use crate::state::{Consent, OperatorOverride, Recovery, Standing};
 
 impl Recovery {
     /// Handles an event. `new_id` returns a new replication ID.
@@ -53,7 +53,7 @@ impl Recovery {
             Event::Promoted { heard_ms, timeout_ms } => self.promote(cx, heard_ms, timeout_ms),
             Event::RolledBack => self.roll_back(facts),
             Event::Recovered { replicas } => self.recover(facts, replicas),
-            Event::Forced => self.last_override = Override::Epoch(facts.now_ms),
+            Event::Forced => self.last_override = OperatorOverride::Epoch(facts.now_ms),
             Event::Accepted => self.accept(cx),
             Event::RoleSet => self.forget_peers(),
             Event::SharesPassword(is_shared) => self.shares_password = is_shared,
@@ -87,7 +87,7 @@ impl Recovery {
         };
         let holds = [
             self.is_replica() || !self.history.is_unknown(),
-            !self.is_replica() || !self.history.is_restored() || self.last_override != Override::None,
+            !self.is_replica() || !self.history.is_restored() || self.last_override != OperatorOverride::None,
             self.standing() != Standing::Refusing || !self.history.is_discarded(),
             !self.may_lack_data() || !self.loaded.is_intact,
             !matches!(event, Event::Synced { .. }) || !self.was_master && self.history.is_settled(),

@@ -50,7 +50,7 @@ pub use keyspace::listpack::BacklenEncoding;
 pub use load::{LoadError, LoadReport, LoadSink, load};
 pub(crate) use module_value::rebuild_in_parts;
 pub use parts::{DumpPayload, ValuePart};
-pub use raw::{RawEncoding, TargetServer, ValueFacts};
+pub use raw::{RawEncoding, TargetServer, ValueSummary};
 pub use reader::{
     AccessInfo, ChecksumStatus, LoadedEntry, RdbReadEvent, ReadOptions, ReadPhase, Reader, has_magic,
 };

@@ -57,7 +57,7 @@ pub struct RawEncoding {
 
 /// What decoding a value has shown.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct ValueFacts {
+pub struct ValueSummary {
     /// The key's size when stored in Balas with the default settings.
     pub memory_bytes: u64,
     /// The number of elements of a collection, or 0.
@@ -71,8 +71,8 @@ pub struct ValueFacts {
     pub(super) node_saving_bytes: u64,
 }
 
-impl ValueFacts {
-    pub(super) fn of(key: &[u8], value: DecodedValue) -> ValueFacts {
+impl ValueSummary {
+    pub(super) fn of(key: &[u8], value: DecodedValue) -> ValueSummary {
         let elements = match &value {
             DecodedValue::Object(object) if object.type_of() != Type::String => object.len() as u64,
             _ => 0,
@@ -89,7 +89,7 @@ impl ValueFacts {
         let last_ms = entry
             .timed_fields()
             .and_then(|timed| timed.fields().map(|field| field.expires_at_ms.unwrap_or(i64::MAX)).max());
-        ValueFacts {
+        ValueSummary {
             memory_bytes: entry.memory_bytes() as u64,
             elements,
             emptied_at_ms: last_ms.unwrap_or(i64::MAX),
@@ -105,12 +105,12 @@ impl ValueFacts {
     }
 
     /// Describes a value that was not decoded, by its size in the file with strings uncompressed.
-    pub(super) fn of_size(bytes: u64) -> ValueFacts {
-        ValueFacts { memory_bytes: bytes, emptied_at_ms: i64::MAX, ..ValueFacts::default() }
+    pub(super) fn of_size(bytes: u64) -> ValueSummary {
+        ValueSummary { memory_bytes: bytes, emptied_at_ms: i64::MAX, ..ValueSummary::default() }
     }
 
     /// Adds another part of the same value.
-    pub(super) fn include(&mut self, part: ValueFacts) {
+    pub(super) fn include(&mut self, part: ValueSummary) {
         self.memory_bytes = self.memory_bytes.saturating_add(part.memory_bytes);
         self.elements = self.elements.saturating_add(part.elements);
         self.emptied_at_ms = self.emptied_at_ms.max(part.emptied_at_ms);
@@ -210,8 +210,8 @@ impl RawEncoding {
         key: &[u8],
         value: &[u8],
         supplement: &[u8],
-    ) -> Result<Option<ValueFacts>, RdbError> {
-        Ok(self.decode(value, supplement)?.map(|value| ValueFacts::of(key, value)))
+    ) -> Result<Option<ValueSummary>, RdbError> {
+        Ok(self.decode(value, supplement)?.map(|value| ValueSummary::of(key, value)))
     }
 
     /// Decodes `count` items of a large value as a standalone value.

@@ -11,7 +11,7 @@ use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::format::kind;
 use super::input::ChecksumReader;
-use super::raw::{PART_BYTES, RawEncoding, ValueFacts};
+use super::raw::{PART_BYTES, RawEncoding, ValueSummary};
 use super::reader::{AccessInfo, KeyAttributes, RdbReadEvent, ReadOptions, Reader, RecordStart};
 use super::types::hash::TEMPLATE_KINDS;
 use super::walk::{ItemLayout, ValueLayout, ValueWalker};
@@ -33,7 +33,7 @@ pub struct RdbScanner<'r> {
     checked: Option<ValueCheckResult>,
 }
 
-type ValueCheckResult = Result<Option<ValueFacts>, RdbError>;
+type ValueCheckResult = Result<Option<ValueSummary>, RdbError>;
 
 /// How a scanner handles large values.
 #[derive(Clone, Copy)]
@@ -52,7 +52,7 @@ pub struct LargeValueInfo {
     form: RawEncoding,
     body: ValueBody<'static>,
     bytes: u64,
-    facts: Option<ValueFacts>,
+    facts: Option<ValueSummary>,
 }
 
 pub enum ScannedRecord<'s> {
@@ -79,13 +79,13 @@ pub struct RawKeyRecord<'s> {
 impl RawKeyRecord<'_> {
     /// Validates the value, unless its type is unsupported or it is too large to decode. Returns `None` for an empty
     /// collection, which servers skip when loading. `damaged` maps a decoding error to the caller's error type.
-    pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<ValueFacts>, E> {
+    pub fn check<E>(&self, damaged: impl FnOnce(&RdbError) -> E) -> Result<Option<ValueSummary>, E> {
         match (self.body, self.checked) {
             (ValueBody::Small(value), _) if self.form.is_supported() => {
                 self.form.check(&self.key, value, &self.supplement).map_err(|error| damaged(&error))
             }
             (_, Some(checked)) => checked.as_ref().copied().map_err(damaged),
-            _ => Ok(Some(ValueFacts::of_size(self.bytes))),
+            _ => Ok(Some(ValueSummary::of_size(self.bytes))),
         }
     }
 
@@ -98,7 +98,7 @@ impl RawKeyRecord<'_> {
     /// Like [`RawKeyRecord::check`], but decodes the value from `value`, a reader for its range of the file.
     pub fn check_from(&self, value: &mut dyn Read) -> ValueCheckResult {
         let value = self.form.decode_from(&mut ChecksumReader::new(value))?;
-        Ok(value.map(|value| ValueFacts::of(&self.key, value)))
+        Ok(value.map(|value| ValueSummary::of(&self.key, value)))
     }
 
     /// Calls `visit` with the key's layout and text, if it is a string or hash that `mode` applies to.
@@ -271,7 +271,7 @@ impl<'r> RdbScanner<'r> {
         }
         if bytes <= SMALL_BYTES_MAX || !has_small_items {
             // A value with a huge item is not decoded, so only its size and the number of its items are known.
-            let facts = ValueFacts { elements: total, ..ValueFacts::of_size(bytes) };
+            let facts = ValueSummary { elements: total, ..ValueSummary::of_size(bytes) };
             self.checked = (!has_small_items).then_some(Ok(Some(facts)));
             return Ok(((!has_small_items).then_some(ValueBody::Whole), bytes));
         }
@@ -289,7 +289,7 @@ impl<'r> RdbScanner<'r> {
             && let Ok(sum) = self.checked.get_or_insert(Ok(None))
         {
             match decode(&self.value) {
-                Ok(Some(part)) => sum.get_or_insert_default().include(ValueFacts::of(&[], part)),
+                Ok(Some(part)) => sum.get_or_insert_default().include(ValueSummary::of(&[], part)),
                 Ok(None) => {}
                 Err(error) => self.checked = Some(Err(error)),
             }

@@ -38,7 +38,7 @@ pub struct MremapFn {
 }
 
 /// The functions that tell the kernel where the command line is. Like [`MremapFn`], they are exposed as pointers.
-pub struct SetLayoutFns {
+pub struct ProcessTitleFns {
     /// `sbrk`, which returns the end of the heap if it is passed 0.
     pub heap_end: unsafe extern "C" fn(isize) -> *mut c_void,
     /// `prctl`. It takes `options`, a pointer to the new layout, the layout's size and 0.

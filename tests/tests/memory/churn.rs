@@ -25,7 +25,7 @@ const LARGE_BYTES: i64 = 100_000;
 /// The commands for one use of a type, separated by `;`. In them, `#` is an element's number, `@` its position, and `&` its
 /// text. In `trim`, `#` is the number of elements to keep.
 #[derive(Clone, Copy)]
-struct Use {
+struct Workload {
     create: &'static str,
     add: &'static str,
     overwrite: &'static str,
@@ -33,27 +33,35 @@ struct Use {
     trim: &'static str,
 }
 
-const NOTHING: Use = Use { create: "", add: "", overwrite: "", remove: "", trim: "" };
-const HASH: Use = Use { add: "HSET k f# &", overwrite: "HSET k f# &", remove: "HDEL k f#", ..NOTHING };
-const LIST: Use =
-    Use { add: "RPUSH k &", overwrite: "LSET k @ &", remove: "LREM k 1 &", trim: "LTRIM k -# -1", ..NOTHING };
-const SET: Use = Use { add: "SADD k &", remove: "SREM k &", ..NOTHING };
-const ZSET: Use = Use { add: "ZADD k # &", remove: "ZREM k &", trim: "ZREMRANGEBYRANK k # -1", ..NOTHING };
-const STREAM: Use = Use { add: "XADD k #-1 f &", remove: "XDEL k #-1", trim: "XTRIM k MAXLEN #", ..NOTHING };
-const GROUP: Use = Use {
+const NOTHING: Workload = Workload { create: "", add: "", overwrite: "", remove: "", trim: "" };
+const HASH: Workload =
+    Workload { add: "HSET k f# &", overwrite: "HSET k f# &", remove: "HDEL k f#", ..NOTHING };
+const LIST: Workload = Workload {
+    add: "RPUSH k &",
+    overwrite: "LSET k @ &",
+    remove: "LREM k 1 &",
+    trim: "LTRIM k -# -1",
+    ..NOTHING
+};
+const SET: Workload = Workload { add: "SADD k &", remove: "SREM k &", ..NOTHING };
+const ZSET: Workload =
+    Workload { add: "ZADD k # &", remove: "ZREM k &", trim: "ZREMRANGEBYRANK k # -1", ..NOTHING };
+const STREAM: Workload =
+    Workload { add: "XADD k #-1 f &", remove: "XDEL k #-1", trim: "XTRIM k MAXLEN #", ..NOTHING };
+const GROUP: Workload = Workload {
     create: "XGROUP CREATE k g 0 MKSTREAM",
     add: "XADD k #-1 f 1; XREADGROUP GROUP g c STREAMS k >",
     remove: "XACK k g #-1; XDEL k #-1",
     ..NOTHING
 };
-const ARRAY: Use = Use {
+const ARRAY: Workload = Workload {
     create: "JSON.SET k $ []",
     add: "JSON.ARRAPPEND k $ \"&\"",
     overwrite: "JSON.SET k $[@] \"&\"",
     remove: "JSON.DEL k $[@]",
     trim: "JSON.ARRTRIM k $ 0 #",
 };
-const OBJECT: Use = Use {
+const OBJECT: Workload = Workload {
     create: "JSON.SET k $ {}",
     add: "JSON.SET k $.f# \"&\"",
     overwrite: "JSON.SET k $.f# \"&\"",
@@ -63,61 +71,61 @@ const OBJECT: Use = Use {
 
 /// Returns the encodings of a type, and uses that reach them all.
 #[rustfmt::skip]
-fn uses(of: Type) -> (&'static [&'static str], Vec<Use>) {
+fn uses(of: Type) -> (&'static [&'static str], Vec<Workload>) {
     match of {
         Type::String => (&["embstr", "raw"], vec![
-            Use { add: "APPEND k &", overwrite: "SETRANGE k @ &", ..NOTHING },
-            Use { add: "SET k &", overwrite: "SET k &", ..NOTHING },
-            Use { add: "PFADD k #", ..NOTHING },
+            Workload { add: "APPEND k &", overwrite: "SETRANGE k @ &", ..NOTHING },
+            Workload { add: "SET k &", overwrite: "SET k &", ..NOTHING },
+            Workload { add: "PFADD k #", ..NOTHING },
         ]),
         Type::List => (&["listpack", "quicklist"], vec![
             LIST,
             // Each LREM would decompress half of the list.
-            Use { create: "CONFIG SET list-compress-depth 1", remove: "LPOP k", ..LIST },
+            Workload { create: "CONFIG SET list-compress-depth 1", remove: "LPOP k", ..LIST },
         ]),
         Type::Set => (&["hashtable", "intset", "listpack", "listpackex"], vec![
             SET,
-            Use { add: "SADD k #", remove: "SREM k #", ..NOTHING },
-            Use { add: "SADD k &; SEXPIRE k 9999 MEMBERS 1 &", ..SET },
+            Workload { add: "SADD k #", remove: "SREM k #", ..NOTHING },
+            Workload { add: "SADD k &; SEXPIRE k 9999 MEMBERS 1 &", ..SET },
         ]),
         Type::ZSet => (&["listpack", "skiplist"], vec![
             ZSET,
-            Use { add: "ZADD k 0.# &", ..ZSET },
-            Use { add: "GEOADD k 13.# 52.# &", ..ZSET },
+            Workload { add: "ZADD k 0.# &", ..ZSET },
+            Workload { add: "GEOADD k 13.# 52.# &", ..ZSET },
         ]),
         Type::Hash => (&["hashtable", "listpack", "listpackex"], vec![
             HASH,
-            Use { add: "HSET k f# &; HEXPIRE k 9999 FIELDS 1 f#", ..HASH },
-            Use { add: "HSETEX k EX 9999 FIELDS 1 f# &", overwrite: "HSETEX k KEEPTTL FIELDS 1 f# &", ..HASH },
+            Workload { add: "HSET k f# &; HEXPIRE k 9999 FIELDS 1 f#", ..HASH },
+            Workload { add: "HSETEX k EX 9999 FIELDS 1 f# &", overwrite: "HSETEX k KEEPTTL FIELDS 1 f# &", ..HASH },
         ]),
         Type::Stream => (&["stream"], vec![
             STREAM,
             GROUP,
-            Use { add: "XADD k #-1 f 1; XREADGROUP GROUP g c# STREAMS k >", remove: "XGROUP DELCONSUMER k g c#; XDEL k #-1", ..GROUP },
+            Workload { add: "XADD k #-1 f 1; XREADGROUP GROUP g c# STREAMS k >", remove: "XGROUP DELCONSUMER k g c#; XDEL k #-1", ..GROUP },
         ]),
         Type::Array => (&["sliced-array"], vec![
-            Use { add: "ARSET k # &", overwrite: "ARSET k # &", remove: "ARDEL k #", ..NOTHING },
-            Use { add: "ARSET k #0000 #", remove: "ARDELRANGE k #0000 #9999", ..NOTHING },
+            Workload { add: "ARSET k # &", overwrite: "ARSET k # &", remove: "ARDEL k #", ..NOTHING },
+            Workload { add: "ARSET k #0000 #", remove: "ARDELRANGE k #0000 #9999", ..NOTHING },
         ]),
         Type::VectorSet => (&["raw"], vec![
-            Use { add: "VADD k VALUES 2 # 99 m# EF 4 M 4 SETATTR &", overwrite: "VSETATTR k m# &", remove: "VREM k m#", ..NOTHING },
+            Workload { add: "VADD k VALUES 2 # 99 m# EF 4 M 4 SETATTR &", overwrite: "VSETATTR k m# &", remove: "VREM k m#", ..NOTHING },
         ]),
         Type::TimeSeries => (&["raw"], vec![
-            Use { add: "TS.ADD k # #.5", overwrite: "TS.ADD k # 1 ON_DUPLICATE LAST", remove: "TS.DEL k # #", ..NOTHING },
+            Workload { add: "TS.ADD k # #.5", overwrite: "TS.ADD k # 1 ON_DUPLICATE LAST", remove: "TS.DEL k # #", ..NOTHING },
         ]),
-        Type::Bloom => (&["raw"], vec![Use { add: "BF.ADD k &", ..NOTHING }]),
-        Type::Cuckoo => (&["raw"], vec![Use { add: "CF.ADD k &", remove: "CF.DEL k &", ..NOTHING }]),
-        Type::CountMin => (&["raw"], vec![Use { create: "CMS.INITBYDIM k 100 3", add: "CMS.INCRBY k # 1", ..NOTHING }]),
+        Type::Bloom => (&["raw"], vec![Workload { add: "BF.ADD k &", ..NOTHING }]),
+        Type::Cuckoo => (&["raw"], vec![Workload { add: "CF.ADD k &", remove: "CF.DEL k &", ..NOTHING }]),
+        Type::CountMin => (&["raw"], vec![Workload { create: "CMS.INITBYDIM k 100 3", add: "CMS.INCRBY k # 1", ..NOTHING }]),
         Type::TopK => (&["raw"], vec![
-            Use { create: "TOPK.RESERVE k 50", add: "TOPK.ADD k &", overwrite: "TOPK.INCRBY k & 9", ..NOTHING },
+            Workload { create: "TOPK.RESERVE k 50", add: "TOPK.ADD k &", overwrite: "TOPK.INCRBY k & 9", ..NOTHING },
         ]),
         Type::TDigest => (&["raw"], vec![
-            Use { create: "TDIGEST.CREATE k", add: "TDIGEST.ADD k #", trim: "TDIGEST.RESET k", ..NOTHING },
+            Workload { create: "TDIGEST.CREATE k", add: "TDIGEST.ADD k #", trim: "TDIGEST.RESET k", ..NOTHING },
         ]),
         Type::Json => (&["raw"], vec![
             ARRAY,
-            Use { add: "JSON.ARRAPPEND k $ true", overwrite: "", ..ARRAY },
-            Use { add: "JSON.ARRAPPEND k $ #.1", overwrite: "", ..ARRAY },
+            Workload { add: "JSON.ARRAPPEND k $ true", overwrite: "", ..ARRAY },
+            Workload { add: "JSON.ARRAPPEND k $ #.1", overwrite: "", ..ARRAY },
             OBJECT,
         ]),
     }
@@ -136,7 +144,7 @@ enum History {
 struct Value<'a> {
     client: &'a mut Client,
     rng: &'a mut Rng,
-    commands: Use,
+    commands: Workload,
     element_bytes: usize,
     /// The number and text of each element.
     elements: Vec<(usize, String)>,
@@ -251,7 +259,7 @@ fn measure_compressed(client: &mut Client, of: Type) -> ([i64; 2], f64) {
     ([churned, reloaded + spare_bytes], if is_table { MAX_RATIO_TO_OTHER_ENCODING } else { MAX_RATIO })
 }
 
-fn histories(commands: Use) -> impl Iterator<Item = History> {
+fn histories(commands: Workload) -> impl Iterator<Item = History> {
     let all = [
         (History::Drained, commands.add),
         (History::Overwritten, commands.overwrite),

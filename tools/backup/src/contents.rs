@@ -10,7 +10,7 @@ use keyspace::compression::DictionaryContent;
 use persistence::index_catalog::{self, IndexCatalog};
 use persistence::rdb::{
     ChecksumStatus, LargeValueInfo, RawEncoding, RawKeyRecord, RdbError, STAGED_PART_BYTES, ValueBody,
-    ValueFacts, library,
+    ValueSummary, library,
 };
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
@@ -252,7 +252,7 @@ pub(crate) fn is_staged(raw: &RawKeyRecord<'_>) -> bool {
 pub fn check_value(
     file: &RdbFile,
     KeyRecord { raw, .. }: &KeyRecord<'_>,
-) -> Result<Option<ValueFacts>, ReadError> {
+) -> Result<Option<ValueSummary>, ReadError> {
     let damaged = |error: &RdbError| {
         let key = printable(&raw.key);
         let offset = raw.range.start;

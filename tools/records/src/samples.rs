@@ -6,7 +6,7 @@
 use crate::read::KeyRecord;
 use keyspace::Type;
 use keyspace::types::{LARGE_BYTES, allocated};
-use persistence::rdb::{RawEncoding, ValueBody, ValueFacts};
+use persistence::rdb::{RawEncoding, ValueBody, ValueSummary};
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use std::ops::Range;
@@ -90,7 +90,7 @@ impl SampledKinds {
         &mut self,
         file: usize,
         KeyRecord { slot, raw, .. }: &KeyRecord<'_>,
-        ValueFacts { memory_bytes, elements, .. }: ValueFacts,
+        ValueSummary { memory_bytes, elements, .. }: ValueSummary,
     ) -> u64 {
         let (form, value_type) = (raw.form, raw.form.value_type());
         let is_one_block = value_type == Some(Type::String) && memory_bytes < LARGE_BYTES as u64;

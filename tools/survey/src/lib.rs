@@ -5,14 +5,14 @@
 //! crate also defines the tools' shared `Error` type.
 //!
 //! ```text
-//!  Survey ──▶ pool ──▶ probe ──▶ link      one thread asks one node; the probe keeps the connection
-//!    │                   ├──▶ rates        differences of counters
-//!    │                   └──▶ inspect      the parts that are collected on request
+//!  poll ──▶ pool ──▶ probe ──▶ link        one thread asks one node; the probe keeps the connection
+//!    │                 ├──▶ rates          differences of counters
+//!    │                 └──▶ inspect        the parts that are collected on request
 //!    ├──▶ target                           the last answer of each address, or why there is none
 //!    ├──▶ layout                           shards and roles, and so the addresses to ask
 //!    ├──▶ migrations                       the running atomic migrations
 //!    ├──▶ rules                            problems
-//!    └──▶ health, merge, events ──▶ Overview
+//!    └──▶ health, merge, events ──▶ DeploymentOverview
 //! ```
 //!
 //! A poll waits for a limited time, and only for nodes that answered the previous poll. Late replies are included in a

@@ -3,7 +3,7 @@
 use super::allocated;
 use super::object::ValueType;
 use crate::defragmenter::Defragmenter;
-use series::{DefragPolicy, KeyName, Labels, Links, Rule, TimeSeries};
+use series::{CompactionLinks, DefragPolicy, KeyName, Labels, Rule, TimeSeries};
 use std::ops::{Deref, DerefMut};
 
 /// The counters of a standard `Arc`.
@@ -41,8 +41,10 @@ impl TimeSeriesValue {
         let texts = [&*self.name, self.labels.as_bytes()].into_iter().chain(self.source().map(|key| &**key));
         let texts =
             texts.chain(self.rules().iter().map(|rule| &*rule.destination)).filter(|text| !text.is_empty());
-        let links =
-            self.links.iter().flat_map(|links| [size_of::<Links>(), links.rules.len() * size_of::<Rule>()]);
+        let links = self
+            .links
+            .iter()
+            .flat_map(|links| [size_of::<CompactionLinks>(), links.rules.len() * size_of::<Rule>()]);
         let blocks = texts.map(|text| ARC_BYTES + text.len()).chain(links).chain([size_of::<TimeSeries>()]);
         blocks.map(allocated).sum::<usize>() + POSTING_BYTES * self.labels.iter().count()
     }

@@ -4,7 +4,7 @@
 
 use nix::unistd::{dup2_stderr, dup2_stdin, dup2_stdout, fork, setsid};
 use os::title::{self, ProcessLayout};
-use platform::SetLayoutFns;
+use platform::ProcessTitleFns;
 use std::fs::File;
 use std::{env, io};
 
@@ -49,7 +49,7 @@ pub(super) fn make_room_for_title() {
         }
     }
     title::note_environment_moved();
-    if let Some(SetLayoutFns { heap_end, set, options }) = platform::server::SET_LAYOUT
+    if let Some(ProcessTitleFns { heap_end, set, options }) = platform::server::SET_LAYOUT
         && layout.room_bytes() < TITLE_BYTES
     {
         // SAFETY: the new layout differs only in the arguments and the environment, whose copy is never freed. The end

@@ -1,7 +1,7 @@
 //! The Linux implementation of the server's memory, clock and socket operations.
 
 use crate::kernel_file::MEMORY_INFO;
-use crate::{MremapFn, ResidentMemory, SetLayoutFns};
+use crate::{MremapFn, ProcessTitleFns, ResidentMemory};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::resource::UsageWho;
 use nix::unistd::{SysconfVar, sysconf};
@@ -26,7 +26,7 @@ pub const THREAD_USAGE: Option<UsageWho> = Some(UsageWho::RUSAGE_THREAD);
 
 pub const REMAP: Option<MremapFn> = Some(MremapFn { call: libc::mremap, flags: libc::MREMAP_MAYMOVE });
 
-pub const SET_LAYOUT: Option<SetLayoutFns> = Some(SetLayoutFns {
+pub const SET_LAYOUT: Option<ProcessTitleFns> = Some(ProcessTitleFns {
     heap_end: libc::sbrk,
     set: libc::prctl,
     options: (libc::PR_SET_MM, libc::PR_SET_MM_MAP as libc::c_ulong),

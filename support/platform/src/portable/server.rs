@@ -1,7 +1,7 @@
 //! The portable implementation of the server's memory, clock and socket operations. `linux/server.rs` documents the
 //! interface.
 
-use crate::{MremapFn, ResidentMemory, SetLayoutFns};
+use crate::{MremapFn, ProcessTitleFns, ResidentMemory};
 use nix::sys::resource::UsageWho;
 use rustix::time::ClockId;
 use std::io;
@@ -19,7 +19,7 @@ pub const REPORTS_RESETS: bool = false;
 
 pub const THREAD_USAGE: Option<UsageWho> = None;
 pub const REMAP: Option<MremapFn> = None;
-pub const SET_LAYOUT: Option<SetLayoutFns> = None;
+pub const SET_LAYOUT: Option<ProcessTitleFns> = None;
 pub const HUGE_PAGE_ADVICE: Option<libc::c_int> = None;
 pub const MIN_HOP_LIMIT_OPTIONS: Option<[libc::c_int; 2]> = None;
 

@@ -43,7 +43,7 @@ fn parse_sample(cx: &Cx<'_>, time: &[u8], value: &[u8]) -> Result<Sample, ReplyE
 }
 
 /// The result of a write to a series.
-struct Added {
+struct AddedSample {
     time: u64,
     /// The duplicate policy, if it came from this server's configuration.
     default_policy: Option<DuplicatePolicy>,
@@ -56,7 +56,7 @@ fn add_sample(
     sample: Sample,
     policy: Option<DuplicatePolicy>,
     propagation: &mut Propagation,
-) -> Result<Added, ReplyError> {
+) -> Result<AddedSample, ReplyError> {
     let (is_restricted, configured) =
         (cx.session.is(SessionFlags::RESTRICTED), cx.settings.series_duplicates);
     let is_forced = cx.session.must_obey();
@@ -73,7 +73,7 @@ fn add_sample(
         let add = |series: &mut TimeSeries, compaction: &mut Compaction<'_>| {
             add_to(series, sample, policy, compaction)
         };
-        return Ok(Added {
+        return Ok(AddedSample {
             time: links::write_through(cx, (key, &names), propagation, add)?,
             default_policy,
         });
@@ -84,7 +84,7 @@ fn add_sample(
     drop(series);
     cx.keys.count_changes(1);
     names.iter().for_each(|name| links::touch(cx, key, name));
-    Ok(Added { time, default_policy })
+    Ok(AddedSample { time, default_policy })
 }
 
 #[inline]
