@@ -8,11 +8,11 @@ mod to_cluster;
 use crate::args::CheckMoveArgs;
 use client::printable;
 use common::parallel::in_parallel;
-use common::print_line;
+use common::{Error, print_line};
 use inspect::{Severity, inspect};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::{DeploymentKind, DeploymentSurvey, Error, NodeOverview, NodeRole, by_text};
+use survey::{DeploymentKind, DeploymentSurvey, NodeOverview, NodeRole, by_text};
 
 pub use inspect::CompatibilityCallbacks;
 

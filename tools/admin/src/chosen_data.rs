@@ -5,9 +5,8 @@ use client::{Address, InfoReply};
 use common::approval::{
     AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, KeySelection, PlanApproval,
 };
-use common::print_line;
-use survey::Error;
-use survey::table::{Align, Table, plural};
+use common::table::{Align, Table, plural};
+use common::{Error, print_line};
 
 /// How long the other nodes may take to copy the data.
 pub(crate) const COPY_TIMEOUT_MS: u64 = 600_000;

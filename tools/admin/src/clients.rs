@@ -7,14 +7,13 @@ use crate::program::{self, stock, suggest};
 use clap::Command;
 use cli::ClusterScope;
 use common::connection::address_or_uri;
-use common::print_error;
+use common::{Error, print_error};
 use local::dir::{DeploymentDir, LocalNodeRole};
 use local::options::TopologyKind;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use survey::Error;
 
 pub fn run_cli(args: Vec<OsString>, builtin: cli::EmbedderConfig) -> ExitCode {
     let read_script = |path: &Path| Ok(config::text_file::content(&std::fs::read(path)?)?);

@@ -5,9 +5,8 @@ use crate::args::CopyIndexesArgs;
 use backup::index_info;
 use client::{Client, Value, field, printable};
 use common::approval::{AllowedDataLoss, ChangePlan};
-use common::print_line;
+use common::{Error, print_line};
 use std::collections::{BTreeMap, BTreeSet};
-use survey::Error;
 
 type CommandArgv = Vec<Vec<u8>>;
 

@@ -30,10 +30,9 @@ mod check_move;
 mod usage;
 
 use args::AdminCommand;
-use common::{print_error, print_line};
+use common::{Error, InterruptCounter, interrupt_message, print_error, print_line};
 use std::ffi::OsString;
 use std::process::ExitCode;
-use survey::{Error, InterruptCounter, interrupt_message};
 
 pub use args::top::{TopArgs, TopView};
 pub use check_move::CompatibilityCallbacks;

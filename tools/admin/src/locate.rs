@@ -18,7 +18,7 @@ use crate::args::{
 };
 use client::{Address, ConnectConfig, ConnectionSettings};
 use common::connection::{environment_has_address, member_address};
-use common::print_error;
+use common::{DeploymentCredentials, Error, print_error};
 use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole, NodeDir};
 use local::options::TopologyKind;
 use local::{faults, process};
@@ -26,7 +26,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
-use survey::{DeploymentCredentials, DeploymentSurvey, Error, PollScope};
+use survey::{DeploymentSurvey, PollScope};
 
 const SENTINEL_PORT: u16 = 26379;
 const SERVER_PORT: u16 = 6379;

@@ -6,6 +6,8 @@ use crate::manifest::{self, Manifest, ManifestFile, SCANNED};
 use crate::storage::{OpenFile, SectionReader, StorageLocation, if_found};
 use client::{Address, printable};
 use common::progress::counted;
+use common::table::plural;
+use common::{Error, table};
 use persistence::gzip::skip_padding;
 use persistence::rdb::{LargeValueInfo, LargeValueMode};
 use protocol::SLOT_COUNT;
@@ -15,8 +17,6 @@ use std::collections::VecDeque;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
 use std::path::PathBuf;
-use survey::table::plural;
-use survey::{Error, table};
 
 /// The length of the full-sync EOF marker that `redis-cli --rdb -` leaves at the end of a file.
 const EOF_MARK_BYTES: u64 = 40;

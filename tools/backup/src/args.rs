@@ -3,6 +3,7 @@
 use clap::{Arg, Args, Command, ValueHint};
 use client::Address;
 use client::topology::SlotRange;
+use common::Error;
 use common::approval::ConfirmArgs;
 use common::connection::SentinelLoginArgs;
 use common::connection::{SeedAddressArgs, SeedFlagArgs, address_or_uri};
@@ -11,7 +12,6 @@ use records::DatabaseMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use survey::Error;
 
 /// The default value of `--timeout`, in seconds.
 pub const WAIT_S: u32 = 60;

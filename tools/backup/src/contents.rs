@@ -4,7 +4,8 @@ use crate::archive::{BackupArchive, RdbFile};
 use crate::manifest::{AOF_ADVICE, hex};
 use crate::storage::SectionReader;
 use client::printable;
-use common::progress;
+use common::table::plural;
+use common::{Error, progress};
 use indicatif::ProgressBar;
 use keyspace::compression::DictionaryContent;
 use persistence::index_catalog::{self, IndexCatalog};
@@ -18,8 +19,6 @@ use records::{KeyFilter, KeyRecord, RdbRecord, ReadError, SampledKinds};
 use ring::digest::{Context, SHA256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
-use survey::Error;
-use survey::table::plural;
 
 /// A file's index in the archive, and a value's offset in that file.
 pub(crate) type ValuePosition = (usize, u64);

@@ -3,12 +3,13 @@
 use crate::args::BackupAccessArgs;
 use client::topology::{SlotRange, TopologyView};
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, printable};
+use common::clock::Stopwatch;
+use common::{DeploymentCredentials, Error};
 use operations::cluster::view_of;
 use protocol::Slot;
 use std::time::Duration;
-use survey::clock::Stopwatch;
+use survey::DeploymentKind;
 use survey::sentinel::{address_of, has_flag};
-use survey::{DeploymentCredentials, DeploymentKind, Error};
 
 pub(crate) const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
 

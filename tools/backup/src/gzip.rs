@@ -3,11 +3,10 @@
 //! The output goes to a temporary file, because readers make several passes and seek to large values.
 
 use crate::storage::{OpenFile, StorageLocation};
-use common::progress;
+use common::{Error, progress, table};
 use persistence::gzip::{GzipDecoder, MAGIC};
 use std::fs::File;
 use std::io::{self, Read, Write};
-use survey::{Error, table};
 
 const PIECE_BYTES: u64 = 256 << 10;
 /// The disk space to leave free for other programs. On a small file system, 5% of its size is left instead.

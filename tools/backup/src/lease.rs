@@ -5,12 +5,11 @@ use crate::manifest::{self, hex};
 use crate::storage::StorageLocation;
 use crate::timeout::unix_ms;
 use client::Address;
-use common::print_error;
+use common::{Error, print_error};
 use sha2::{Digest, Sha256};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use survey::Error;
 
 /// The lease duration, which is how long the user has to resume a failed or killed restore.
 const TERM_MS: i64 = 24 * 3_600_000;

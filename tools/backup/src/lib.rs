@@ -41,15 +41,14 @@ pub use restore::usable_bytes;
 
 use crate::args::{BackupAccessArgs, BackupArgs};
 use archive::BackupArchive;
-use common::print_line;
 use common::progress::counted;
+use common::table::plural;
+use common::{Error, print_line};
 use contents::ArchiveContents;
 use protocol::slot_set::SlotSet;
 use records::KeyFilter;
 use std::path::Path;
 pub use storage::StorageLocation;
-use survey::Error;
-use survey::table::plural;
 
 pub use contents::check_value;
 pub use records::RdbRecord;

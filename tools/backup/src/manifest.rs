@@ -6,11 +6,11 @@
 use crate::storage::StorageLocation;
 use chrono::{DateTime, Utc};
 use client::topology::SlotRange;
+use common::Error;
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use serde::{Deserialize, Serialize};
 use std::io;
-use survey::Error;
 
 pub(crate) const NAME: &str = "manifest.json";
 pub(crate) const AOF_ADVICE: &str = "To restore everything, start a server with 'appendonly yes' in a copy of the data \

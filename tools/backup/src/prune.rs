@@ -9,8 +9,7 @@ use crate::{lease, manifest, series};
 use client::printable;
 use common::approval::ConfirmArgs;
 use common::progress::counted;
-use common::{print_error, print_line};
-use survey::{Error, InterruptCounter, interrupt_message, prompt};
+use common::{Error, InterruptCounter, interrupt_message, print_error, print_line, prompt};
 
 pub(crate) fn run(all: &[BackupSeries], retention: RetentionArgs, consent: ConfirmArgs) -> Result<(), Error> {
     let (entries, now_ms, mut old) = (|| all.iter().flat_map(|series| &series.0), unix_ms(), Vec::new());

@@ -5,15 +5,15 @@
 
 use crate::deployment::{Shard, ShardLayout};
 use client::{Address, Client, ConnectConfig, InfoReply, MasterLinkStatus, Refusable, Refusal, Value};
+use common::Error;
+use common::clock::Stopwatch;
+use common::table::plural;
 use protocol::slot_set::SlotSet;
 use records::{KeyReader, RateLimiter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use survey::Error;
-use survey::clock::Stopwatch;
-use survey::table::plural;
 
 /// The maximum number of nodes or files read concurrently.
 const THREADS_MAX: usize = 8;

@@ -9,10 +9,9 @@ use crate::timeout::{self, unix_ms};
 use client::printable;
 use common::parallel::in_parallel;
 use common::progress::counted;
-use common::{print_error, print_line};
+use common::table::{self, Align, Table};
+use common::{Error, print_error, print_line};
 use std::io;
-use survey::Error;
-use survey::table::{self, Align, Table};
 
 /// Number of directories read concurrently.
 const READERS: usize = 16;

@@ -4,9 +4,9 @@ use crate::args::{BackupAccessArgs, BackupArgs, StorageArgs};
 use crate::deployment::Deployment;
 use crate::save;
 use client::{Address, ConnectConfig};
+use common::Error;
 use common::connection::SentinelLoginArgs;
 use std::path::Path;
-use survey::Error;
 
 pub struct SourceDeployment {
     args: BackupArgs,

@@ -1,11 +1,10 @@
 //! Retry deadlines for transient errors, and signal handling for backups.
 
-use common::print_line;
+use common::clock::{self, POLL_MS, Stopwatch};
+use common::{Error, InterruptCounter, print_line};
 use indicatif::ProgressBar;
 use std::sync::OnceLock;
 use std::time::UNIX_EPOCH;
-use survey::clock::{self, POLL_MS, Stopwatch};
-use survey::{Error, InterruptCounter};
 
 /// How long a problem must last before it is printed. Also the maximum delay between retries.
 const NOTICE_MS: u64 = 1000;
@@ -22,7 +21,7 @@ pub(crate) fn catch_signals() -> Result<(), Error> {
     std::thread::spawn(move || {
         let _ = clock::pause(u64::MAX, interrupt);
         sleep(CLEANUP_MS);
-        survey::interrupt_message::print();
+        common::interrupt_message::print();
         std::process::exit(1);
     });
     Ok(())

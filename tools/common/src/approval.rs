@@ -9,13 +9,13 @@
 //! Every function that destroys data takes a [`PlanApproval`]. An approval that allows data loss can come only from a
 //! [`ChangePlan`].
 
+use crate::{Error, interrupt_message, prompt};
 use clap::Args;
 use client::topology::SlotRange;
 use client::{Address, printable};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeSet;
 use std::fmt;
-use survey::{Error, interrupt_message, prompt};
 
 /// A set of keys.
 #[derive(Clone, Debug)]

@@ -1,10 +1,10 @@
 //! Command-line arguments for locating a node and connecting to it.
 
+use crate::{DeploymentCredentials, Error};
 use clap::Args;
 use client::{Address, ConnectConfig, ConnectionSettings, TlsClientConfig, TlsFlags, Uri};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use survey::{DeploymentCredentials, Error};
 
 const HEADING: &str = "Connection";
 

@@ -1,4 +1,4 @@
-//! Code shared by the tools: connection options, plan approval and output.
+//! Code shared by the tools: errors, connection options, plan approval, prompts and output.
 //!
 //! Start at [`approval::ChangePlan`], which a command uses to declare and confirm its changes. [`connection`] defines the
 //! command-line options for reaching nodes.
@@ -24,6 +24,13 @@ macro_rules! print_error {
     }};
 }
 
+pub mod table;
+mod error;
+pub mod prompt;
+pub mod interrupt_message;
+mod interrupt;
+pub mod clock;
+mod logins;
 pub mod invocation;
 pub mod approval;
 pub mod connection;
@@ -31,3 +38,7 @@ pub mod output;
 pub mod parallel;
 pub mod problems;
 pub mod progress;
+
+pub use error::Error;
+pub use interrupt::InterruptCounter;
+pub use logins::DeploymentCredentials;

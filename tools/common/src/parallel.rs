@@ -1,6 +1,6 @@
 //! Runs work on several nodes concurrently.
 
-use survey::Error;
+use crate::Error;
 
 /// Calls `work` for each item in its own thread. If several fail, prefers an error other than [`Error::Interrupted`].
 pub fn in_parallel<T: Send, U: Send>(

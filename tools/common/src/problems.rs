@@ -1,6 +1,6 @@
 //! Reports the problems found in a cluster or Sentinel group.
 
-use survey::Error;
+use crate::Error;
 
 /// Prints the problems, and returns an error if there are any. `subject` names the deployment, such as "the cluster".
 pub fn report(subject: &str, problems: &[String]) -> Result<(), Error> {

@@ -13,7 +13,7 @@
 //! Renewal reuses the private keys. An old copy of `ca.crt` therefore still validates a new `node.crt`, and each
 //! renewal replaces only one file.
 
-use common::print_line;
+use common::{Error, clock, print_line};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber,
@@ -22,7 +22,6 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use survey::{Error, clock};
 use time::{Duration, OffsetDateTime};
 use transport::{TlsContext, TlsOptions};
 

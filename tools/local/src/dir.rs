@@ -16,6 +16,7 @@ use crate::certificates::CertificateDir;
 use crate::directives::DirectiveList;
 use client::topology::BUS_PORT_OFFSET;
 use client::{Address, ConnectConfig, TlsClientConfig};
+use common::Error;
 use common::invocation::{program, shell_word};
 use common::progress::counted;
 use config::{bytes_of, path_of};
@@ -24,7 +25,6 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use survey::Error;
 use transport::TlsOptions;
 
 pub(crate) const ACL_FILE: &str = "users.acl";

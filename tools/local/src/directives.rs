@@ -1,10 +1,10 @@
 //! A configuration as a list of directives. It is parsed by the server's own reader, so included files are expanded.
 
+use common::Error;
 use config::reader::{DirectiveError, DirectiveOrigin, DirectiveVisitor, ErrorLocation};
 use config::text_file::SyntaxMistake;
 use config::{PARAMS, ParamValues, bytes_of, quoted, row_of, text_of};
 use std::path::Path;
-use survey::Error;
 
 #[derive(Clone)]
 pub(crate) struct Directive {

@@ -5,14 +5,13 @@ use crate::faults;
 use crate::process::{self, ProcessState};
 use client::{Address, Client, NodeError};
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, KeySelection};
-use common::print_line;
+use common::clock::wait_for;
+use common::{Error, InterruptCounter, print_line};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use platform::tools::{in_deleted_directories, is_zombie};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
 
 const KILL_TIMEOUT_MS: u64 = 10_000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);

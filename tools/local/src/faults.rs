@@ -5,11 +5,11 @@
 
 use crate::dir::{DeploymentDir, NodeDir};
 use crate::process::{self, ProcessState};
+use common::clock::wait_for;
+use common::{Error, InterruptCounter};
 use config::test_faults::{FaultReport, FaultRequest, NodeFaults};
 use nix::sys::signal::Signal;
 use std::fs::File;
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
 
 const REPORT_TIMEOUT_MS: u64 = 30_000;
 

@@ -2,13 +2,13 @@
 
 use crate::dir::{DeploymentDir, DeploymentKind, DeploymentWording, LocalNodeRole};
 use crate::directives::{Directive, DirectiveList};
+use common::Error;
+use common::table::plural;
 use config::quoted;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use survey::Error;
 use survey::machines::MASTERS_MIN;
 use survey::rules::sentinel::SENTINELS_MIN;
-use survey::table::plural;
 
 const DEFAULT_NODES: u16 = 6;
 const DEFAULT_SHARDS: u16 = MASTERS_MIN as u16;

@@ -1,11 +1,11 @@
 //! Chooses free ports for a temporary cluster.
 
 use crate::dir::LocalNodeRole;
+use common::Error;
+use common::table::plural;
 use platform::tools::is_port_free;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
-use survey::Error;
-use survey::table::plural;
 
 /// The client ports to choose from. This range does not overlap the corresponding bus port range, and both lie below
 /// Linux's ephemeral ports.

@@ -2,7 +2,8 @@
 
 use crate::dir::{LocalNodeRole, NodeDir};
 use client::{Client, ClientError, ConnectConfig};
-use common::print_error;
+use common::clock::{Stopwatch, pause_since, wait_for};
+use common::{Error, InterruptCounter, print_error};
 use nix::sys::signal::{Signal, kill as send_signal, killpg};
 use nix::unistd::Pid;
 use platform::tools::{die_with_parent, is_paused, is_port_free, is_zombie, runs_in, working_directory};
@@ -12,8 +13,6 @@ use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use survey::clock::{Stopwatch, pause_since, wait_for};
-use survey::{Error, InterruptCounter};
 
 /// The maximum time from the start of a node to its first reply, not including the time to load its data.
 const START_TIMEOUT_MS: u64 = 30_000;

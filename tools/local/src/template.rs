@@ -15,12 +15,13 @@ use crate::dir::{ACL_FILE, CreationRecord, LOG_FILE};
 use crate::directives::{Directive, DirectiveList, describe};
 use crate::options::{DeploymentOptions, NodeCounts, StartCommand, TopologyKind};
 use crate::{certificates, conf};
+use common::Error;
 use config::reader::{DirectiveOrigin, DirectiveVisitor};
 use config::text_file;
 use config::{PARAMS, path_of, text_of};
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::path::Path;
-use survey::{Error, is_loopback};
+use survey::is_loopback;
 
 /// The settings that all nodes of a new deployment share.
 pub struct DeploymentTemplate<'a> {

@@ -12,15 +12,14 @@ use crate::template::DeploymentTemplate;
 use crate::{down, faults};
 use client::{Client, ConnectConfig, ConnectionSettings, InfoReply};
 use common::approval::{AllowedDataLoss, ChangePlan, ConfirmArgs};
+use common::clock::pause;
 use common::invocation::{self, shell_word};
-use common::{output, print_error, print_line};
+use common::table::{self, plural};
+use common::{Error, InterruptCounter, output, print_error, print_line};
 use config::bytes_of;
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use survey::clock::pause;
-use survey::table::{self, plural};
-use survey::{Error, InterruptCounter};
 
 /// The interval between updates of the status line.
 const WATCH_PERIOD_MS: u64 = 1000;

@@ -16,9 +16,9 @@ use crate::slot_mover::{GOSSIP_TIMEOUT_MS, SlotMove, SlotMover};
 use crate::steady;
 use client::topology::{ClusterNode, SlotRange};
 use client::{Address, InfoReply};
-use survey::clock::{Stopwatch, pause, wait_until_solved};
+use common::clock::{Stopwatch, pause, wait_until_solved};
+use common::{Error, InterruptCounter};
 use survey::migration::{MigrationProgress, MigrationStatus};
-use survey::{Error, InterruptCounter};
 
 /// The maximum number of concurrent migrations per node.
 const PER_NODE_MAX: usize = 4;

@@ -16,8 +16,8 @@ use crate::keys::KeyMover;
 use crate::restarted;
 use crate::slot_mover::SlotMover;
 use client::topology::MigrationDirection;
-use survey::clock::{Stopwatch, pause};
-use survey::{Error, InterruptCounter};
+use common::clock::{Stopwatch, pause};
+use common::{Error, InterruptCounter};
 
 const BATCH_SLOTS_MAX: usize = 128;
 /// The key limit per batch. Batches must finish quickly, because multi-key commands can fail while their slot is

@@ -3,10 +3,11 @@
 use crate::snapshot::{AbsentNode, ClusterMember, ClusterSnapshot};
 use client::topology::{ClusterNode, TopologyView};
 use client::{Address, Client, ClientError, ConnectConfig, Value};
+use common::Error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use survey::migration::MigrationStatus;
-use survey::{DeploymentSurvey, Error, NodeSample, PollScope};
+use survey::{DeploymentSurvey, NodeSample, PollScope};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;

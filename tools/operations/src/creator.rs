@@ -8,9 +8,8 @@ use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::membership;
 use crate::plan::ClusterLayoutPlan;
 use common::approval::PlanApproval;
-use common::print_error;
-use survey::clock::pause;
-use survey::{Error, InterruptCounter};
+use common::clock::pause;
+use common::{Error, InterruptCounter, print_error};
 
 /// How long a MEET that has been sent may take to arrive.
 const MEET_ARRIVES_MS: u64 = 500;

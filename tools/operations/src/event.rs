@@ -1,7 +1,7 @@
 //! The progress events that operations report to their front end.
 
 use client::Address;
-use survey::Error;
+use common::Error;
 
 pub enum OperationEvent<'a> {
     /// A migration phase begins that will move `keys` keys. Atomic migrations run first, and `later_keys` counts the

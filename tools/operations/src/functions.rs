@@ -3,8 +3,8 @@
 use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::event::{EventCallback, OperationEvent};
 use client::{Refusable, printable};
+use common::Error;
 use std::collections::BTreeMap;
-use survey::Error;
 
 /// Loads the libraries that the target lacks, and reports any whose code differs. Error replies are reported but not
 /// fatal.

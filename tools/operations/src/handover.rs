@@ -3,8 +3,9 @@
 use crate::cluster::ConnectedCluster;
 use crate::snapshot::{ClusterMember, ClusterSnapshot};
 use crate::{replicas, steady};
-use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, InSyncStatus, InterruptCounter, SyncReplicationInfo};
+use common::clock::{POLL_MS, wait_until_solved};
+use common::{Error, InterruptCounter};
+use survey::{InSyncStatus, SyncReplicationInfo};
 
 /// How long to wait for a manual failover, which nodes abandon after 5 seconds.
 const FAILOVER_MS: u64 = 6000;

@@ -6,9 +6,9 @@ use crate::keys::KeyConflictPolicy;
 use crate::plan::transfers::SlotTransfer;
 use crate::slot_mover::{SlotMove, SlotMover};
 use crate::{atomic, functions, repairer, restarted, steady, target_memory};
+use common::Error;
+use common::clock::pause;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::Error;
-use survey::clock::pause;
 
 /// The maximum number of consecutive failures. A restarted master rejects keys for up to 5 s, so the retries must span
 /// longer than that.

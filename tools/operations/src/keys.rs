@@ -6,9 +6,9 @@
 use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::event::{EventCallback, OperationEvent};
 use client::{Address, ConnectConfig, Value};
+use common::clock::Stopwatch;
+use common::{Error, InterruptCounter};
 use std::time::Duration;
-use survey::clock::Stopwatch;
-use survey::{Error, InterruptCounter};
 
 const ROUND_KEYS_MIN: usize = 10;
 const ROUND_KEYS_MAX: usize = 2560;

@@ -2,10 +2,10 @@
 
 use crate::cluster::{ConnectedCluster, ConnectedNode};
 use client::{Address, InfoReply, Value, attribute};
+use common::clock::{Stopwatch, pause};
+use common::{Error, InterruptCounter};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
-use survey::clock::{Stopwatch, pause};
-use survey::{Error, InterruptCounter};
 
 /// The number of keys sampled per slot and database if a node does not report memory usage per slot.
 pub const SAMPLES_PER_SLOT: usize = 16;

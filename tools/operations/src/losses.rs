@@ -9,9 +9,9 @@ use crate::functions;
 use crate::snapshot::ClusterSnapshot;
 use client::topology::{ClusterNode, MigrationDirection};
 use common::approval::{AffectedData, DataLoss, KeySelection, LossKind};
-use common::print_line;
+use common::{Error, print_line};
 use std::collections::BTreeSet;
-use survey::{Error, InSyncStatus};
+use survey::InSyncStatus;
 
 /// Slots whose keys may exist only on an unreachable node.
 pub struct SlotsAtRisk {

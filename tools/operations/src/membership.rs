@@ -6,10 +6,9 @@ use client::topology::BUS_PORT_OFFSET;
 use client::topology::ClusterNode;
 use client::{Address, Value};
 use common::approval::{AllowedDataLoss, PlanApproval};
-use common::print_error;
+use common::clock::{Stopwatch, pause, wait_for};
+use common::{Error, InterruptCounter, print_error};
 use std::net::IpAddr;
-use survey::clock::{Stopwatch, pause, wait_for};
-use survey::{Error, InterruptCounter};
 
 pub const JOIN_TIMEOUT_MS: u64 = 60_000;
 /// How often CLUSTER MEET is resent. A node abandons a handshake after `cluster-node-timeout`, or one second if that is

@@ -9,11 +9,11 @@ pub mod transfers;
 
 use client::Address;
 use client::topology::SlotRange;
+use common::Error;
+use common::table::plural;
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
-use survey::Error;
 use survey::machines::MASTERS_MIN;
-use survey::table::plural;
 
 /// A planned cluster. Nodes are indexes into the list of addresses that was passed to [`plan`].
 #[derive(PartialEq, Eq, Debug)]

@@ -8,8 +8,8 @@ use crate::plan::transfers::spread;
 use crate::restarted;
 use crate::slot_mover::SlotMover;
 use client::topology::MigrationDirection;
+use common::Error;
 use std::collections::BTreeMap;
-use survey::Error;
 
 /// Returns, for each slot, the masters that claim it, hold keys in it, or have it open (migrating or importing).
 pub fn holders(cluster: &mut ConnectedCluster, slots: &[u16]) -> Result<Vec<Vec<MasterSlotStatus>>, Error> {

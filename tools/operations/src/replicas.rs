@@ -2,8 +2,9 @@
 
 use crate::snapshot::ClusterSnapshot;
 use client::{Address, Client, ConnectConfig};
-use survey::clock::wait_for;
-use survey::{Error, InSyncStatus, InterruptCounter};
+use common::clock::wait_for;
+use common::{Error, InterruptCounter};
+use survey::InSyncStatus;
 
 /// Waits until the replicas reach the master's current position. The timeout applies to each replica
 /// separately.

@@ -8,9 +8,10 @@ use crate::cluster::{ConnectedCluster, view_of};
 use crate::snapshot::{ClusterMember, ClusterSnapshot};
 use client::topology::{ClusterNode, TopologyView};
 use client::{Client, ConnectConfig, InfoReply, Refusal};
+use common::Error;
 use protocol::SLOT_COUNT;
 use std::collections::HashMap;
-use survey::{Error, InSyncStatus, SyncReplicationInfo};
+use survey::{InSyncStatus, SyncReplicationInfo};
 
 /// What a master and the other nodes of its shard have answered.
 struct ShardFacts<'a> {

@@ -4,8 +4,8 @@ use crate::cluster::ConnectedCluster;
 use crate::event::EventCallback;
 use crate::keys::KeyMigrationOptions;
 use common::approval::PlanApproval;
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
+use common::clock::wait_for;
+use common::{Error, InterruptCounter};
 
 pub const GOSSIP_TIMEOUT_MS: u64 = 30_000;
 

@@ -6,9 +6,10 @@
 
 use client::ConnectConfig;
 use client::topology::{ClusterNode, MigrationDirection, TopologyView};
+use common::Error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use survey::{Error, InSyncStatus, NodeSample, ReplicationMode};
+use survey::{InSyncStatus, NodeSample, ReplicationMode};
 
 /// A cluster node that has answered.
 pub struct ClusterMember<C> {

@@ -5,9 +5,9 @@ use crate::snapshot::{ClusterMember, ClusterSnapshot};
 use crate::{losses, restarted};
 use client::topology::ClusterNode;
 use client::{Address, ConnectConfig};
-use survey::clock::wait_until_solved;
-use survey::table::plural;
-use survey::{Error, InterruptCounter};
+use common::clock::wait_until_solved;
+use common::table::plural;
+use common::{Error, InterruptCounter};
 
 /// How long to wait for the cluster to stabilize. Allows for a failover with the default `cluster-node-timeout`, plus a
 /// second election.

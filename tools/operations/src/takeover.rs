@@ -6,9 +6,10 @@ use crate::snapshot::ClusterSnapshot;
 use client::topology::ClusterNode;
 use client::{Client, InfoReply, Value};
 use common::approval::{DataLoss, PlanApproval};
+use common::clock::{POLL_MS, wait_until_solved};
+use common::{Error, InterruptCounter};
 use std::collections::HashMap;
-use survey::clock::{POLL_MS, wait_until_solved};
-use survey::{Error, InSyncStatus, InterruptCounter, SyncReplicationInfo};
+use survey::{InSyncStatus, SyncReplicationInfo};
 
 /// A replica that has heard from its master within this time is considered still connected.
 const HEARD_S: u64 = 2;

@@ -7,9 +7,9 @@ use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::load;
 use crate::slot_mover::SlotMove;
 use client::{Address, attribute};
+use common::{Error, InterruptCounter, table};
 use std::collections::BTreeMap;
 use survey::compression::{self, CompressionMode, SavedMemory};
-use survey::{Error, InterruptCounter, table};
 
 /// A round displaces at most `1 / ROUND_DIVISOR` of a target's evictable memory, unless that would take more than
 /// [`ROUNDS_MAX`] rounds.

@@ -4,7 +4,7 @@
 use crate::monitor::InfoMonitor;
 use crate::spill::{self, SpillBuffer};
 use client::{Client, InfoReply, attribute};
-use survey::Error;
+use common::Error;
 use twox_hash::XxHash3_128;
 
 const ABSENT: &[u8] = &[0];

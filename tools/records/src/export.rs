@@ -5,13 +5,13 @@ use crate::read::CHECKPOINT_KEY;
 use crate::replies::DumpReply;
 use crate::spill::{self, SpillBuffer};
 use client::{Address, printable};
+use common::Error;
 use persistence::Dialect;
 use persistence::rdb::{DumpPayload, Writer};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use std::io::{self, Read, Write};
 use std::path::Path;
-use survey::Error;
 
 /// Number of keys read between progress reports.
 const BATCH_KEYS: usize = 2048;

@@ -8,10 +8,10 @@ use crate::recheck::KeyObservation;
 use crate::rules::read_rules;
 use crate::spill::{self, SpillBuffer, put_number, take_number};
 use crate::summary::{KeySummary, ValueKind};
+use common::Error;
 use keyspace::Type;
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
-use survey::Error;
 
 /// The keys that are compared on one side.
 #[derive(Clone)]

@@ -11,11 +11,11 @@ use crate::replies::{
     DumpReply, ReplyHeader, checked_head, head, receive_dump, receive_time_ms, unexpected, with_bulk,
 };
 use client::{Client, ClientError, InfoReply};
+use common::Error;
 use keyspace::types::EncodingLimits;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use survey::Error;
 
 /// The maximum COUNT for SCAN.
 const SCAN_COUNT_MAX: usize = 1000;

@@ -3,8 +3,8 @@
 //! Unsent replies count toward `maxmemory`, so a reply that exceeds the free memory evicts keys or makes writes fail.
 
 use client::{Client, InfoReply, NodeError};
+use common::clock::Stopwatch;
 use std::time::UNIX_EPOCH;
-use survey::clock::Stopwatch;
 
 /// The margin of error in our estimate of a server's clock.
 pub const CLOCK_MARGIN_MS: i64 = 1000;
@@ -23,7 +23,7 @@ const INDIVISIBLE_BYTES_MIN: u64 = 1 << 20;
 
 /// Returns the current Unix time on this machine.
 pub(crate) fn unix_ms() -> i64 {
-    survey::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
+    common::clock::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
 /// Whether a directive is set to `yes`. Returns `None` if the node does not tell.

@@ -1,8 +1,8 @@
 //! A keys-per-second rate limiter shared by several threads.
 
+use common::clock::Stopwatch;
 use std::sync::Mutex;
 use std::time::Duration;
-use survey::clock::Stopwatch;
 
 /// The minimum number of batches per second at the full rate, which keeps the load smooth.
 const STEPS_PER_S: u64 = 20;

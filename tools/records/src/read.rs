@@ -1,5 +1,6 @@
 //! Reads the keys and functions of an RDB file, and selects the keys to restore.
 
+use common::Error;
 use persistence::index_catalog::{self, IndexCatalog};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
 use persistence::rdb::{
@@ -8,7 +9,6 @@ use persistence::rdb::{
 use protocol::slot_set::SlotSet;
 use protocol::{Slot, glob};
 use std::io::Read;
-use survey::Error;
 
 /// The key in database 0 that marks an unfinished restore on a target server that does not support RESTORE-STATE. This
 /// key is never restored from a file.

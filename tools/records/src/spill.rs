@@ -3,11 +3,11 @@
 //! Records are partitioned into [`BUCKETS`] buckets by the hash of their name. The buckets are then loaded and sorted
 //! one at a time.
 
+use common::Error;
 use std::fs::File;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use survey::Error;
 use twox_hash::XxHash3_64;
 
 const BUCKETS: usize = 256;

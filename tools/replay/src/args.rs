@@ -3,10 +3,10 @@
 use backup::args::WAIT_S;
 use clap::{Args, ValueHint};
 use client::Address;
+use common::Error;
 use common::connection::{SeedAddressArgs, SeedFlagArgs, SentinelLoginArgs, address_or_uri};
 use std::path::PathBuf;
 use std::time::Duration;
-use survey::Error;
 
 #[derive(Args)]
 #[command(override_usage = "balas record [OPTIONS] [HOST:PORT] <DIRECTORY>")]

@@ -5,12 +5,12 @@ use crate::judge::Judge;
 use crate::report::DataDifference;
 use crate::servers::Servers;
 use client::printable_lines;
+use common::Error;
+use common::clock::unix_ms;
 use serde::Deserialize;
 use std::collections::HashSet;
 use std::path::Path;
 use std::process::Output;
-use survey::Error;
-use survey::clock::unix_ms;
 
 /// The number of differences that each comparison can tell apart.
 const LISTED_MAX: usize = 200_000;

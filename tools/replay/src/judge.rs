@@ -14,10 +14,10 @@ use crate::servers::{Server, Servers, read_pushes};
 use crate::traffic::{Call, Key};
 use client::{ClientError, printable};
 use command_table::{CommandGroup, Flags};
+use common::Error;
+use common::clock::{Stopwatch, unix_ms};
 use protocol::Value;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-use survey::Error;
-use survey::clock::{Stopwatch, unix_ms};
 
 /// A larger key is abandoned, because copying it after each batch would take too long.
 const COPIED_BYTES_MAX: i64 = 1 << 20;

@@ -4,9 +4,11 @@ use crate::args::RecordArgs;
 use crate::recording::{self, DATA, FORMAT, Manifest, RecordedNode};
 use crate::source::{self, Guard, Monitor};
 use backup::SourceDeployment;
+use common::clock::{self, POLL_MS, Stopwatch};
 use common::parallel::in_parallel;
 use common::progress::{self, counted};
-use common::{print_error, print_line};
+use common::table::plural;
+use common::{Error, InterruptCounter, interrupt_message, print_error, print_line};
 use lz4_flex::frame::FrameEncoder;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -15,9 +17,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use survey::clock::{self, POLL_MS, Stopwatch};
-use survey::table::plural;
-use survey::{Error, InterruptCounter, interrupt_message};
 
 /// How often commands are written to the file, and so how much is lost if the recorder is killed.
 const FLUSH_MS: u64 = 100;

@@ -6,6 +6,7 @@
 //!     /commands-1.lz4    the MONITOR lines of one node, as an LZ4 frame with a checksum in each block
 //! ```
 
+use common::Error;
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use protocol::ArgVec;
 use protocol::request::split_quoted;
@@ -14,7 +15,6 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use survey::Error;
 use twox_hash::XxHash3_64;
 
 pub(crate) const FORMAT: u64 = 1;

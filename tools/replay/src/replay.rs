@@ -11,10 +11,9 @@ use crate::settings::Settings;
 use crate::traffic::Traffic;
 use client::{InfoReply, attribute, printable};
 use common::progress::{self, counted};
-use common::{output, print_error, print_line};
+use common::{Error, InterruptCounter, output, print_error, print_line};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
-use survey::{Error, InterruptCounter};
 
 const DATABASES_MIN: u64 = 16;
 

@@ -2,9 +2,9 @@
 
 use common::print_line;
 use common::progress::counted;
+use common::table::{self, Align, Table};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use survey::table::{self, Align, Table};
 
 /// The number of differences in the data that are listed. All are counted.
 const LISTED_MAX: usize = 100;

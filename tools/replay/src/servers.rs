@@ -6,6 +6,8 @@
 use crate::args::ReplayArgs;
 use crate::settings::Settings;
 use client::{Client, ClientError, ConnectConfig, Connection};
+use common::clock::{Stopwatch, pause_since};
+use common::{Error, InterruptCounter};
 use local::dir::{CreationRecord, DeploymentDir, LocalNodeRole, NodeSpec};
 use local::ports::ReservedPorts;
 use local::process::{self, NodeLauncher, SpawnedNode};
@@ -15,8 +17,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
-use survey::clock::{Stopwatch, pause_since};
-use survey::{Error, InterruptCounter};
 use tempfile::TempDir;
 
 const TOOL_USER: &str = "tool";

@@ -2,10 +2,10 @@
 //!
 //! **Invariant:** a directive is used only if it is listed here. None of these names an address or a file to write.
 
+use common::Error;
 use config::{bytes_of, path_of, quoted, text_of};
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
-use survey::Error;
 
 /// The beginnings of the names of directives that affect replies, encodings or speed.
 #[rustfmt::skip]

@@ -4,12 +4,12 @@ use crate::args::RecordArgs;
 use crate::recording::LineText;
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, attribute};
 use command_table::secrets::{self, REDACTED, SecretArgs};
+use common::{Error, table};
 use protocol::request::split_quoted;
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::os::fd::AsFd;
 use std::time::Duration;
-use survey::{Error, table};
 
 /// The memory below `maxmemory` that must stay free, unless a tenth of `maxmemory` is less.
 const RESERVE_BYTES: u64 = 64 << 20;

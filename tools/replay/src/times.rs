@@ -1,9 +1,9 @@
 //! Rewrites the arguments that refer to the clock, so that a recording has the same effect on every server and on any day.
 
 use command_table::Command;
+use common::clock::unix_ms;
 use protocol::ArgVec;
 use protocol::number::parse_i64;
-use survey::clock::unix_ms;
 
 pub(crate) fn rewrite(command: &Command, args: &mut ArgVec, recorded_ms: u64) {
     let argv = args.as_argv();

@@ -14,9 +14,9 @@ use crate::times;
 use command_table::{Command, Flags, table};
 use protocol::{ArgVec, Argv};
 
+use common::Error;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::path::Path;
-use survey::Error;
 
 /// The limit for the numbers of clients with a state, and of commands in a transaction. MONITOR does not show
 /// disconnects, so nothing else limits them.

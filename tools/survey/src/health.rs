@@ -13,9 +13,9 @@ use super::rates::hit_rate;
 use super::sample::NodeSample;
 use super::target::PollTargetsByAddress;
 use super::{migrations, rules};
-use crate::table;
 use client::topology::TopologyView;
 use client::{Address, InfoReply, MasterLinkStatus, printable};
+use common::table;
 
 /// Builds the overview, except for its timestamp, events and optional details.
 pub(crate) fn overview(

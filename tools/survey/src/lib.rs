@@ -1,8 +1,7 @@
 //! Discovers and polls the nodes of a deployment: continuously for `balas top` and the dashboard, and once for commands
 //! that check or change it.
 //!
-//! Start at [`DeploymentSurvey::poll`], which takes a [`DetailSelection`] and returns a `DeploymentOverview` of nodes, metrics and problems. This
-//! crate also defines the tools' shared `Error` type.
+//! Start at [`DeploymentSurvey::poll`], which takes a [`DetailSelection`] and returns a `DeploymentOverview` of nodes, metrics and problems.
 //!
 //! ```text
 //!  poll ──▶ pool ──▶ probe ──▶ link        one thread asks one node; the probe keeps the connection
@@ -20,13 +19,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod table;
-mod error;
-pub mod prompt;
-pub mod interrupt_message;
-mod interrupt;
-pub mod clock;
-mod logins;
 pub mod machines;
 pub mod migration;
 mod protection;
@@ -55,7 +47,8 @@ mod once;
 pub mod usage;
 
 use client::{Address, ClientError, ConnectConfig, Timeouts};
-use clock::Stopwatch;
+use common::clock::Stopwatch;
+use common::{DeploymentCredentials, Error};
 use events::EventDetector;
 use layout::{DeploymentLayout, DiscoveredNode, DiscoveryState};
 use pool::{QueryPoolHandle, STALLED_MS};
@@ -66,14 +59,11 @@ use target::{PollFailure, PollTarget, PollTargetsByAddress};
 
 pub use client::topology::SlotRange;
 pub use details::{ClientRow, CommandRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
-pub use error::Error;
 pub use in_sync::{InSyncStatus, ReplicationMode, SyncReplicationInfo};
 pub use inspect::KEY_TRACKING_S;
-pub use interrupt::InterruptCounter;
 pub use layout::by_text;
 pub use layout::sentinel::SentinelGroup;
 pub use link::REPLY_LIMIT;
-pub use logins::DeploymentCredentials;
 pub use machines::is_loopback;
 pub use overview::CheckVerdict;
 pub use overview::{

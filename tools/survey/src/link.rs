@@ -1,7 +1,7 @@
 //! The connection used to poll one node.
 
-use crate::clock::Stopwatch;
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, ReplyLimit, Value, printable};
+use common::clock::Stopwatch;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

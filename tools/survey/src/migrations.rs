@@ -5,7 +5,7 @@ use super::overview::RunningMigration;
 use super::sample::NodeSample;
 use super::target::PollTargetsByAddress;
 use crate::migration::{GRANTED, MigrationProgress};
-use crate::table::plural;
+use common::table::plural;
 use std::collections::BTreeMap;
 
 /// A slot handover that takes longer than this is considered stuck waiting for a node. It normally takes milliseconds.

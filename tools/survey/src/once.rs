@@ -10,13 +10,12 @@ use super::{
     CheckVerdict, DeploymentCredentials, DeploymentLayout, DeploymentOverview, DeploymentSurvey,
     DetailSelection, DiscoveryState, HealthProblem, RunningMigration, Severity, health, migrations,
 };
-use crate::clock::pause;
 use crate::compression::SavedMemory;
-use crate::error::Error;
-use crate::interrupt::InterruptCounter;
 use crate::setup::differences::SetupFinding;
 use client::topology::{ClusterNode, TopologyView};
 use client::{Address, Client, ConnectConfig, InfoReply};
+use common::clock::pause;
+use common::{Error, InterruptCounter};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -7,8 +7,8 @@
 
 use super::probe::{NodeQuery, NodeSampler};
 use super::sample::NodeSample;
-use crate::clock::Stopwatch;
 use client::ClientError;
+use common::clock::Stopwatch;
 use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};

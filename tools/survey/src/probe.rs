@@ -9,11 +9,11 @@ use super::rates::{CommandCounts, CounterHistory, CounterSnapshot, LatencyHistog
 use super::required_commands::RequiredCommandReport;
 use super::sample::{MIGRATION_SIGNS, NodeSample};
 use super::sentinel::{SentinelCapabilities, SentinelReplies};
-use crate::clock::Stopwatch;
 use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
-use crate::table::{bytes, plural};
 use client::{Address, ClientError, ConnectConfig, InfoReply, Value};
+use common::clock::Stopwatch;
+use common::table::{bytes, plural};
 use std::sync::Arc;
 
 /// The maximum time between two nodes' replies for them to be comparable.

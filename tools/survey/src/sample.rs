@@ -8,11 +8,11 @@ use super::overview::{DeploymentKind, NodeMetrics};
 use super::rates::{CommandUsageStats, RecentActivity};
 use super::required_commands::RequiredCommandReport;
 use super::sentinel::SentinelReplies;
-use crate::error::Error;
 use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
 use client::topology::TopologyView;
 use client::{Address, ClientError, InfoReply, Value, field};
+use common::Error;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
-    Options(#[from] survey::Error),
+    Options(#[from] common::Error),
     #[error("{address}: {reason}")]
     FirstNode { address: Address, reason: String },
     #[error("cannot use the terminal: {0}")]

@@ -15,12 +15,12 @@ use crate::format;
 use crate::table::Table;
 use crate::views::{VIEWS, summary};
 use admin::TopView;
+use common::table::plural;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Padding, Paragraph, Sparkline, Widget};
-use survey::table::plural;
 use survey::{DeploymentOverview, KEY_TRACKING_S, MetricTotals, Severity};
 
 /// The maximum number of events shown below the nodes.

@@ -101,8 +101,8 @@ fn measure(
 }
 
 /// Updates the shared state. Fails if the measurement has been canceled.
-fn publish(shared: &Weak<Mutex<MeasurementState>>, state: MeasurementState) -> Result<(), survey::Error> {
-    let shared = shared.upgrade().ok_or(survey::Error::Interrupted)?;
+fn publish(shared: &Weak<Mutex<MeasurementState>>, state: MeasurementState) -> Result<(), common::Error> {
+    let shared = shared.upgrade().ok_or(common::Error::Interrupted)?;
     *shared.lock() = state;
     Ok(())
 }

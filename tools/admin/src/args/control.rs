@@ -2,8 +2,8 @@
 
 use super::local::TempDeploymentArgs;
 use clap::Args;
+use common::clock::unix_ms;
 use config::test_clock::OFFSET_MAX_MS;
-use survey::clock::unix_ms;
 
 #[derive(Args)]
 #[command(

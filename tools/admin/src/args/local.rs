@@ -1,6 +1,7 @@
 //! The arguments of the commands that start and stop nodes on this machine.
 
 use clap::{Args, ValueEnum};
+use common::Error;
 use common::approval::ConfirmArgs;
 use common::connection::PasswordArgs;
 use local::dir::{DeploymentDir, DeploymentKind};
@@ -8,7 +9,6 @@ use local::options::{DeploymentOptions, StartCommand, TopologyKind};
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use survey::Error;
 
 /// The default directory for a local cluster.
 pub(crate) const DEFAULT_DIR: &str = "./balas-cluster";

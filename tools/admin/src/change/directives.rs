@@ -7,16 +7,16 @@ use crate::program::suggest;
 use backup::usable_bytes;
 use client::{InfoReply, field, printable};
 use common::approval::{AffectedData, DataLoss};
-use common::print_line;
+use common::table::bytes;
+use common::{Error, print_line};
 use protocol::number::parse_bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use survey::NodeRole;
 use survey::compression::{CompressionMode, SavedMemory};
 use survey::setup::rules::Credentials;
 use survey::setup::{SetupCategory, command};
-use survey::table::bytes;
-use survey::{Error, NodeRole};
 
 /// The smallest accepted `maxmemory` in bytes, roughly what an empty node uses. A lower value suggests that the user
 /// forgot the unit.

@@ -2,11 +2,12 @@
 
 use super::nodes::TargetNodes;
 use super::stages::{ChangeStage, NodeChangeStep};
+use common::Error;
 use common::approval::{AffectedData, DataLoss, LossKind};
 use std::cell::Cell;
 use std::rc::Rc;
+use survey::NodeRole;
 use survey::setup::{NodeSetup, SetupCategory, command, digest, rules};
-use survey::{Error, NodeRole};
 
 pub(super) fn load(nodes: &TargetNodes, code: &[u8]) -> Result<ChangeStage, Error> {
     let name = name_of(code)

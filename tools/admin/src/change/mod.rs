@@ -18,12 +18,12 @@ mod passwords;
 mod libraries;
 
 use crate::args::change::ChangeCommand;
+use common::{Error, prompt};
 use config::text_file;
 use nodes::TargetNodes;
 use stages::{ChangeStage, NodeChangeStep};
 use std::path::Path;
 use survey::setup::SetupCategory;
-use survey::{Error, prompt};
 
 /// Prefixes of the error replies that `balas cli acl genpass > FILE` may write instead of a password.
 const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY ", "LOADING ", "MASTERDOWN "];

@@ -3,10 +3,11 @@
 use crate::args::change::ChangeTargetArgs;
 use client::{Address, Client, ConnectConfig, ServerRole, attribute};
 use common::parallel::in_parallel;
+use common::{DeploymentCredentials, Error};
 use std::collections::{BTreeMap, BTreeSet};
 use survey::setup::rules::DEFAULT_USER;
 use survey::setup::{NodeSetup, SetupCategory};
-use survey::{DeploymentCredentials, DeploymentKind, DeploymentOverview, DeploymentSurvey, Error, NodeRole};
+use survey::{DeploymentKind, DeploymentOverview, DeploymentSurvey, NodeRole};
 
 pub(super) struct TargetNode {
     pub address: Address,

@@ -9,11 +9,11 @@ use super::directives;
 use super::nodes::{TargetNode, TargetNodes, sentinel_users};
 use super::stages::{ChangeStage, NodeChangeStep, TIMEOUT_MS};
 use client::{Client, ConnectConfig, InfoReply};
-use survey::clock::wait_for;
+use common::clock::wait_for;
+use common::{Error, InterruptCounter};
 use survey::sentinel::{address_of, has_flag};
 use survey::setup::rules::{self, DEFAULT_USER};
 use survey::setup::{CommandArgv, SetupCategory, command};
-use survey::{Error, InterruptCounter};
 
 /// Sets `password` in `auth` if `auth` logs in as user `name`. Sending a password is harmless on nodes that require
 /// none. A TLS connection without credentials is left unchanged, because its client certificate may identify the user.

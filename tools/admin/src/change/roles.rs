@@ -4,8 +4,8 @@
 use super::nodes::{TargetNode, TargetNodes};
 use super::stages::{ChangeStage, NodeChangeStep};
 use super::users::{self, DependentClient};
+use common::Error;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::Error;
 use survey::setup::{SetupCategory, command, rules};
 
 /// The categories to save after a role change. Roles are saved together with the users.

@@ -5,13 +5,12 @@ use super::nodes::{TargetNode, TargetNodes};
 use crate::args::change::ChangeTargetArgs;
 use client::Client;
 use common::approval::{AllowedDataLoss, ChangePlan, DataLoss};
-use common::print_line;
+use common::clock::wait_for;
+use common::table::plural;
+use common::{DeploymentCredentials, Error, InterruptCounter, print_line, prompt};
 use std::collections::BTreeSet;
-use survey::clock::wait_for;
 use survey::setup::differences::grouped;
 use survey::setup::{CommandArgv, NodeSetup, SetupCategory, command, include_warning, without_arguments};
-use survey::table::plural;
-use survey::{DeploymentCredentials, Error, InterruptCounter, prompt};
 
 /// How long to wait for a change to take effect, for example for a library to reach a replica.
 pub(super) const TIMEOUT_MS: u64 = 30_000;

@@ -4,8 +4,8 @@
 use super::nodes::{TargetNode, TargetNodes, sentinel_users};
 use super::stages::{ChangeStage, NodeChangeStep};
 use client::{ClientError, Value};
+use common::Error;
 use protocol::reply::write_command;
-use survey::Error;
 use survey::setup::rules::{self, Credentials, DEFAULT_USER};
 use survey::setup::{CommandArgv, SetupCategory, command, differences, without_arguments};
 

@@ -3,9 +3,10 @@
 
 use super::nodes::TargetNode;
 use client::{InfoReply, attribute};
+use common::Error;
 use common::progress::counted;
 use survey::setup::SetupCategory;
-use survey::{Error, InSyncStatus, NodeRole, SyncReplicationInfo};
+use survey::{InSyncStatus, NodeRole, SyncReplicationInfo};
 
 /// A view of a node's configuration with one directive overridden.
 struct ProposedConfig<'a> {

@@ -3,10 +3,11 @@
 use super::keys::{KeyChecks, KeyInspector};
 use super::{replication, to_cluster};
 use client::{Client, ClientError, InfoReply, Value, attribute};
+use common::DeploymentCredentials;
 use protocol::{DataType, Module};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use survey::{DeploymentCredentials, NodeOverview, NodeRole};
+use survey::{NodeOverview, NodeRole};
 
 /// The server versions that Balas has been tested with.
 const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =

@@ -2,13 +2,13 @@
 //! compaction rules would stop. Only module values are read.
 
 use client::{Client, ClientError};
+use common::Error;
 use keyspace::Type;
 use protocol::reply::write_command;
 use protocol::{DataType, Slot};
 use records::{KeyReader, RateLimiter, read_rules, read_summaries};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use survey::Error;
 
 /// The SCAN batch size, kept small so that other clients are barely delayed.
 const KEYS_PER_STEP: &str = "500";

@@ -2,8 +2,8 @@
 
 use super::inspect::{CompatibilityCallbacks, MoveCheckReport, Severity, used_commands};
 use client::{Client, ClientError, InfoReply, attribute};
+use common::table::plural;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::table::plural;
 
 const ONLY_DATABASE_0: &str = "a cluster has only database 0 unless you set cluster-databases";
 /// Commands that need several databases. SELECT is not among them, because many clients send `SELECT 0`.

@@ -3,9 +3,8 @@
 use backup::usable_bytes;
 use client::{Address, Value};
 use common::approval::PlanApproval;
-use common::print_line;
+use common::{Error, print_line};
 use operations::cluster::{ConnectedCluster, ConnectedNode};
-use survey::Error;
 use survey::setup::alignment::{self, MissingSetting};
 use survey::setup::rules::Credentials;
 use survey::setup::{

@@ -7,14 +7,13 @@
 use crate::args::announce::{AnnounceArgs, PortMapping};
 use client::ConnectConfig;
 use common::approval::{AllowedDataLoss, ChangePlan};
-use common::print_line;
+use common::clock::wait_for;
+use common::{Error, InterruptCounter, print_line};
 use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole};
 use operations::cluster::ConnectedNode;
 use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
 
 pub(super) fn run(args: &AnnounceArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let dir = DeploymentDir::open(&args.dir, DeploymentKind::Cluster)?;

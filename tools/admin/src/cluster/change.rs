@@ -7,7 +7,9 @@ use crate::args::resize::CommonResizeArgs;
 use client::Address;
 use client::topology::{ClusterNode, SlotRange};
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, PlanApproval};
-use common::print_line;
+use common::clock::Stopwatch;
+use common::table::plural;
+use common::{Error, InterruptCounter, interrupt_message, print_line, prompt};
 use operations::cluster::{ConnectedCluster, Required, require_one_node};
 use operations::event::OperationEvent;
 use operations::job::{self, SlotAssignment};
@@ -18,9 +20,6 @@ use operations::slot_mover::SlotMover;
 use operations::{losses, repairer, steady, target_memory};
 use protocol::SLOT_COUNT;
 use std::collections::BTreeMap;
-use survey::clock::Stopwatch;
-use survey::table::plural;
-use survey::{Error, InterruptCounter, interrupt_message, prompt};
 
 /// The maximum number of slot ranges shown per line of a plan.
 const RANGES_SHOWN: usize = 4;

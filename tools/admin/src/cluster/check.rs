@@ -4,13 +4,12 @@ use super::report::ClusterReport;
 use crate::args::InspectArgs;
 use client::topology::ClusterNode;
 use client::{Address, ConnectConfig};
-use common::print_line;
-use common::problems;
+use common::clock::{POLL_MS, wait_until_solved};
+use common::table::plural;
+use common::{Error, InterruptCounter, print_line, problems, table};
 use protocol::SLOT_COUNT;
-use survey::clock::{POLL_MS, wait_until_solved};
 use survey::rules::cluster as rules;
-use survey::table::plural;
-use survey::{DeploymentSurvey, Error, InterruptCounter, PollScope, RunningMigration, by_text, table};
+use survey::{DeploymentSurvey, PollScope, RunningMigration, by_text};
 
 pub(super) fn survey(seed: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
     DeploymentSurvey::of_cluster(seed, auth, PollScope::Cluster)

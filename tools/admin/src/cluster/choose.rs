@@ -5,12 +5,11 @@ use super::change::ClusterOperation;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, POLL_MAX_MS, ShardNodeInfo};
 use client::Address;
 use client::topology::ClusterNode;
-use common::print_line;
+use common::clock::wait_until_solved;
+use common::{Error, print_line};
 use operations::cluster::{ConnectedCluster, ConnectedNode};
 use operations::steady;
 use operations::takeover::ClusterOutage;
-use survey::Error;
-use survey::clock::wait_until_solved;
 
 pub(super) fn run(operation: &mut ClusterOperation<'_>, name: &str) -> Result<(), Error> {
     let ClusterNode { id, address, .. } = operation.require(name)?.clone();

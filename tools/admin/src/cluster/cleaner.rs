@@ -3,6 +3,8 @@
 //! Cleanup starts when this process's standard input closes, as it does if `balas cluster run` is killed, or when the
 //! directory disappears. Nodes that the user's command has restarted are killed too.
 
+use common::clock::wait_for;
+use common::{Error, InterruptCounter};
 use local::dir::{DeploymentDir, DeploymentKind, NodeDir};
 use local::process;
 use nix::sys::signal::{Signal, kill};
@@ -15,8 +17,6 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
 
 /// The prefix of a temporary cluster's directory name. The cleaner refuses to remove any other directory.
 pub(super) const PREFIX: &str = "balas-run-";

@@ -2,9 +2,9 @@
 //! the failover shows how many acknowledged writes were lost.
 
 use client::{Client, Value};
+use common::clock::{POLL_MS, Stopwatch, pause};
+use common::{Error, InterruptCounter};
 use std::sync::atomic::{AtomicBool, Ordering};
-use survey::clock::{POLL_MS, Stopwatch, pause};
-use survey::{Error, InterruptCounter};
 
 /// How long the client writes before the master fails.
 const WARM_UP_MS: u64 = 200;

@@ -6,11 +6,11 @@ use super::{check, status};
 use crate::args::CreateArgs;
 use client::{Address, ConnectConfig};
 use common::approval::{AllowedDataLoss, ChangePlan, PlanApproval};
-use common::print_line;
+use common::{Error, InterruptCounter, print_line};
 use operations::cluster::{ConnectedCluster, ConnectedNode, require_one_node};
 use operations::plan;
 use operations::{creator, losses};
-use survey::{DeploymentSurvey, Error, InterruptCounter};
+use survey::DeploymentSurvey;
 
 /// The timeout for the nodes to agree and the replicas to connect.
 const HEALTHY_TIMEOUT_MS: u64 = 60_000;

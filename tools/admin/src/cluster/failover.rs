@@ -18,19 +18,18 @@ use client::{Address, Client, ClusterRouter, ConnectConfig, InfoReply, Value};
 use common::approval::{
     AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, KeySelection, PlanApproval,
 };
-use common::{output, print_line};
+use common::clock::{Stopwatch, wait_for};
+use common::table::plural;
+use common::{Error, InterruptCounter, output, print_line, prompt};
 use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole, NodeDir};
 use local::faults;
 use local::process::{self, NodeLauncher};
 use operations::{cluster::view_of, replicas};
 use serde_json::json;
 use std::time::Duration;
-use survey::clock::{Stopwatch, wait_for};
 use survey::machines::MASTERS_MIN;
-use survey::table::plural;
 use survey::{
-    DeploymentSurvey, Error, FailoverProtection, InSyncStatus, InterruptCounter, ProtectionLevel,
-    SyncReplicationInfo, prompt, rules,
+    DeploymentSurvey, FailoverProtection, InSyncStatus, ProtectionLevel, SyncReplicationInfo, rules,
 };
 
 const KEYS: usize = 100;

@@ -5,10 +5,10 @@ use super::report::ClusterReport;
 use super::{check, status};
 use crate::args::InspectArgs;
 use common::invocation::{program, shell_word};
-use common::{print_line, problems};
+use common::{Error, print_line, problems};
 use local::options::TopologyKind;
 use local::process;
-use survey::{DeploymentSurvey, Error, rules};
+use survey::{DeploymentSurvey, rules};
 
 pub(super) fn run(
     args: &InspectArgs,

@@ -26,10 +26,10 @@ mod temporary;
 mod up;
 
 use crate::args::ClusterCommand;
+use common::{Error, InterruptCounter};
 use local::dir::DeploymentKind;
 use local::process;
 use std::process::ExitCode;
-use survey::{Error, InterruptCounter};
 
 pub(crate) fn run(command: ClusterCommand) -> Result<ExitCode, Error> {
     let result = match command {

@@ -1,12 +1,12 @@
 //! A progress bar, with an estimate of the remaining time, for commands that move slots.
 
 use client::printable;
+use common::clock::Stopwatch;
 use common::print_line;
 use indicatif::{ProgressBar, ProgressStyle};
 use operations::event::OperationEvent;
 use std::collections::VecDeque;
 use std::time::Duration;
-use survey::clock::Stopwatch;
 
 /// The minimum measurement time before an estimate is shown.
 const MEASURED_MS_MIN: u64 = 1000;

@@ -3,13 +3,12 @@
 use super::change::ClusterOperation;
 use crate::args::resize::{BalanceMetric, RebalanceArgs};
 use common::approval::AllowedDataLoss;
-use common::print_line;
+use common::table::{self, Align, Table};
+use common::{Error, InterruptCounter, print_line};
 use operations::cluster::ConnectedCluster;
 use operations::load as measured;
 use operations::plan::load;
 use operations::plan::transfers::{self, SlotTransfer};
-use survey::table::{self, Align, Table};
-use survey::{Error, InterruptCounter};
 
 /// The load of each slot.
 struct SlotLoads {

@@ -10,13 +10,12 @@ use super::change::ClusterOperation;
 use crate::args::roles::RecoverArgs;
 use client::topology::ClusterNode;
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection};
-use common::print_line;
+use common::table::{self, Align, Table};
+use common::{Error, InterruptCounter, print_line};
 use operations::cluster::ConnectedCluster;
 use operations::plan::recovery::{self, MasterLinkState, PromotionCandidate};
 use operations::steady;
 use operations::takeover::{self, ClusterOutage, LostShard, ReplicaPromotion};
-use survey::table::{self, Align, Table};
-use survey::{Error, InterruptCounter};
 
 const SPLIT_WARNING: &str = "Make sure that the lost masters are stopped. If they are only partitioned, both sides of the cluster can accept writes,
 and one side's writes are lost when the partition heals.";

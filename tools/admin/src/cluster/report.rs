@@ -3,11 +3,9 @@
 use client::topology::ClusterNode;
 use client::{Address, InfoReply};
 use common::output::print_json;
-use common::problems;
+use common::{Error, problems};
 use serde::Serialize;
-use survey::{
-    DeploymentSurvey, Error, FailoverProtection, NodeRole, RunningMigration, SyncReplicationInfo, rules,
-};
+use survey::{DeploymentSurvey, FailoverProtection, NodeRole, RunningMigration, SyncReplicationInfo, rules};
 
 #[derive(Serialize)]
 pub(super) struct ClusterReport {
@@ -91,7 +89,7 @@ impl NodeReport {
     fn of(node: &ClusterNode, survey: &DeploymentSurvey) -> NodeReport {
         let info = survey.info(node);
         let number = |name| info?.number(name);
-        let lag_bytes = || survey::table::lag_bytes(info?, survey.info(survey.view().master_of(node)?)?);
+        let lag_bytes = || common::table::lag_bytes(info?, survey.info(survey.view().master_of(node)?)?);
         NodeReport {
             id: node.id.clone(),
             host: node.address.host.clone(),

@@ -8,13 +8,12 @@ use crate::args::resize::{AddNodeArgs, FixArgs, RemoveNodeArgs, ResizeCommand};
 use client::Address;
 use client::topology::ClusterNode;
 use common::approval::{AffectedData, AllowedDataLoss, KeySelection};
-use common::print_line;
+use common::table::plural;
+use common::{Error, InterruptCounter, print_line};
 use operations::cluster::{ConnectedCluster, ConnectedNode, require_one_node};
 use operations::plan::recovery;
 use operations::plan::resize::{MembershipStatus, PlannedNode, ResizePlanner};
 use operations::{creator, losses, membership, restarted, steady};
-use survey::table::plural;
-use survey::{Error, InterruptCounter};
 
 const NODE_ID_LEN: usize = 40;
 /// How long to wait for a synchronous master to remove a just-failed replica from its in-sync set: the replicas that

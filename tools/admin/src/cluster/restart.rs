@@ -14,16 +14,15 @@ use crate::args::roles::RestartArgs;
 use client::topology::ClusterNode;
 use client::{Address, InfoReply};
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection, PlanApproval};
-use common::print_line;
+use common::clock::wait_for;
+use common::{Error, InterruptCounter, print_line};
 use local::down::loss_at_stop;
 use operations::cluster::ConnectedNode;
 use operations::{handover, membership, replicas, steady};
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;
-use survey::clock::wait_for;
 use survey::setup::NodeSetup;
-use survey::{Error, InterruptCounter};
 
 /// The length of the shortened node IDs in the `--only` hint that is printed after a failure.
 const SHORT_ID_LEN: usize = 8;

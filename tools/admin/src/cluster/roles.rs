@@ -5,10 +5,10 @@ use super::change::ClusterOperation;
 use crate::args::roles::FailoverArgs;
 use client::topology::{ClusterNode, TopologyView};
 use common::approval::{AllowedDataLoss, ChangePlan};
-use common::print_line;
+use common::table::{Align, Table};
+use common::{Error, InterruptCounter, print_line};
 use operations::{handover, steady};
-use survey::table::{Align, Table};
-use survey::{Error, InterruptCounter, machines};
+use survey::machines;
 
 pub(super) fn failover(args: &FailoverArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     let mut operation = ClusterOperation::at(&args.seed, args.consent, interrupt)?;

@@ -2,7 +2,8 @@
 
 use super::temporary::TempDeployment;
 use crate::args::RunArgs;
-use common::print_error;
+use common::clock::pause;
+use common::{Error, InterruptCounter, print_error};
 use local::dir::{DeploymentDir, LocalNodeRole};
 use local::options::StartCommand;
 use local::template::DeploymentTemplate;
@@ -14,8 +15,6 @@ use std::fs::File;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, ExitCode, ExitStatus};
-use survey::clock::pause;
-use survey::{Error, InterruptCounter};
 
 /// How often to check whether the command has exited.
 const POLL_MS: u64 = 10;

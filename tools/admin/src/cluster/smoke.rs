@@ -4,12 +4,12 @@ use super::check;
 use crate::args::SmokeTestArgs;
 use client::{Client, ClusterRouter, ConnectConfig, Value};
 use common::approval::{AllowedDataLoss, ChangePlan};
-use common::print_line;
+use common::clock::Stopwatch;
+use common::table::plural;
+use common::{Error, print_line};
 use protocol::SLOT_COUNT;
 use serde_json::json;
-use survey::clock::Stopwatch;
-use survey::table::plural;
-use survey::{DeploymentSurvey, Error};
+use survey::DeploymentSurvey;
 
 const PINGS: usize = 100;
 const PING_AVERAGE_US_MAX: u64 = 5000;

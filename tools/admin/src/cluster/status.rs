@@ -5,10 +5,10 @@ use super::report::ClusterReport;
 use crate::args::InspectArgs;
 use client::topology::ClusterNode;
 use client::{Address, InfoReply};
-use common::print_line;
+use common::table::{self, Align, Table};
+use common::{Error, print_line};
 use protocol::SLOT_COUNT;
-use survey::table::{self, Align, Table};
-use survey::{DeploymentSurvey, Error, InSyncStatus, SyncReplicationInfo, rules};
+use survey::{DeploymentSurvey, InSyncStatus, SyncReplicationInfo, rules};
 
 pub(super) fn run(args: &InspectArgs) -> Result<(), Error> {
     let survey = check::survey_for_report(&args.seed.node, &args.seed.login.auth()?)?;

@@ -5,12 +5,11 @@ use super::change::ClusterOperation;
 use client::topology::ClusterNode;
 use client::{Address, Client, InfoReply, MasterLinkStatus};
 use common::approval::{AllowedDataLoss, PlanApproval};
-use common::print_line;
+use common::{Error, InterruptCounter, print_line};
 use operations::cluster::ConnectedCluster;
 use operations::job::SlotAssignment;
 use operations::plan::resize::{MembershipStatus, ResizePlanner, ResizeStep};
 use operations::{losses, membership, replicas, steady};
-use survey::{Error, InterruptCounter};
 
 /// How long to wait for a node that is being removed, if it does not answer although the other nodes reach it.
 const SLOW_NODE_MS: u64 = 10_000;

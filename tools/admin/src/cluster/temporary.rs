@@ -6,6 +6,7 @@
 use super::cleaner::{CleanupProcess, PREFIX};
 use super::up;
 use crate::sentinel;
+use common::{Error, InterruptCounter};
 use local::dir::{self, DeploymentDir, NodeSpec};
 use local::options::TopologyKind;
 use local::ports::ReservedPorts;
@@ -13,7 +14,6 @@ use local::template::DeploymentTemplate;
 use local::up::LocalDeployment;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use survey::{Error, InterruptCounter};
 
 /// The maximum number of startup attempts. Each uses new ports, because another program can take a free port before the
 /// node binds it.

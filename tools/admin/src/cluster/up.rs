@@ -14,13 +14,13 @@ use crate::args::UpArgs;
 use crate::local_nodes::{dashboard, protection, ready};
 use client::{Address, Client, ConnectConfig};
 use common::approval::PlanApproval;
-use common::{output, print_line};
+use common::{Error, InterruptCounter, output, print_line};
 use local::dir::LocalNodeRole;
 use local::options::TopologyKind;
 use local::up::LocalDeployment;
 use operations::plan::{ClusterLayoutPlan, PlannedMaster, split_slots};
 use serde_json::json;
-use survey::{DeploymentSurvey, Error, InterruptCounter};
+use survey::DeploymentSurvey;
 
 /// How long to wait for an existing cluster to become healthy, allowing time for elections and replica resyncs.
 const HEALTHY_TIMEOUT_MS: u64 = 120_000;

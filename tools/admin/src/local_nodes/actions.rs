@@ -4,6 +4,7 @@ use super::ready;
 use super::status::{self, TIMEOUT_MS, are_all_reachable, reachable, with_short_timeout};
 use super::test_clients::{CONNECTION_NAME, wait_until_idle};
 use client::{Address, Client};
+use common::Error;
 use common::parallel::in_parallel;
 use local::dir::{LocalNodeRole, NodeDir};
 use local::process::{self, ProcessState};
@@ -12,7 +13,6 @@ use local::{down, faults};
 use operations::{replicas, steady};
 use protocol::Value;
 use std::slice;
-use survey::Error;
 
 pub(crate) fn kill(node: &NodeDir, local: &mut LocalDeployment<'_>) -> Result<(), Error> {
     let_replicas_catch_up(node, local);

@@ -6,14 +6,14 @@ use crate::args::faults::{ChangeArgs, FaultCommand, LogsArgs, OneNodeArgs, Repai
 use client::{Address, printable_lines};
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection};
 use common::invocation::{program, shell_word};
-use common::print_line;
+use common::table::plural;
+use common::{Error, InterruptCounter, print_line};
 use local::dir::{DeploymentDir, DeploymentKind, LocalNodeRole, NodeDir};
 use local::faults;
 use local::options::DeploymentOptions;
 use local::process::{self, ProcessState};
 use local::up::{LocalDeployment, plan_repair};
-use survey::table::plural;
-use survey::{Error, InterruptCounter, is_loopback};
+use survey::is_loopback;
 
 type NodeAction = fn(&NodeDir, &mut LocalDeployment<'_>) -> Result<(), Error>;
 

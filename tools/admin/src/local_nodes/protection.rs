@@ -3,12 +3,12 @@
 
 use super::status::with_short_timeout;
 use client::{Address, Client, ConnectConfig, InfoReply};
-use common::print_error;
+use common::clock::{POLL_MS, wait_until_solved};
+use common::{Error, InterruptCounter, print_error};
 use local::dir::{DeploymentDir, LocalNodeRole};
 use local::faults;
-use survey::clock::{POLL_MS, wait_until_solved};
 use survey::machines::MASTERS_MIN;
-use survey::{Error, FailoverProtection, InterruptCounter, ProtectionCause};
+use survey::{FailoverProtection, ProtectionCause};
 
 /// A replica that was dropped repeatedly must keep up for some seconds before its master waits for it again.
 pub(crate) const TIMEOUT_MS: u64 = 10_000;

@@ -5,6 +5,8 @@
 use super::protection;
 use super::status::{are_all_reachable, reachable};
 use client::{Address, Client, InfoReply};
+use common::Error;
+use common::clock::{POLL_MS, wait_until_solved};
 use local::conf::MASTER_NAME;
 use local::dir::LocalNodeRole;
 use local::faults;
@@ -12,8 +14,6 @@ use local::options::TopologyKind;
 use local::up::LocalDeployment;
 use operations::cluster::{ConnectedCluster, ConnectedNode};
 use operations::{handover, steady};
-use survey::Error;
-use survey::clock::{POLL_MS, wait_until_solved};
 use survey::sentinel::{address_of, is_down};
 
 pub(crate) fn wait(local: &LocalDeployment<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {

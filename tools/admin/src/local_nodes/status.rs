@@ -3,6 +3,7 @@
 
 use client::topology::SlotRange;
 use client::{Client, ConnectConfig};
+use common::Error;
 use local::dir::{DeploymentDir, LocalNodeRole, NodeDir};
 use local::faults;
 use local::process::{self, ProcessState};
@@ -11,7 +12,6 @@ use nix::unistd::Pid;
 use operations::cluster::view_of;
 use serde::Serialize;
 use std::time::Duration;
-use survey::Error;
 
 /// A node that does not reply within this time is assumed to be blocked by the test, with a script or CLIENT PAUSE.
 pub(crate) const TIMEOUT_MS: u64 = 2000;

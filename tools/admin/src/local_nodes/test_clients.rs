@@ -2,9 +2,9 @@
 
 use super::status::TIMEOUT_MS;
 use client::{Client, InfoReply, attribute};
+use common::clock::wait_for;
+use common::{Error, InterruptCounter};
 use std::collections::BTreeMap;
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
 
 /// The client name that distinguishes this process's connections from the test's connections.
 pub(crate) const CONNECTION_NAME: &str = "balas-control";

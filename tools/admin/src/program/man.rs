@@ -4,10 +4,9 @@ use super::{about, guide, help, tree, walk};
 use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use common::print_line;
+use common::{Error, print_line};
 use std::path::Path;
 use std::{fs, io};
-use survey::Error;
 
 pub(crate) fn write_all(directory: &Path) -> Result<(), Error> {
     fs::create_dir_all(directory).map_err(|error| Error::file("create", directory, error))?;

@@ -3,13 +3,12 @@
 
 use super::report;
 use client::Address;
-use common::print_line;
-use common::problems;
+use common::table::plural;
+use common::{DeploymentCredentials, Error, print_line, problems};
 use survey::rules::refusals::RejectedCommandFindings;
 use survey::rules::sentinel::SentinelFindings;
 use survey::rules::{node, protection};
-use survey::table::plural;
-use survey::{DeploymentCredentials, DeploymentSurvey, Error, PollScope, SentinelGroup, Severity};
+use survey::{DeploymentSurvey, PollScope, SentinelGroup, Severity};
 
 /// The phrase that the summary line uses for the Sentinels and their servers.
 pub(super) const SUBJECT: &str = "the deployment";

@@ -11,14 +11,14 @@ use super::writer::{FailoverTestWriter, MasterLookupPolicy, TestWriterConfig};
 use crate::args::{SentinelFailoverArgs, SentinelFailoverTestArgs};
 use client::Address;
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, KeySelection, PlanApproval};
-use common::{output, print_line, problems};
+use common::clock::pause;
+use common::table::{Align, Table, plural};
+use common::{DeploymentCredentials, Error, InterruptCounter, output, print_line, problems, prompt};
 use serde_json::json;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicBool, Ordering};
-use survey::clock::pause;
+use survey::SentinelGroup;
 use survey::rules::sentinel::SentinelFindings;
-use survey::table::{Align, Table, plural};
-use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup, prompt};
 
 /// How long the clients write before the failover.
 const WARM_UP_MS: u64 = 1000;

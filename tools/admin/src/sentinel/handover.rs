@@ -15,14 +15,14 @@ use super::check;
 use super::writer::master_address;
 use client::{Address, Client, InfoReply, printable};
 use common::approval::{AffectedData, DataLoss, KeySelection, PlanApproval};
-use common::print_line;
+use common::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
+use common::{DeploymentCredentials, Error, InterruptCounter, interrupt_message, print_line};
 use operations::replicas;
 use std::time::Duration;
-use survey::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
+use survey::SentinelGroup;
 use survey::rules::refusals::RejectedCommandFindings;
 use survey::rules::sentinel::SentinelFindings;
 use survey::sentinel::{address_of, has_flag};
-use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup, interrupt_message};
 
 /// The timeout for each phase of the failover, such as resyncing the replicas.
 const TIMEOUT_MS: u64 = 180_000;

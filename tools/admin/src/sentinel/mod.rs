@@ -10,8 +10,8 @@ pub(crate) mod up;
 mod writer;
 
 use crate::args::SentinelCommand;
+use common::{Error, InterruptCounter};
 use local::dir::DeploymentKind;
-use survey::{Error, InterruptCounter};
 
 pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
     match command {

@@ -9,13 +9,13 @@ use super::writer::master_address;
 use crate::args::SentinelRecoverArgs;
 use crate::chosen_data::{self, COPY_TIMEOUT_MS, POLL_MAX_MS, ShardNodeInfo};
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, NodeError};
-use common::print_line;
+use common::clock::wait_until_solved;
+use common::table::plural;
+use common::{DeploymentCredentials, Error, InterruptCounter, print_line};
 use std::collections::BTreeSet;
-use survey::clock::wait_until_solved;
+use survey::SentinelGroup;
 use survey::rules::sentinel::is_same;
 use survey::sentinel::MonitoredMasterView;
-use survey::table::plural;
-use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup};
 
 const ATTEMPTS: usize = 8;
 

@@ -2,10 +2,10 @@
 
 use super::check::SUBJECT;
 use client::{Address, InfoReply};
-use common::{output, problems};
+use common::{Error, output, problems, table};
 use serde_json::{Value, json};
 use survey::sentinel::{MonitoredMasterView, address_of, is_down};
-use survey::{Error, FailoverProtection, SentinelGroup, table};
+use survey::{FailoverProtection, SentinelGroup};
 
 /// Prints the report on one line. Returns an error if there are problems.
 pub(super) fn print(

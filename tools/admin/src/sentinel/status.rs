@@ -3,11 +3,10 @@
 use super::check::SUBJECT;
 use super::report;
 use client::{Address, InfoReply};
-use common::print_line;
-use common::problems;
+use common::table::{self, Align, Table, plural};
+use common::{DeploymentCredentials, Error, print_line, problems};
 use survey::sentinel::{MonitoredMasterView, address_of, has_flag, is_down};
-use survey::table::{self, Align, Table, plural};
-use survey::{DeploymentCredentials, DeploymentSurvey, Error, PollScope, SentinelGroup, rules};
+use survey::{DeploymentSurvey, PollScope, SentinelGroup, rules};
 
 pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool) -> Result<(), Error> {
     let group = DeploymentSurvey::of_sentinels(seed, logins, PollScope::FirstSentinel)?;

@@ -11,14 +11,14 @@ use super::{check, report, status};
 use crate::args::local::SentinelUpArgs;
 use crate::local_nodes::{dashboard, protection};
 use client::{Client, ConnectConfig};
-use common::{output, print_line};
+use common::clock::{POLL_MS, wait_for, wait_until_solved};
+use common::table::plural;
+use common::{DeploymentCredentials, Error, InterruptCounter, output, print_line};
 use local::dir::{DeploymentDir, LocalNodeRole};
 use local::up::LocalDeployment;
-use survey::clock::{POLL_MS, wait_for, wait_until_solved};
+use survey::SentinelGroup;
 use survey::rules::sentinel::SentinelFindings;
 use survey::sentinel::MonitoredMasterView;
-use survey::table::plural;
-use survey::{DeploymentCredentials, Error, InterruptCounter, SentinelGroup};
 
 /// A short hello interval for startup, so that new Sentinels discover each other quickly.
 const FIRST_HELLOS_MS: u64 = 50;

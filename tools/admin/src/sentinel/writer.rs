@@ -2,11 +2,11 @@
 //! acknowledged.
 
 use client::{Address, Client, ClientError};
+use common::clock::{Stopwatch, pause};
+use common::{DeploymentCredentials, Error, InterruptCounter};
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use survey::clock::{Stopwatch, pause};
-use survey::{DeploymentCredentials, Error, InterruptCounter};
 
 /// The delay between writes.
 const PERIOD_MS: u64 = 1;

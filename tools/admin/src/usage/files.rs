@@ -4,9 +4,8 @@ use crate::args::memory::MemoryArgs;
 use backup::args::WAIT_S;
 use backup::{RdbRecord, StorageLocation, check_value};
 use client::printable;
-use common::progress;
+use common::{Error, progress};
 use keyspace::compression::{CompressedType, CompressionMode, SavingsEstimator};
-use survey::Error;
 use survey::usage::{CompressionSavings, MemoryReport, SampledKey, UsageAccumulator};
 
 /// The memory overhead of a key's expiration time.

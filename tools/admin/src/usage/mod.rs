@@ -5,10 +5,9 @@ mod text;
 
 use crate::args::memory::MemoryArgs;
 use client::{Address, printable};
-use common::print_line;
-use common::progress;
+use common::{Error, print_line, progress};
+use survey::DeploymentSurvey;
 use survey::usage::{MemoryReport, SamplingOptions, measure};
-use survey::{DeploymentSurvey, Error};
 
 pub(crate) fn run(args: &MemoryArgs) -> Result<(), Error> {
     let report = match &args.node {

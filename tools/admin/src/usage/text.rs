@@ -2,8 +2,8 @@
 
 use common::print_line;
 use common::progress::counted;
-use survey::table::Align::{Left, Right};
-use survey::table::{Table, bytes};
+use common::table::Align::{Left, Right};
+use common::table::{Table, bytes};
 use survey::usage::{CompressionSavings, MemoryReport, MemoryUsage, NamedUsage, PrefixUsage};
 
 /// The maximum number of prefixes shown under one parent.

@@ -5,11 +5,11 @@ use crate::contents::library_name;
 use crate::index_info;
 use crate::scanning::ScannedNode;
 use client::printable;
+use common::Error;
 use persistence::index_catalog::{self, RecordKind};
 use records::{KeyDifference, RdbRecord};
 use search::IndexDefinition;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::Error;
 
 /// The libraries or the indexes of one node or file.
 #[derive(Clone, PartialEq, Default)]

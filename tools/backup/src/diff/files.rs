@@ -8,11 +8,11 @@ use crate::scanning::in_few_threads;
 use crate::storage::StorageLocation;
 use crate::{manifest, series};
 use client::printable;
+use common::Error;
 use persistence::rdb::LargeValueMode;
 use records::{ComparisonScope, KeySummaries, RdbRecord};
 use std::io::Read;
 use std::path::Path;
-use survey::Error;
 
 /// Number of keys read between progress updates.
 const KEYS_PER_UPDATE: u64 = 4096;

@@ -24,7 +24,7 @@ use crate::scanning::ScannedNode;
 use crate::timeout::sleep;
 use args::SideConnectionSettings;
 use common::parallel::in_parallel;
-use common::{output, print_error};
+use common::{Error, output, print_error};
 use files::FileDiffSide;
 use progress::DiffProgress;
 use protocol::slot_set::SlotSet;
@@ -35,7 +35,7 @@ use servers::LiveDiffSide;
 use side::DiffSide;
 use std::os::unix::ffi::OsStrExt;
 use std::process::ExitCode;
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// The exit code after an error, or if something was not compared.
 pub const ERROR_EXIT_CODE: u8 = 2;

@@ -1,11 +1,10 @@
 //! Progress output for a diff: the number of keys read from both sides, and the number being rechecked.
 
 use crate::scanning::AbortFlag;
-use common::{print_error, progress};
+use common::clock::Stopwatch;
+use common::{Error, print_error, progress};
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicU64, Ordering};
-use survey::Error;
-use survey::clock::Stopwatch;
 
 pub(super) struct DiffProgress {
     pub bar: ProgressBar,

@@ -5,12 +5,12 @@ use super::progress::DiffProgress;
 use super::report::{DiffReport, NAMES};
 use super::side::{DiffSide, clocks};
 use crate::timeout::{sleep, unix_ms};
+use common::Error;
+use common::clock::{POLL_MS, Stopwatch};
+use common::table::plural;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{ComparisonVerdict, MismatchedKey, RecheckEffort, SuspectKey, TtlTolerance};
-use survey::Error;
-use survey::clock::{POLL_MS, Stopwatch};
-use survey::table::plural;
 
 /// The maximum number of keys rechecked in one batch.
 const SUSPECTS_MAX: usize = 4096;

@@ -4,10 +4,10 @@ use crate::manifest::hex;
 use client::printable;
 use common::print_line;
 use common::progress::counted;
+use common::table::plural;
 use records::{ComparisonVerdict, KeyDifference, KeySummary};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use survey::table::plural;
 
 pub(super) const NAMES: [&str; 2] = ["A", "B"];
 

@@ -9,15 +9,15 @@ use crate::scanning::{AbortFlag, ScannedNode, check_layout, in_few_threads};
 use crate::timeout::{RetryDeadline, sleep};
 use client::{Client, printable};
 use common::parallel::in_parallel;
-use common::print_line;
 use common::progress::counted;
+use common::{Error, print_line};
 use operations::cluster::{require_one_node, view_of};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{ComparisonScope, KeyObservation, KeySummaries, KeySummary, RateLimiter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// The maximum number of scan attempts. A scan restarts if masters or slots change.
 const SCANS_MAX: usize = 4;

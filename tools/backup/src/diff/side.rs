@@ -4,10 +4,10 @@ use super::definitions::LibrariesAndIndexes;
 use super::files::FileDiffSide;
 use super::progress::DiffProgress;
 use super::servers::LiveDiffSide;
+use common::Error;
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{ComparisonScope, KeySummaries};
-use survey::Error;
 
 pub(super) enum DiffSide {
     Files(Box<FileDiffSide>),

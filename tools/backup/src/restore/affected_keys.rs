@@ -5,6 +5,7 @@ use super::indexes::IndexRestorePlan;
 use super::target::{RestoreTarget, TargetMaster};
 use super::{ExistingKeysPolicy, RestoreJob, compare};
 use client::Value;
+use common::Error;
 use common::parallel::in_parallel;
 use keyspace::entry::INLINE_MAX;
 use keyspace::types::allocated;
@@ -12,7 +13,6 @@ use protocol::{SLOT_COUNT, Slot};
 use records::CHECKPOINT_KEY;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use survey::Error;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct KeyTotals {

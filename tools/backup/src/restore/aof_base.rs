@@ -4,9 +4,9 @@ use crate::archive::{BackupArchive, RdbFile};
 use crate::contents::ArchiveContents;
 use crate::manifest::AOF_ADVICE;
 use crate::storage::StorageLocation;
+use common::Error;
 use persistence::aof::{AofError, AofReader, AofRecord};
 use std::io;
-use survey::Error;
 
 pub(super) fn check(archive: &BackupArchive, contents: &ArchiveContents) -> Result<(), Error> {
     contents.aof_bases.iter().try_for_each(|&number| check_file(&archive.files[number]))

@@ -8,6 +8,7 @@ use super::RestoreJob;
 use super::clear::wait_until_freed;
 use super::target::TargetMaster;
 use client::{NodeError, printable};
+use common::Error;
 use common::approval::PlanApproval;
 use keyspace::Type;
 use keyspace::types::LARGE_BYTES;
@@ -15,7 +16,6 @@ use persistence::rdb::TargetServer;
 use protocol::Slot;
 use records::{SampledKind, ValueSample};
 use std::io::Read;
-use survey::Error;
 
 const SCRIPT: &[u8] = include_bytes!("calibration.lua");
 /// The largest base size of one request's values, which bounds its duration. Lists and streams load quickly, and their

@@ -6,9 +6,9 @@ use super::indexes::IndexRestorePlan;
 use super::libraries::LibraryRestorePlan;
 use super::target::RestoreTarget;
 use super::{ExistingKeysPolicy, RestoreJob};
+use common::Error;
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, LossKind};
 use common::progress::counted;
-use survey::Error;
 
 pub(super) struct RestoreChanges {
     pub census: AffectedKeyTotals,

@@ -9,11 +9,11 @@ use super::target::{RestoreTarget, TargetMaster};
 use crate::contents::ValuePosition;
 use crate::deployment::with_short_timeout;
 use client::{Client, Value};
+use common::Error;
 use common::parallel::in_parallel;
 use protocol::Slot;
 use records::{CHECKPOINT_KEY, CommandBatch};
 use serde::{Deserialize, Serialize};
-use survey::Error;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct RestoreCheckpoint {

@@ -4,12 +4,12 @@ use super::target::{RestoreTarget, TargetMaster};
 use super::{ExistingKeysPolicy, RestoreJob};
 use crate::contents::ArchiveContents;
 use client::printable;
-use common::print_error;
 use common::progress::counted;
+use common::{Error, print_error};
 use persistence::rdb::{TargetServer, library};
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
-use survey::{Error, InSyncStatus, SyncReplicationInfo};
+use survey::{InSyncStatus, SyncReplicationInfo};
 
 /// Fails if `mode` requires an empty target but the target has keys. `is_unfinished` says whether the target has an
 /// unfinished restore with different files or options, which the error then mentions.

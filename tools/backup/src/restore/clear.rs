@@ -6,12 +6,12 @@ use super::checkpoint::RestoreCheckpoint;
 use super::target::{RestoreTarget, TargetMaster};
 use crate::timeout::sleep;
 use client::InfoReply;
+use common::Error;
 use common::approval::{LossKind, PlanApproval};
+use common::clock::{POLL_MS, Stopwatch};
 use common::parallel::in_parallel;
 use protocol::Slot;
 use records::CHECKPOINT_KEY;
-use survey::Error;
-use survey::clock::{POLL_MS, Stopwatch};
 
 /// The maximum wait for lazy freeing. A limit is needed because other clients can keep queuing objects to free.
 const FREEING_MS_MAX: u64 = 600_000;

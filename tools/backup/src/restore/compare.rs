@@ -4,10 +4,9 @@ use super::checkpoint::RestoreCheckpoint;
 use super::target::RestoreTarget;
 use super::{ExistingKeysPolicy, RestoreJob};
 use client::{Value, printable};
-use common::print_line;
 use common::progress::{self, counted};
+use common::{Error, print_line};
 use records::{CLOCK_MARGIN_MS, CommandBatch};
-use survey::Error;
 
 #[derive(Default)]
 struct AbsentKeyCounts {

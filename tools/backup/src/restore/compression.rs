@@ -3,6 +3,7 @@
 
 use super::RestoreJob;
 use super::target::{RestoreTarget, TargetMaster};
+use common::Error;
 use keyspace::compression::{
     CompressedSizeCalculator, CompressedType, CompressionMode, DictionaryContent, KeyLayout, ReservoirSample,
     TRAINING_BYTES, train,
@@ -11,7 +12,6 @@ use keyspace::types::allocated;
 use keyspace::{Entry, NewValue};
 use records::KeyRecord;
 use std::collections::BTreeMap;
-use survey::Error;
 
 /// The total size of the training samples across all masters. Each master gets at least `MIN_SAMPLE_BYTES`.
 const SAMPLES_BYTES: usize = 64 << 20;

@@ -4,9 +4,8 @@
 use super::target::{RestoreTarget, TargetMaster};
 use crate::timeout::sleep;
 use client::{InfoReply, RestoreState};
-use common::print_error;
-use survey::Error;
-use survey::clock::POLL_MS;
+use common::clock::POLL_MS;
+use common::{Error, print_error};
 
 /// Waits until every master has saved. Redis and Valkey masters save one at a time, because a machine may have memory
 /// for only one fork.

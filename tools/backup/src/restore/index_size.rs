@@ -4,6 +4,7 @@
 use super::indexes::IndexRestorePlan;
 use super::target::RestoreTarget;
 use super::{ExistingKeysPolicy, RestoreJob, compare};
+use common::Error;
 use common::approval::KeySelection;
 use keyspace::Type;
 use keyspace::types::hash::HashValue;
@@ -15,7 +16,6 @@ use records::ReadError;
 use search::{Document, Index, IndexDefinition, KeyType, SourceValue};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use survey::Error;
 
 /// The memory limit for all sample indexes combined.
 const SAMPLES_BYTES_MAX: usize = 64 << 20;

@@ -7,12 +7,11 @@ use super::{ExistingKeysPolicy, RestoreJob};
 use crate::index_info;
 use client::{Refusal, Value, field, printable};
 use common::approval::{AffectedData, ChangePlan, DataLoss, LossKind, PlanApproval};
-use common::print_line;
+use common::{Error, print_line};
 use persistence::index_catalog::{IndexCatalog, RecordKind};
 use persistence::rdb::TargetServer;
 use search::IndexDefinition;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::Error;
 
 #[derive(Default)]
 pub(super) struct IndexRestorePlan {

@@ -5,13 +5,13 @@ use super::target::{RestoreTarget, TargetMaster};
 use crate::archive::RdbFile;
 use crate::contents::is_staged;
 use client::{Value, printable};
+use common::Error;
 use keyspace::Type;
 use persistence::rdb::{RawEncoding, RawKeyRecord, STAGED_PART_BYTES, TargetServer, ValueBody};
 use persistence::rebuild;
 use protocol::{ReplyWriter, RespVersion};
 use records::{CLOCK_MARGIN_MS, KeyRecord, PAYLOAD_AT, ReadError, with_command};
 use std::io::{self, BufWriter, Read, Write};
-use survey::Error;
 
 /// The longest that sending one collection in parts is assumed to take. Afterward, its element count on the target is
 /// checked to detect eviction. Fields that expire within this time are left out of the expected count, because they may

@@ -3,10 +3,10 @@
 use super::RestoreJob;
 use super::target::{RestoreTarget, TargetMaster};
 use client::printable;
+use common::Error;
 use common::approval::{AffectedData, ChangePlan, DataLoss, LossKind, PlanApproval};
 use persistence::rdb::functions;
 use protocol::slot_set::SlotSet;
-use survey::Error;
 
 #[derive(Default)]
 pub(super) struct LibraryRestorePlan {

@@ -6,11 +6,10 @@ use super::{ExistingKeysPolicy, RestoreJob, large};
 use crate::archive::RdbFile;
 use crate::contents::ValuePosition;
 use common::approval::{LossKind, PlanApproval};
-use common::progress;
+use common::{Error, progress};
 use indicatif::ProgressBar;
 use persistence::rdb::ValueBody;
 use records::{CommandBatch, KeyRecord, RdbRecord, ReadError};
-use survey::Error;
 
 /// Number of bytes sent between waits for the replicas to catch up.
 pub(super) const UNREPLICATED_BYTES_MAX: usize = 32 << 20;

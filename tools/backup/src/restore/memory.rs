@@ -12,13 +12,12 @@ use client::InfoReply;
 use common::approval::PlanApproval;
 use common::parallel::in_parallel;
 use common::progress::counted;
-use common::{print_error, print_line};
+use common::{Error, print_error, print_line, table};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::CHECKPOINT_KEY;
 use records::RATIO_MAX;
 use std::collections::BTreeMap;
-use survey::{Error, table};
 
 /// The memory that a master needs for pending commands, replication and AOF buffers.
 const BUFFER_BYTES: u64 = 4 << 20;

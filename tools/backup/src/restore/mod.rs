@@ -36,16 +36,15 @@ use changes::RestoreChanges;
 use checkpoint::RestoreCheckpoint;
 use client::RestoreState;
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss, LossKind, PlanApproval};
+use common::clock::Stopwatch;
 use common::progress::counted;
-use common::{print_error, print_line};
+use common::{Error, print_error, print_line};
 use protocol::Slot;
 use protocol::slot_set::SlotSet;
 use records::{DatabaseMap, KeyFilter, KeyRecord, RdbRecord, ReadError};
 use scope::RestoreScope;
 use sha2::{Digest, Sha256};
 use std::os::unix::ffi::OsStrExt;
-use survey::Error;
-use survey::clock::Stopwatch;
 use target::{RestoreTarget, TargetMaster};
 
 pub use memory::usable_bytes;

@@ -3,9 +3,10 @@
 
 use super::target::{RestoreTarget, TargetMaster};
 use crate::deployment::Deployment;
+use common::Error;
 use operations::cluster::view_of;
 use std::collections::HashMap;
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// The encoded size of REPLCONF GETACK, which WAIT adds to the replication stream. A replica's acknowledged offset
 /// excludes it.

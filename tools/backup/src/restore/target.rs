@@ -12,6 +12,7 @@ use crate::deployment::{
 use crate::timeout::{RetryDeadline, unix_ms};
 use client::topology::SlotRange;
 use client::{Address, Client, ConnectConfig, InfoReply, Refusable, Value, field};
+use common::Error;
 use common::approval::KeySelection;
 use common::parallel::in_parallel;
 use operations::cluster::view_of;
@@ -24,7 +25,7 @@ use protocol::{SLOT_COUNT, Slot};
 use records::{CHECKPOINT_KEY, CommandBatch};
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// The IO timeout. It is long because a large value or FLUSHALL can be slow.
 const TIMEOUT: Duration = Duration::from_secs(60);

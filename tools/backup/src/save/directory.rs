@@ -3,12 +3,12 @@
 use crate::manifest::{self, Manifest};
 use crate::storage::{PendingFile, StorageLocation, UNFINISHED};
 use crate::timeout;
+use common::Error;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use survey::Error;
 
 pub(super) struct BackupDirectory {
     pub location: StorageLocation,

@@ -8,6 +8,7 @@ use crate::timeout;
 use client::snapshot::{self, SnapshotRemainder};
 use client::topology::SlotRange;
 use client::{Address, ClientError, Connection, ReplicationPosition, printable};
+use common::Error;
 use indicatif::ProgressBar;
 use persistence::rdb::{LargeValueMode, RdbError};
 use protocol::slot_set::SlotSet;
@@ -17,7 +18,6 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use survey::Error;
 
 /// The read timeout. While preparing its snapshot, a healthy node sends a newline every second.
 const SILENCE_MS_MAX: u64 = 60_000;

@@ -3,8 +3,9 @@
 use crate::args::BackupArgs;
 use crate::deployment::{Deployment, online_replicas, with_short_timeout};
 use client::{Address, Client, ConnectConfig};
+use common::Error;
 use common::parallel::in_parallel;
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// A placeholder timestamp meaning that backups are expected, so that the metric exists even if none ever succeeds.
 pub(super) const EXPECTED: i64 = 0;

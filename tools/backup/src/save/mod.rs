@@ -15,9 +15,11 @@ use crate::manifest::{self, Manifest, ManifestFile};
 use crate::storage::{PendingFile, StorageLocation};
 use crate::timeout::{self, RetryDeadline};
 use client::{Address, Client};
+use common::clock::Stopwatch;
 use common::parallel::in_parallel;
 use common::progress::{self, counted};
-use common::{print_error, print_line};
+use common::table::{self, Align, Table};
+use common::{Error, interrupt_message, print_error, print_line};
 use directory::BackupDirectory;
 use download::{DownloadContext, SnapshotDownload};
 use operations::cluster::require_one_node;
@@ -27,9 +29,7 @@ use protocol::{SLOT_COUNT, Slot};
 use records::CHECKPOINT_KEY;
 use source::{SourceSelector, SyncSource};
 use std::path::Path;
-use survey::clock::Stopwatch;
-use survey::table::{self, Align, Table};
-use survey::{DeploymentKind, Error, interrupt_message};
+use survey::DeploymentKind;
 
 /// The maximum number of attempts that get as far as pausing writes or starting snapshots.
 const ATTEMPTS_MAX: usize = 4;

@@ -7,9 +7,10 @@ use crate::deployment::{
 };
 use client::topology::{MigrationDirection, SlotRange, TopologyView};
 use client::{Address, Client, ConnectConfig};
+use common::Error;
 use common::parallel::in_parallel;
 use operations::cluster::view_of;
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// A record of slot ownership, used to detect changes. The default value checks nothing.
 #[derive(Default)]

@@ -4,9 +4,9 @@
 use super::source::Deadline;
 use crate::deployment::Shard;
 use client::{Client, ConnectConfig, ReplicationPosition, Value};
+use common::Error;
 use common::parallel::in_parallel;
 use std::time::Duration;
-use survey::Error;
 
 /// The command that ends the pause requested on the same connection.
 pub(super) const END: [&str; 3] = ["REPLCONF", "backup-pause", "0"];

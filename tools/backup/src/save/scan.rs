@@ -11,14 +11,13 @@ use crate::storage::PendingFile;
 use crate::timeout;
 use client::RestoreState;
 use common::parallel::in_parallel;
-use common::{print_error, print_line, progress};
+use common::{Error, print_error, print_line, progress};
 use operations::restarted;
 use records::{RateLimiter, RdbExporter, dialect_of};
 use ring::digest::{Context, SHA256};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::sync::Arc;
-use survey::Error;
 
 /// A callback that receives the number of newly saved keys, and returns an error to cancel the backup.
 type ProgressFn<'p> = &'p dyn Fn(u64) -> Result<(), Error>;

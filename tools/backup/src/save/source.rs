@@ -7,13 +7,13 @@ use crate::timeout::sleep;
 use client::{
     Address, Client, ConnectConfig, InfoReply, MasterLinkStatus, ReplicationPosition, RestoreState,
 };
-use common::print_line;
+use common::clock::Stopwatch;
+use common::{Error, print_line};
 use operations::restarted;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
-use survey::clock::Stopwatch;
-use survey::{DeploymentKind, Error};
+use survey::DeploymentKind;
 
 /// The maximum time that a replica may take to catch up and still be used as a source.
 const LAG_MS_MAX: u64 = 250;

@@ -5,13 +5,13 @@ use super::{DirectoryListing, if_found, settings};
 use crate::args::StorageArgs;
 use crate::timeout;
 use client::printable;
+use common::Error;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::{Path, PathPart};
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
-use survey::Error;
 use tokio::runtime::{Builder, Handle};
 
 /// How long a request may continue after a signal. This lets a request that creates a multipart upload return the

@@ -9,13 +9,13 @@ mod upload;
 use crate::args::StorageArgs;
 use bucket::S3Object;
 use client::{Uri, UriError, printable};
+use common::Error;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use survey::Error;
 use upload::S3Upload;
 
 /// The suffix of a local file that is still being written and has not been renamed to its final name.

@@ -3,13 +3,13 @@
 //! **Invariant:** callers send only requests that are safe to repeat.
 
 use bytes::Bytes;
+use common::clock::{POLL_MS, Stopwatch};
 use http_body_util::{BodyExt, Limited};
 use object_store::ClientOptions;
 use object_store::client::{HttpClient, HttpConnector, HttpService, ReqwestConnector};
 use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use survey::clock::{POLL_MS, Stopwatch};
 
 /// How long to retry if the store has never responded. This is short because the endpoint is probably wrong.
 const FIRST_WAIT_S: u32 = 5;

@@ -5,13 +5,13 @@
 
 use super::retry::RetryLayer;
 use crate::args::StorageArgs;
+use common::Error;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::client::ReqwestConnector;
 use object_store::{Certificate, ClientConfigKey, ClientOptions, RetryConfig};
 use reqwest::Url;
 use std::io;
 use std::time::Duration;
-use survey::Error;
 
 /// The timeout for one S3 request. While an upload hangs, we stop reading the snapshot from the node being backed up.
 /// The timeout is short enough that the upload is retried before that node gives up on the transfer.

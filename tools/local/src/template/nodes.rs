@@ -7,10 +7,10 @@ use crate::options::{StartCommand, TopologyKind};
 use crate::ports::ReservedPorts;
 use crate::process;
 use client::topology::BUS_PORT_OFFSET;
+use common::Error;
+use common::table::plural;
 use platform::tools::is_port_free;
 use std::collections::BTreeSet;
-use survey::Error;
-use survey::table::plural;
 
 /// The directives that specify a port. The first server uses the configured values, and later servers count up from
 /// there.

@@ -7,13 +7,12 @@ use crate::cluster::{ConnectedCluster, ConnectedNode, Required};
 use client::snapshot::{self, SnapshotRemainder};
 use client::topology::{ClusterNode, MigrationDirection};
 use client::{Connection, printable};
-use common::print_error;
+use common::{Error, print_error};
 use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::time::Duration;
-use survey::Error;
 
 /// The read timeout. While preparing its snapshot, a healthy master sends a newline every second.
 const SILENCE_MAX: Duration = Duration::from_secs(120);

@@ -4,10 +4,9 @@ use super::session::SubcommandError;
 use crate::event::OperationEvent;
 use client::topology::{ClusterNode, SlotRange};
 use client::{Address, ClientError, NodeError, printable, printable_lines};
-use common::{print_error, print_line};
+use common::{Error, print_error, print_line};
 use std::fmt::{self, Display};
 use std::io::{self, IsTerminal, Write};
-use survey::Error;
 
 #[derive(Clone, Copy)]
 pub(super) enum MessageStyle {

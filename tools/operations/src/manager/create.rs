@@ -9,11 +9,10 @@ use crate::plan::{self, AntiAffinityViolation, ClusterLayoutPlan};
 use client::Address;
 use client::topology::ClusterNode;
 use common::approval::PlanApproval;
-use common::print_line;
+use common::clock::wait_for;
+use common::{Error, InterruptCounter, print_line, prompt};
 use std::collections::BTreeMap;
-use survey::clock::wait_for;
 use survey::machines::MASTERS_MIN;
-use survey::{Error, InterruptCounter, prompt};
 
 /// How long to wait for all nodes to agree and accept commands. A timeout is not an error.
 const READY_TIMEOUT_MS: u64 = 10_000;

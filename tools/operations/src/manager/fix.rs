@@ -10,9 +10,8 @@ use crate::slot_mover::SlotMover;
 use crate::{losses, repairer, steady};
 use client::topology::SlotRange;
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, KeySelection};
-use common::print_line;
+use common::{Error, InterruptCounter, print_line, prompt};
 use std::collections::BTreeMap;
-use survey::{Error, InterruptCounter, prompt};
 
 /// How long to wait for repairs to propagate to all nodes, so that a subsequent `--cluster check` succeeds.
 const GOSSIP_TIMEOUT_MS: u64 = 10_000;

@@ -6,8 +6,8 @@ use super::session::{SubcommandContext, SubcommandError, SubcommandResult, at, p
 use crate::cluster::{ConnectedCluster, Required};
 use crate::keys::{self, KeyConflictPolicy};
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, Value, printable};
+use common::prompt;
 use std::collections::HashMap;
-use survey::prompt;
 
 pub(super) fn run(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;

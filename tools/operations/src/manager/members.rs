@@ -7,8 +7,7 @@ use crate::cluster::{ConnectedCluster, ConnectedNode, Required};
 use crate::{losses, membership};
 use client::printable;
 use common::approval::{ChangePlan, PlanApproval};
-use common::print_line;
-use survey::{Error, InterruptCounter};
+use common::{Error, InterruptCounter, print_line};
 
 pub(super) fn add(session: &SubcommandContext) -> SubcommandResult {
     let console = session.console;

@@ -5,9 +5,8 @@ use super::options::ManagerOptions;
 use crate::cluster::{ConnectedCluster, ConnectedNode, Required};
 use crate::membership;
 use client::{Address, Client, ClientError, ConnectConfig, NodeError, printable};
-use common::print_line;
+use common::{Error, print_line};
 use std::time::Duration;
-use survey::Error;
 
 /// The default connect and reply timeout.
 const TIMEOUT: Duration = Duration::from_secs(20);

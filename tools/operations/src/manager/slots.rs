@@ -11,9 +11,8 @@ use crate::slot_mover::SlotMover;
 use crate::steady;
 use client::{Address, printable};
 use common::approval::PlanApproval;
-use common::print_line;
+use common::{Error, InterruptCounter, print_line, prompt};
 use protocol::SLOT_COUNT;
-use survey::{Error, InterruptCounter, prompt};
 
 /// How long to wait for all nodes to learn the new slot owners, so that the next subcommand sees a consistent cluster.
 const GOSSIP_TIMEOUT_MS: u64 = 5000;

@@ -2,7 +2,7 @@
 
 use super::transfers::{self, SlotTransfer};
 use client::topology::ClusterNode;
-use survey::Error;
+use common::Error;
 use survey::machines::MASTERS_MIN;
 
 /// The nodes to plan for: the reachable ones first, followed by the unreachable ones.

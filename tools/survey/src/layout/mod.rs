@@ -14,7 +14,7 @@ use client::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) use crate::table::listed;
+pub(crate) use common::table::listed;
 use sentinel::SentinelGroup;
 
 /// The maximum number of nodes to query. The limit is needed because clients can announce replicas and Sentinels that

@@ -199,11 +199,11 @@ fn replicas_of(info: &InfoReply) -> impl Iterator<Item = (Address, ReplicaReport
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Stopwatch;
     use crate::probe::NodeSampler;
     use crate::sample::NodeSample;
     use crate::target::PollTarget;
     use client::ConnectConfig;
+    use common::clock::Stopwatch;
 
     const MASTER: &str = "role:master\nmaster_replid:r\nmaster_repl_offset:9\nslave0:ip=127.0.0.1,port=2,state=online,offset=5";
 

@@ -1,13 +1,13 @@
 //! The layout of Sentinels and the servers that they monitor.
 
 use super::{DeploymentLayout, DiscoveredNode};
-use crate::error::Error;
 use crate::overview::{NodeRole, Severity, ShardOverview};
 use crate::probe::PollScope;
 use crate::sample::NodeSample;
 use crate::sentinel::{MonitoredMasterView, SentinelReplies, address_of, has_flag};
 use crate::target::{PollTargetsByAddress, answer};
 use client::{Address, InfoReply, printable};
+use common::Error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -5,9 +5,9 @@ use crate::layout::{DeploymentLayout, DiscoveredNode};
 use crate::overview::NodeRole;
 use crate::setup::SetupCategory;
 use crate::setup::differences::SetupFinding;
-use crate::table::bytes;
 use crate::target::PollTargetsByAddress;
 use client::InfoReply;
+use common::table::bytes;
 
 const LIMITS: [&str; 3] = ["maxmemory", "container_memory_limit", "total_system_memory"];
 

@@ -6,9 +6,9 @@ use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{DeploymentLayout, DiscoveredNode, by_text};
 use crate::overview::{CheckVerdict, HealthProblem, NodeRole, Severity, ShardOverview};
 use crate::sentinel::address_of;
-use crate::table::plural;
 use crate::target::PollTargetsByAddress;
 use client::{Address, InfoReply};
+use common::table::plural;
 use recovery::RestartWaitReason;
 use std::cmp::Reverse;
 

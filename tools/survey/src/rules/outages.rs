@@ -6,9 +6,9 @@ use crate::overview::{
     CheckVerdict, DeploymentKind, DeploymentOverview, HealthProblem, NodeOverview, NodeRole, NodeState,
     Severity, ShardOverview,
 };
-use crate::table;
 use crate::target::PollTargetsByAddress;
 use client::topology::SlotRange;
+use common::table;
 use std::collections::BTreeMap;
 
 /// The replication lag that triggers a warning.

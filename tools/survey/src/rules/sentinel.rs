@@ -2,7 +2,6 @@
 
 use super::refusals::RejectedCommandFindings;
 use super::{in_sync, outages, protection};
-use crate::error::Error;
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
 use crate::machines;
@@ -10,8 +9,9 @@ use crate::overview::{DeploymentKind, HealthProblem, Severity};
 use crate::protection::{FailoverProtection, ProtectionCause};
 use crate::sample::NodeSample;
 use crate::sentinel::{MonitoredMasterView, address_of, has_flag, is_down};
-use crate::table::plural;
 use client::{Address, InfoReply, MasterLinkStatus, attribute, printable};
+use common::Error;
+use common::table::plural;
 use recovery::RestartWaitReason;
 
 /// The minimum number of Sentinels. With fewer, losing a single Sentinel can prevent a failover.

@@ -2,8 +2,8 @@
 
 use super::rules::{self, Credentials};
 use super::{NodeSetup, SetupCategory};
-use crate::table::listed;
 use client::{Address, printable};
+use common::table::listed;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,9 +4,9 @@ pub mod rules;
 pub mod differences;
 pub mod alignment;
 
-use crate::error::Error;
 use crate::protection::FailoverProtection;
 use client::{Client, ClientError, InfoReply, MasterLinkStatus, Value, field, printable};
+use common::Error;
 use rules::Credentials;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;

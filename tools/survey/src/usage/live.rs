@@ -3,10 +3,10 @@
 use super::reader::{KeySampler, SamplingRate};
 use super::report::{CompressionSavings, MemoryAccounting, MemoryReport};
 use super::tally::UsageAccumulator;
-use crate::error::Error;
-use crate::table::{bytes, plural};
 use crate::{DeploymentKind, DeploymentOverview, NodeOverview, NodeRole, NodeState};
 use client::{Address, ClientError, ConnectConfig, InfoReply, printable};
+use common::Error;
+use common::table::{bytes, plural};
 
 pub const DEFAULT_SAMPLES: u64 = 100_000;
 pub const DEFAULT_SEPARATORS: &str = ":/|";

@@ -3,8 +3,8 @@
 use super::OutputTarget;
 use crate::format;
 use crate::table::{Cell, Column, Row, Table};
+use common::table::plural;
 use ratatui::style::Style;
-use survey::table::plural;
 use survey::{DeploymentKind, DeploymentOverview, NodeOverview, ReplicationMode, RunningMigration, Severity};
 
 /// The width of the longest severity label.

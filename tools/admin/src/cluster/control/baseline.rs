@@ -8,14 +8,14 @@
 use crate::local_nodes::status::{TIMEOUT_MS, with_short_timeout};
 use crate::local_nodes::test_clients::{CONNECTION_NAME, wait_until_idle};
 use client::{Client, ClientError, ConnectConfig, InfoReply, ReplicationPosition, Value};
+use common::clock::wait_for;
 use common::parallel::in_parallel;
+use common::{Error, InterruptCounter};
 use local::dir::{LocalNodeRole, NodeDir};
 use local::process::{self, ProcessState};
 use local::up::LocalDeployment;
 use operations::cluster::view_of;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::clock::wait_for;
-use survey::{Error, InterruptCounter};
 
 /// The `@admin` commands that have no lasting effects.
 #[rustfmt::skip]

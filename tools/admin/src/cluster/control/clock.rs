@@ -5,6 +5,8 @@
 //! when it runs again. Sentinels hold no data, so they stay on real time.
 
 use crate::local_nodes::status::are_all_reachable;
+use common::Error;
+use common::clock::{unix_ms, wait_for};
 use config::test_clock::{ClockShiftReport, ClockShiftRequest, OFFSET_MAX_MS};
 use local::dir::{LocalNodeRole, NodeDir};
 use local::faults;
@@ -13,8 +15,6 @@ use local::up::LocalDeployment;
 use nix::sys::signal::Signal;
 use operations::steady::TIMEOUT_MS;
 use std::collections::BTreeMap;
-use survey::Error;
-use survey::clock::{unix_ms, wait_for};
 
 /// The test clock, stored as the last request sent to the servers.
 #[derive(Default)]

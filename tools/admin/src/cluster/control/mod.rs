@@ -11,7 +11,8 @@ use crate::local_nodes::status::{self, node_at};
 use crate::local_nodes::{actions, ready};
 use baseline::DeploymentBaseline;
 use clock::TestClock;
-use common::print_line;
+use common::clock::POLL_MS;
+use common::{Error, InterruptCounter, print_line};
 use local::dir::{LocalNodeRole, NodeDir};
 use local::options::StartCommand;
 use local::template::DeploymentTemplate;
@@ -25,8 +26,6 @@ use std::io::BufRead;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use survey::clock::POLL_MS;
-use survey::{Error, InterruptCounter};
 
 const POLL: Duration = Duration::from_millis(POLL_MS);
 

@@ -3,7 +3,9 @@
 use crate::local_nodes::ready;
 use crate::local_nodes::status::{self, reachable, with_short_timeout};
 use client::{Address, Client, InfoReply};
+use common::Error;
 use common::approval::PlanApproval;
+use common::clock::{POLL_MS, wait_until_solved};
 use local::conf::MASTER_NAME;
 use local::dir::LocalNodeRole;
 use local::faults;
@@ -15,8 +17,6 @@ use operations::job::{self, SlotAssignment};
 use operations::keys::KeyMigrationOptions;
 use operations::slot_mover::SlotMover;
 use operations::{handover, steady};
-use survey::Error;
-use survey::clock::{POLL_MS, wait_until_solved};
 use survey::sentinel::{address_of, has_flag};
 
 /// Fails over without losing writes, and returns the new master's port. In a cluster, `port` identifies either the
