@@ -114,7 +114,6 @@ data_types! {
     Stream: core("stream", "streams", ("XLEN", "entries"));
     Set: core("set", "sets", ("SCARD", "members"));
     ZSet: core("zset", "sorted sets", ("ZCARD", "members"));
-    // Balas 0.5.0 and earlier announce the names of these two modules, so `bf` must keep meaning only Bloom filters.
     Json: TypeInfo { module: Some(Module::Json), ..optional("ReJSON-RL", "JSON documents", "ReJSON", "JSON.SET").in_valkey() };
     Bloom: TypeInfo {
         module: Some(Module::Bloom),

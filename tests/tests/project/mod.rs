@@ -1,5 +1,6 @@
 //! The source and the manual themselves.
 
+mod architecture;
 mod build;
 mod docs;
 mod layers;
