@@ -1,7 +1,7 @@
 //! Runs FT.AGGREGATE and the searches of FT.HYBRID.
 
 use crate::shard_request::{KeyScope, PreparedQuery, ShardRequest, ShardScope, pattern_options};
-use crate::{Result, SearchError, SearchService};
+use crate::{Result, SearchService};
 use config::Settings;
 use os::random;
 use search::{

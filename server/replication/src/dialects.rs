@@ -32,7 +32,8 @@ use protocol::json_rules::{self, JsonSemantics};
 use protocol::{Argv, DataType, TypeSet};
 use session::{ReplicaHandshake, ReplicaProfile};
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use threads::ExclusiveProof;
 
 /// The number of failed full syncs after which a replica's retries are delayed.

@@ -21,7 +21,7 @@ const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 const PROXY: &str = "1.3.6.1.5.5.7.1.14";
 
 /// The extensions that are validated. A certificate is rejected if one of them is malformed or duplicated.
-const CHECKED: [(&str, Asn1Type); 11] = [
+const CHECKED: [(&str, Asn1Type); 9] = [
     (SUBJECT_KEY_ID, Asn1Type::OctetString),
     (AUTHORITY_KEY_ID, syntax::AUTHORITY_KEY_ID),
     (DISTRIBUTION_POINTS, syntax::DISTRIBUTION_POINTS),

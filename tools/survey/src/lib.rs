@@ -48,7 +48,7 @@ pub mod usage;
 
 use client::{Address, ClientError, ConnectConfig, Timeouts};
 use common::clock::Stopwatch;
-use common::{DeploymentCredentials, Error};
+use common::{DeploymentCredentials, clock};
 use events::EventDetector;
 use layout::{DeploymentLayout, DiscoveredNode, DiscoveryState};
 use pool::{QueryPoolHandle, STALLED_MS};

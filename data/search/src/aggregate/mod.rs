@@ -35,7 +35,6 @@ use crate::definition::IndexDefinition;
 use crate::error::Error;
 use crate::request::SearchRequest;
 use inputs::ColumnSources;
-use protocol::ArgVec;
 use stage::{PipelineStage, RunningStage};
 use syntax::{AggregateArgs, ShardQueryRound};
 use table::ReplyColumn;

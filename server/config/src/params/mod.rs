@@ -22,7 +22,7 @@ mod cluster;
 mod connections;
 mod data_types;
 mod memory;
-mod persistence;
+mod disk;
 mod process;
 mod replication;
 mod search;
@@ -59,7 +59,7 @@ const SYSLOG_FACILITIES: &[&str] =
 const BUFFER_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60";
 
 table! {
-    [process, connections, security, memory, persistence, replication, cluster, data_types, search, tls]
+    [process, connections, security, memory, disk, replication, cluster, data_types, search, tls]
     shared {
         /// The configuration names neither `save` nor `appendonly`, so the AOF is on if it can be written.
         is_aof_implied: bool,

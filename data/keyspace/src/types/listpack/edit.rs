@@ -130,7 +130,7 @@ impl Listpack {
     }
 
     /// Updates the total size in the header, and adds `change` to the element count.
-    fn write_header(&mut self, change: i64) {
+    pub(super) fn write_header(&mut self, change: i64) {
         let bytes = self.bytes.edit(0);
         let total = bytes.len() as u32;
         bytes[..4].copy_from_slice(&total.to_le_bytes());

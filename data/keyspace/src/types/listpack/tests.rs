@@ -1,3 +1,4 @@
+use super::backlen::write_backlen;
 use super::*;
 use proptest::prelude::*;
 
