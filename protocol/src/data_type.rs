@@ -18,35 +18,21 @@ pub struct TypeInfo {
     pub probe: &'static str,
     /// The command that returns the length of a value, and the unit of that length.
     pub length: Option<(&'static str, &'static str)>,
-    pub support: TypeSupport,
+    /// If Balas lacks the type, its ACL category and commands, separated by spaces. A name that ends with a dot is a
+    /// prefix.
+    missing_commands: Option<&'static str>,
     /// Whether Valkey, with its modules, can load the type.
     pub is_in_valkey: bool,
     /// Whether COPY works for the type in Redis.
     pub has_stock_copy: bool,
 }
 
-/// Which releases of Balas have a type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TypeSupport {
-    Always,
-    Since(&'static str),
-    /// No release. The text has the type's ACL category and commands, separated by spaces. A name that ends with a dot is
-    /// a prefix.
-    Missing(&'static str),
-}
-
 const fn core(name: &'static str, title: &'static str, length: (&'static str, &'static str)) -> TypeInfo {
-    let (probe, length, support) = (length.0, Some(length), TypeSupport::Always);
     TypeInfo {
-        name,
-        title,
-        module: None,
         capability: None,
-        probe,
-        length,
-        support,
+        length: Some(length),
         is_in_valkey: true,
-        has_stock_copy: true,
+        ..optional(name, title, "", length.0)
     }
 }
 
@@ -57,15 +43,14 @@ const fn optional(
     capability: &'static str,
     probe: &'static str,
 ) -> TypeInfo {
-    let (capability, support) = (Some(capability), TypeSupport::Always);
     TypeInfo {
         name,
         title,
         module: None,
-        capability,
+        capability: Some(capability),
         probe,
         length: None,
-        support,
+        missing_commands: None,
         is_in_valkey: false,
         has_stock_copy: true,
     }
@@ -73,16 +58,11 @@ const fn optional(
 
 impl TypeInfo {
     const fn sketch(self) -> TypeInfo {
-        TypeInfo {
-            module: Some(Module::Bloom),
-            support: TypeSupport::Since("0.6.0"),
-            has_stock_copy: false,
-            ..self
-        }
+        TypeInfo { module: Some(Module::Bloom), has_stock_copy: false, ..self }
     }
 
     const fn missing(self, commands: &'static str) -> TypeInfo {
-        TypeInfo { support: TypeSupport::Missing(commands), ..self }
+        TypeInfo { missing_commands: Some(commands), ..self }
     }
 
     const fn in_valkey(self) -> TypeInfo {
@@ -127,19 +107,16 @@ data_types! {
     TDigest: optional("TDIS-TYPE", "t-digests", "balas-tdigest", "TDIGEST.CREATE").sketch();
     Array: TypeInfo {
         length: Some(("ARCOUNT", "elements")),
-        support: TypeSupport::Since("0.6.0"),
         ..optional("array", "arrays", "balas-array", "ARSET")
     };
     VectorSet: TypeInfo {
         module: Some(Module::VectorSet),
         length: Some(("VCARD", "members")),
-        support: TypeSupport::Since("0.6.0"),
         has_stock_copy: false,
         ..optional("vectorset", "vector sets", "balas-vectorset", "VADD")
     };
     TimeSeries: TypeInfo {
         module: Some(Module::TimeSeries),
-        support: TypeSupport::Since("0.6.0"),
         ..optional("TSDB-TYPE", "time series", "balas-timeseries", "TS.CREATE")
     };
     PathHash: optional("pathhash", "path hashes", "balas-pathhash", "PHSET")
@@ -160,7 +137,7 @@ impl DataType {
     }
 
     pub const fn is_supported(self) -> bool {
-        !matches!(self.info().support, TypeSupport::Missing(_))
+        self.info().missing_commands.is_none()
     }
 
     /// Returns the unsupported type that has this command, or this ACL category with its `@`.
@@ -168,20 +145,18 @@ impl DataType {
         let prefix = name.split_inclusive(|&byte| byte == b'.').next()?;
         let is_meant =
             |known: &str| [name, prefix].iter().any(|it| it.eq_ignore_ascii_case(known.as_bytes()));
-        let has_name = |of: &DataType| matches!(of.info().support, TypeSupport::Missing(all) if all.split(' ').any(is_meant));
+        let has_name =
+            |of: &DataType| of.info().missing_commands.is_some_and(|all| all.split(' ').any(is_meant));
         DataType::ALL.iter().copied().find(has_name)
     }
 
     /// Returns what a server needs for the type, such as "the module 'bf'".
     pub fn requirement(self) -> impl fmt::Display {
-        let TypeInfo { title, module, support, .. } = self.info();
-        match (module.map(Module::name), support) {
-            (Some(module), TypeSupport::Since(release)) => {
-                format!("the module '{module}' with {title} (in Balas since {release})")
-            }
-            (Some(module), _) => format!("the module '{module}'"),
-            (None, TypeSupport::Since(release)) => format!("support for {title} (in Balas since {release})"),
-            (None, _) => format!("support for {title}"),
+        let TypeInfo { title, module, capability, .. } = self.info();
+        match module.map(Module::name) {
+            Some(module) if *capability == Some(module) => format!("the module '{module}'"),
+            Some(module) => format!("the module '{module}' with {title}"),
+            None => format!("support for {title}"),
         }
     }
 }

@@ -31,12 +31,13 @@ pub mod tags;
 pub mod error;
 pub mod args;
 pub mod reply;
+pub mod quoting;
 pub mod request;
 mod value;
 mod decode;
 
 pub use args::{ArgVec, Args, Argv};
-pub use data_type::{DataType, TypeInfo, TypeSet, TypeSupport};
+pub use data_type::{DataType, TypeInfo, TypeSet};
 pub use decode::{DecodeLimits, Decoder, InvalidReply, ReplySkipper, SkippedReply};
 pub use error::{ErrorKind, ReplyError};
 pub use module::Module;

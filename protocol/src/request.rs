@@ -7,6 +7,7 @@
 use crate::args::{ArgRange, ArgVec};
 use crate::error::ReplyError;
 use crate::number::parse_i64;
+use crate::quoting::split_quoted;
 
 /// The maximum length of an inline command, an array header or a bulk header, in bytes.
 const LINE_MAX: usize = 64 * 1024;
@@ -251,104 +252,6 @@ fn inline(buf: &[u8]) -> Result<ParseOutcome, ReplyError> {
     } else {
         ParseOutcome::Inline { consumed, args }
     })
-}
-
-/// Splits a line of an inline command or of redis.conf into words.
-///
-/// Words are separated by whitespace. Double quotes allow the escapes `\n \r \t \b \a \\ \" \xHH`, and single quotes
-/// allow only `\'`. Returns `None` if a closing quote is missing or is followed by a non-whitespace character.
-pub fn split_quoted(line: &[u8]) -> Option<ArgVec> {
-    let mut args = ArgVec::default();
-    let mut rest = line;
-    loop {
-        let blanks = rest.iter().take_while(|&&b| is_blank(b)).count();
-        rest = &rest[blanks..];
-        // As in Redis, a NUL byte ends the line.
-        if rest.first().is_none_or(|&b| b == 0) {
-            return Some(args);
-        }
-        // Fast path: a word without quotes needs no buffer of its own.
-        let plain = rest.iter().take_while(|&&b| !is_blank(b) && !matches!(b, b'"' | b'\'' | 0)).count();
-        let used = match rest.get(plain) {
-            Some(b'"' | b'\'') => {
-                let (word, used) = word(rest)?;
-                args.push(&word);
-                used
-            }
-            _ => {
-                args.push(&rest[..plain]);
-                plain
-            }
-        };
-        rest = &rest[used..];
-    }
-}
-
-fn is_blank(b: u8) -> bool {
-    b.is_ascii_whitespace() || b == 0x0b
-}
-
-/// Returns the first word of `text`, unquoted and unescaped, and the number of bytes consumed.
-fn word(text: &[u8]) -> Option<(Vec<u8>, usize)> {
-    let mut word = Vec::new();
-    let mut i = 0;
-    while let Some(&b) = text.get(i) {
-        match b {
-            b'"' | b'\'' => {
-                i += 1 + quoted(&text[i + 1..], b, &mut word)?;
-                let closed_before_blank = text.get(i).is_none_or(|&b| is_blank(b) || b == 0);
-                return closed_before_blank.then_some((word, i));
-            }
-            0 => break,
-            b if is_blank(b) => break,
-            b => word.push(b),
-        }
-        i += 1;
-    }
-    Some((word, i))
-}
-
-/// Unescapes `text` up to the closing `quote`, appending the result to `word`. Returns the number of bytes consumed,
-/// including the quote.
-fn quoted(text: &[u8], quote: u8, word: &mut Vec<u8>) -> Option<usize> {
-    let mut i = 0;
-    loop {
-        match (*text.get(i)?, text.get(i + 1).copied()) {
-            (b, _) if b == quote => return Some(i + 1),
-            (0, _) => return None,
-            (b'\\', Some(b'x')) if quote == b'"' && hex_pair(text.get(i + 2..i + 4)).is_some() => {
-                word.extend(hex_pair(text.get(i + 2..i + 4)));
-                i += 4;
-            }
-            (b'\\', Some(escaped)) if quote == b'"' => {
-                word.push(match escaped {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => other,
-                });
-                i += 2;
-            }
-            (b'\\', Some(b'\'')) if quote == b'\'' => {
-                word.push(b'\'');
-                i += 2;
-            }
-            (b, _) => {
-                word.push(b);
-                i += 1;
-            }
-        }
-    }
-}
-
-fn hex_pair(digits: Option<&[u8]>) -> Option<u8> {
-    let digits = digits?;
-    if !digits.iter().all(u8::is_ascii_hexdigit) {
-        return None;
-    }
-    u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
 }
 
 #[cfg(test)]

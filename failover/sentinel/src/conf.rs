@@ -511,29 +511,14 @@ fn is_sentinel_line(line: &str) -> bool {
 }
 
 fn words_of(line: &str) -> Result<Vec<String>, ConfErrorKind> {
-    let words = protocol::request::split_quoted(line.as_bytes()).ok_or(ConfErrorKind::UnbalancedQuotes)?;
+    let words = protocol::quoting::split_quoted(line.as_bytes()).ok_or(ConfErrorKind::UnbalancedQuotes)?;
     let text = |word: &[u8]| String::from_utf8(word.to_vec()).map_err(|_| ConfErrorKind::NotText);
     words.as_argv().iter().map(text).collect()
 }
 
 /// Quotes and escapes a word for sentinel.conf, if necessary.
 fn quoted(word: &str) -> String {
-    let is_plain = |c: char| !c.is_whitespace() && !c.is_control() && !matches!(c, '"' | '\'' | '\\' | '#');
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    let mut text = String::from('"');
-    for c in word.chars() {
-        match c {
-            '"' | '\\' => text.extend(['\\', c]),
-            '\n' => text.push_str("\\n"),
-            '\r' => text.push_str("\\r"),
-            '\t' => text.push_str("\\t"),
-            c if c.is_ascii_control() => text.push_str(&format!("\\x{:02x}", u32::from(c))),
-            c => text.push(c),
-        }
-    }
-    text + "\""
+    protocol::quoting::to_word(word.as_bytes(), false)
 }
 
 /// The comment that Redis puts above the lines that it appends.

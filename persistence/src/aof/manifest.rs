@@ -8,6 +8,7 @@
 //! needed and will be removed. `startoffset` is the replication offset at the start of an increment. Redis 7 does not
 //! write this field, but can still read the manifest because it ignores unknown fields.
 
+use protocol::quoting::{split_quoted, to_word};
 use std::fmt;
 
 /// The maximum length of a line, including its line feed.
@@ -220,7 +221,8 @@ impl Manifest {
 }
 
 fn parse_line(line: &str) -> Result<(ManifestEntry, &str), &'static str> {
-    let words = split_words(line).ok_or(INVALID)?;
+    let words = split_quoted(line.as_bytes()).ok_or(INVALID)?;
+    let words = Vec::from_iter(words.as_argv().iter().map(|word| String::from_utf8_lossy(word).into_owned()));
     if words.len() < 6 || words.len() % 2 != 0 {
         return Err(INVALID);
     }
@@ -255,88 +257,7 @@ fn parse_line(line: &str) -> Result<(ManifestEntry, &str), &'static str> {
 
 fn format_line(info: &ManifestEntry, kind: AofFileKind) -> String {
     let start = info.start_offset.map(|offset| format!(" startoffset {offset}")).unwrap_or_default();
-    format!("file {} seq {} type {}{start}\n", quoted(&info.name), info.seq, kind.letter())
-}
-
-/// Returns `name`, in quotes if it contains special characters.
-fn quoted(name: &str) -> String {
-    let needs_quotes =
-        |byte: u8| matches!(byte, b'\\' | b'"' | b'\'' | b' ') || !(0x20..0x7F).contains(&byte);
-    if !name.is_empty() && !name.bytes().any(needs_quotes) {
-        return name.to_owned();
-    }
-    let mut text = String::from("\"");
-    for byte in name.bytes() {
-        match byte {
-            b'\\' | b'"' => text.extend(['\\', char::from(byte)]),
-            b'\n' => text.push_str("\\n"),
-            b'\r' => text.push_str("\\r"),
-            b'\t' => text.push_str("\\t"),
-            0x20..0x7F => text.push(char::from(byte)),
-            _ => text.push_str(&format!("\\x{byte:02x}")),
-        }
-    }
-    text.push('"');
-    text
-}
-
-/// Splits a line into words, which may be single- or double-quoted. Returns `None` if a quote is unclosed, or a closing
-/// quote is followed by anything but whitespace.
-fn split_words(line: &str) -> Option<Vec<String>> {
-    let mut rest = line.as_bytes();
-    let mut words = Vec::new();
-    loop {
-        rest = rest.trim_ascii_start();
-        let Some(&first) = rest.first() else { return Some(words) };
-        let mut word = Vec::new();
-        if first == b'"' || first == b'\'' {
-            rest = unquote(&rest[1..], first, &mut word)?;
-            if rest.first().is_some_and(|byte| !byte.is_ascii_whitespace()) {
-                return None;
-            }
-        } else {
-            let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
-            word.extend_from_slice(&rest[..end]);
-            rest = &rest[end..];
-        }
-        words.push(String::from_utf8_lossy(&word).into_owned());
-    }
-}
-
-/// Appends the text up to the closing `quote` to `word`. Returns the text after the quote.
-fn unquote<'a>(mut rest: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'a [u8]> {
-    loop {
-        match *rest {
-            [byte, ref after @ ..] if byte == quote => return Some(after),
-            [b'\\', b'x', high, low, ref after @ ..]
-                if quote == b'"' && high.is_ascii_hexdigit() && low.is_ascii_hexdigit() =>
-            {
-                let digit = |byte: u8| char::from(byte).to_digit(16).unwrap_or(0) as u8;
-                word.push(digit(high) << 4 | digit(low));
-                rest = after;
-            }
-            [b'\\', byte, ref after @ ..] if quote == b'"' => {
-                word.push(match byte {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => other,
-                });
-                rest = after;
-            }
-            [b'\\', b'\'', ref after @ ..] if quote == b'\'' => {
-                word.push(b'\'');
-                rest = after;
-            }
-            [byte, ref after @ ..] => {
-                word.push(byte);
-                rest = after;
-            }
-            [] => return None,
-        }
-    }
+    format!("file {} seq {} type {}{start}\n", to_word(info.name.as_bytes(), false), info.seq, kind.letter())
 }
 
 #[cfg(test)]

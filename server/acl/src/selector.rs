@@ -95,7 +95,7 @@ impl Selector {
     /// Parses a `(…)` selector. `rules` is the text between the parentheses.
     pub fn parse(rules: &[u8], all_channels: bool) -> Result<Selector, RuleError> {
         let mut selector = Selector::new(all_channels);
-        let words = protocol::request::split_quoted(rules).ok_or(RuleError::Syntax)?;
+        let words = protocol::quoting::split_quoted(rules).ok_or(RuleError::Syntax)?;
         for word in words.as_argv().iter() {
             selector.apply(word)?;
         }

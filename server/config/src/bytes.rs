@@ -58,23 +58,7 @@ pub fn path_of(text: &str) -> PathBuf {
 
 /// Formats `text` as a redis.conf argument, quoting it if necessary or if `always` is set.
 pub fn quoted(text: &str, always: bool) -> String {
-    let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '\'' | '\\' | '#');
-    if !always && !text.is_empty() && text.chars().all(plain) {
-        return text.to_owned();
-    }
-    let mut out = String::from('"');
-    for c in text.chars() {
-        match c {
-            '"' | '\\' | '\n' | '\r' | '\t' => out.extend(c.escape_default()),
-            c if c.is_ascii_control() => out.push_str(&format!("\\x{:02x}", u32::from(c))),
-            c => match escaped_byte(c) {
-                Some(byte) => out.push_str(&format!("\\x{byte:02x}")),
-                None => out.push(c),
-            },
-        }
-    }
-    out.push('"');
-    out
+    text_of(protocol::quoting::to_word(&bytes_of(text), always).as_bytes())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use crate::text_file::{self, SyntaxMistake};
 use crate::{PARAMS, ParamValues, REWRITE_MARKER, bytes_of, path_of, strerror, text_of};
 use glob::MatchOptions;
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use std::path::{Path, PathBuf};
 
 /// The maximum nesting of `include`.

@@ -5,7 +5,7 @@ use crate::text_file;
 use crate::value::RewriteFormat;
 use crate::{PARAMS, ParamValue, ParamValues, PersistenceChoice, io_threads, row_of};
 use persistence::storage::{parent_dir, write_atomically};
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use std::collections::HashSet;
 use std::fs::Permissions;
 use std::io;

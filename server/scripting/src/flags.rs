@@ -1,6 +1,6 @@
 //! Parses the shebang line of a script or library, such as `#!lua flags=no-writes,allow-stale`.
 
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 
 bitflags::bitflags! {
     /// Flags of a script or function, with the values and names of Redis 7.2.

@@ -54,7 +54,7 @@ pub use large_arguments::LargeArguments;
 pub use mail::{InvalidationMessage, IoThreadMessage, PubSubDelivery, ReassignmentRequest};
 pub use mailboxes::Mailboxes;
 pub use memory::ClientMemory;
-pub use monitor::{MonitorClients, append_quoted};
+pub use monitor::MonitorClients;
 pub use output::{OutputBuffer, SharedString};
 pub use presence::ClientPresence;
 pub use queue::{CommandQueue, MultiState, QueuedCommand};

@@ -45,30 +45,3 @@ impl MonitorClients {
         self.is_any.store(!clients.is_empty(), Relaxed);
     }
 }
-
-/// Appends a string in double quotes, with escaped special characters.
-pub fn append_quoted(out: &mut Vec<u8>, text: &[u8]) {
-    out.push(b'"');
-    for &byte in text {
-        match byte {
-            b'\\' | b'"' => out.extend_from_slice(&[b'\\', byte]),
-            0x07 => out.extend_from_slice(b"\\a"),
-            0x08 => out.extend_from_slice(b"\\b"),
-            b' '..=b'~' => out.push(byte),
-            _ => out.extend(byte.escape_ascii()),
-        }
-    }
-    out.push(b'"');
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn arguments_are_quoted() {
-        let mut out = Vec::new();
-        append_quoted(&mut out, b"a \"b\"\\\n\x07\x00\xff");
-        assert_eq!(out, br#""a \"b\"\\\n\a\x00\xff""#);
-    }
-}

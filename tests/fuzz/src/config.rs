@@ -5,7 +5,7 @@ use cluster_bus::NodesConf;
 use command_table::ProcessMode;
 use config::text_file;
 use config::{Config, ParamValues, Settings, rewritten, text_of};
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use server::process::config_file::ParsedConfig;
 use std::sync::LazyLock;
 use tempfile::NamedTempFile;

@@ -38,7 +38,7 @@ fn from_hex(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-/// What Balas 0.5.0 announces as a replica.
+/// A Balas replica that lacks the newer types, as the last release does whenever a type is added.
 const OLD_REPLICA: &str =
     "REPLCONF listening-port 1 capa eof capa psync2 capa balas capa ReJSON capa bf capa search";
 

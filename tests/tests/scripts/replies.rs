@@ -5,7 +5,7 @@
 //! 7.2 are left out.
 
 use balas_tests::server::{BOTH, Kind, Server};
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 
 /// The command for an entry of a script file.
 fn command_for(script: &str) -> Vec<Vec<u8>> {

@@ -6,7 +6,7 @@ use balas_tests::process::Process;
 use balas_tests::resp::Client;
 use balas_tests::server::{Kind, Server, both, free_port};
 use balas_tests::wait::{SOON, wait_until};
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use std::fs::{self, Permissions};
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;

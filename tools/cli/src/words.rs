@@ -1,6 +1,6 @@
 //! Helpers for splitting, matching and parsing the words of a command.
 
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 
 /// Splits a line into words and unquotes them. Returns `None` if the quoting is invalid.
 pub(crate) fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {

@@ -9,7 +9,7 @@
 use common::Error;
 use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use protocol::ArgVec;
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io::{self, BufRead, Write};

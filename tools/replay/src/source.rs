@@ -5,7 +5,7 @@ use crate::recording::LineText;
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, attribute};
 use command_table::secrets::{self, REDACTED, SecretArgs};
 use common::{Error, table};
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::os::fd::AsFd;

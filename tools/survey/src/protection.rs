@@ -13,8 +13,9 @@ pub struct FailoverProtection {
     pub warning: Option<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, strum::EnumString)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum ProtectionLevel {
     None,
     /// A crash loses no acknowledged write, but a partition or a pause can.
@@ -23,8 +24,9 @@ pub enum ProtectionLevel {
     Full,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, strum::EnumString)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum ProtectionCause {
     Async,
     NoReplica,
@@ -45,16 +47,11 @@ pub enum ProtectionCause {
 impl FailoverProtection {
     /// Returns `None` for replicas, Redis, Valkey, and Balas up to 0.6, which do not report it.
     pub fn of(info: &InfoReply) -> Option<FailoverProtection> {
-        let level = match info.text("failover_protection") {
-            "full" => ProtectionLevel::Full,
-            "crash" => ProtectionLevel::Crash,
-            "none" => ProtectionLevel::None,
-            _ => return None,
-        };
+        let level = info.text("failover_protection").parse().ok()?;
         let field = |name| Some(info.text(name)).filter(|text| !text.is_empty());
         Some(FailoverProtection {
             level,
-            cause: field("protection_cause").map(ProtectionCause::parse),
+            cause: field("protection_cause").map(|cause| cause.parse().unwrap_or(ProtectionCause::Other)),
             warning: field("protection_warning").map(printable),
         })
     }
@@ -71,21 +68,6 @@ impl FailoverProtection {
 }
 
 impl ProtectionCause {
-    fn parse(text: &str) -> ProtectionCause {
-        match text {
-            "async" => ProtectionCause::Async,
-            "no-replica" => ProtectionCause::NoReplica,
-            "not-balas" => ProtectionCause::NotBalas,
-            "distant" => ProtectionCause::Distant,
-            "catching-up" => ProtectionCause::CatchingUp,
-            "disconnected" => ProtectionCause::Disconnected,
-            "unconfirmed" => ProtectionCause::Unconfirmed,
-            "no-voters" => ProtectionCause::NoVoters,
-            "in-sync-set" => ProtectionCause::InSyncSet,
-            _ => ProtectionCause::Other,
-        }
-    }
-
     /// Describes the cause in a few words.
     pub fn summary(self) -> &'static str {
         match self {

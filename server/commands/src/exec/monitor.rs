@@ -5,7 +5,8 @@ use command_table::secrets::{self, REDACTED};
 use command_table::{Command, Flags};
 use os::clock;
 use protocol::Argv;
-use session::{SessionFlags, append_quoted};
+use protocol::quoting::append_quoted;
+use session::SessionFlags;
 use std::io::Write;
 use threads::LoadingMode;
 

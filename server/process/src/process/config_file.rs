@@ -7,7 +7,7 @@ use config::text_file::{SyntaxMistake, begins_comment};
 use config::{PARAMS, ParamValues, Settings, bytes_of, path_of, row_of, text_of};
 use os::{identity, is_executable};
 use protocol::Module;
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::ops::Range;

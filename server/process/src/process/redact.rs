@@ -3,7 +3,7 @@
 use acl::redacted_rules;
 use config::text_file::{begins_comment, is_false_space};
 use config::{PARAMS, bytes_of, quoted, row_of, text_of};
-use protocol::request::split_quoted;
+use protocol::quoting::split_quoted;
 
 const REDACTED: &str = "(redacted)";
 

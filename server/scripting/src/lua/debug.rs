@@ -208,7 +208,7 @@ fn log_result(host: &mut dyn ScriptHost, called: &RedisCallOutcome) {
 
 fn quoted(text: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len() + 2);
-    session::append_quoted(&mut out, text);
+    protocol::quoting::append_quoted(&mut out, text);
     out
 }
 

@@ -1,31 +1,7 @@
 //! Quoting and escaping of bytes for display.
 
+pub(crate) use protocol::quoting::{append_quoted as quoted, to_quoted};
 use std::io::Write;
-
-/// Appends `bytes` as a double-quoted string, escaped to printable ASCII. The CLI accepts this form as input.
-pub(crate) fn quoted(out: &mut Vec<u8>, bytes: &[u8]) {
-    out.push(b'"');
-    for &byte in bytes {
-        match byte {
-            b'\\' | b'"' => out.extend([b'\\', byte]),
-            b'\n' => out.extend(b"\\n"),
-            b'\r' => out.extend(b"\\r"),
-            b'\t' => out.extend(b"\\t"),
-            0x07 => out.extend(b"\\a"),
-            0x08 => out.extend(b"\\b"),
-            b' '..=b'~' => out.push(byte),
-            _ => EscapeStyle::Hex.write(out, byte),
-        }
-    }
-    out.push(b'"');
-}
-
-/// Like [`quoted`], but returns a new string.
-pub(crate) fn to_quoted(bytes: &[u8]) -> String {
-    let mut out = Vec::new();
-    quoted(&mut out, bytes);
-    String::from_utf8_lossy(&out).into_owned()
-}
 
 /// Appends `bytes` as a JSON string. Invalid UTF-8 is copied unchanged.
 pub(crate) fn json(out: &mut Vec<u8>, bytes: &[u8]) {

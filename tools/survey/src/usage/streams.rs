@@ -113,6 +113,5 @@ fn read_node(
 }
 
 fn id_of(entry: &Value) -> Option<StreamId> {
-    let (ms, seq) = str::from_utf8(entry.items().first()?.bytes()?).ok()?.split_once('-')?;
-    Some(StreamId { ms: ms.parse().ok()?, seq: seq.parse().ok()? })
+    StreamId::parse(entry.items().first()?.bytes()?, 0)
 }
