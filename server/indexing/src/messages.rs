@@ -17,8 +17,7 @@
 //! the user may read all keys.
 //!
 //! The response contains the shard's partial result, the slot ranges that it searched, its migrating slots with their
-//! targets, and the keys that it counted in those slots. `nanos` is the CPU time spent on the response, which older
-//! releases neither send nor read.
+//! targets, and the keys that it counted in those slots. `nanos` is the CPU time spent on the response.
 
 use crate::cpu;
 use crate::shard_request::{KeySet, ShardQuery};

@@ -88,6 +88,14 @@ pub(super) struct InSyncSetProposal {
     pub open_since_ms: Option<i64>,
 }
 
+/// When a proposal was sent to one node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ProposalSent {
+    stamp: InSyncSetVersion,
+    first_ms: i64,
+    last_ms: i64,
+}
+
 impl BusStateMachine {
     /// Returns the conditions for sending replies, or `None` if this master does not wait for replicas.
     pub fn commit_rule(&self) -> Option<&CommitRule> {
@@ -474,9 +482,10 @@ impl BusStateMachine {
     /// Sends the proposal to the voters and replicas that have not confirmed it, on both links.
     fn send_proposal(&mut self, cx: &mut Cx<'_>) {
         let Some(InSyncSetProposal { stamp, open_since_ms, .. }) = self.saved_proposal() else { return };
-        let repeat_ms = |sent_ms: i64| {
-            open_since_ms
-                .map_or(REPEAT_MS, |since_ms| (sent_ms - since_ms).clamp(URGENT_REPEAT_MS, REPEAT_MS))
+        // The backoff starts with the first copy for each node, which may have been unreachable for a while.
+        let is_repeat_due = |ProposalSent { first_ms, last_ms, .. }| {
+            let waited_ms = if open_since_ms.is_some() { last_ms - first_ms } else { REPEAT_MS };
+            cx.steady_ms - last_ms >= waited_ms.clamp(URGENT_REPEAT_MS, REPEAT_MS)
         };
         let is_due = |(idx, node): &(NodeIdx, &Node)| {
             let peer = &node.in_sync;
@@ -486,15 +495,16 @@ impl BusStateMachine {
             (open_since_ms.is_some() || peer.stored != Some(stamp))
                 && node.abilities.is_balas
                 && (node.is_voter() || node.master == Some(self.me))
-                && peer
-                    .proposed
-                    .is_none_or(|(sent, at_ms)| sent != stamp || cx.steady_ms - at_ms >= repeat_ms(at_ms))
+                && peer.proposed.filter(|sent| sent.stamp == stamp).is_none_or(is_repeat_due)
                 && self.answered_links(*idx).next().is_some()
         };
         let due: Vec<NodeIdx> = self.nodes.iter().filter(is_due).map(|(idx, _)| idx).collect();
         for idx in due {
             let Some(set) = self.in_sync.sets.get(&self.me().shard).cloned() else { return };
-            self.nodes[idx].in_sync.proposed = Some((stamp, cx.steady_ms));
+            let proposed = &mut self.nodes[idx].in_sync.proposed;
+            let first_ms =
+                proposed.filter(|sent| sent.stamp == stamp).map_or(cx.steady_ms, |sent| sent.first_ms);
+            *proposed = Some(ProposalSent { stamp, first_ms, last_ms: cx.steady_ms });
             for link in self.answered_links(idx) {
                 self.send_heartbeat_with(
                     cx,

@@ -89,8 +89,8 @@ pub(crate) struct InSyncPeerState {
     /// The epoch of the peer's overdue pledge against this master, according to the peer's last heartbeat, or 0 if
     /// there is none. A pledge is overdue if its candidate should have won by now.
     pub overdue_epoch: Epoch,
-    /// The last proposal sent to the peer, and when it was sent.
-    proposed: Option<(InSyncSetVersion, i64)>,
+    /// The last proposal sent to the peer.
+    proposed: Option<master::ProposalSent>,
     /// The peer's pending proposal: its stamp, the link to reply on, and the `saved_changes` value to wait for.
     unanswered: Option<(InSyncSetVersion, LinkId, u64)>,
     /// The peer's last echo to this master.

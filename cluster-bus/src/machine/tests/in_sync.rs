@@ -1,6 +1,7 @@
 //! Synchronous shards: cases that the simulator has found.
 
 use super::*;
+use crate::wire::PingExtension;
 use crate::{RosterReviewContext, VotePledge};
 
 /// Three masters, and node 3 as a member of the set of node 0.
@@ -379,6 +380,28 @@ fn no_master_is_reelected_beside_a_stock_node() {
     cluster.machines[0].nodes[idx].abilities.knows_reelection = false;
     (0..10).for_each(|_| cluster.serve_once(false));
     assert!(!cluster.logged(0, "Starting a failover election") && !is_saved(&cluster.machines[0]));
+}
+
+#[test]
+fn a_proposal_is_repeated_soon_although_the_voters_were_unreachable_for_long() {
+    let mut cluster = Cluster::connected(4, 3);
+    cluster.replica_of(3, 0);
+    cluster.machines.iter_mut().for_each(|machine| machine.config.node_timeout_ms = 15_000);
+    [1, 2].into_iter().for_each(|voter| cluster.remove(voter, |link| BusEvent::LinkDown { link }));
+    cluster.machines[0].config.is_synchronous = true;
+    cluster.serve(30);
+    cluster.absent.clear();
+    cluster.filter = Some(Box::new(|from, _, message| {
+        let is_proposal = |extension: &PingExtension<'_>| matches!(extension, PingExtension::Proposal(_));
+        let MessageBody::Heartbeat { extensions, .. } = &message.body else { return true };
+        from != 0 || !extensions.iter().any(is_proposal)
+    }));
+    cluster.serve(3);
+    cluster.filter = None;
+    let is_stored = |cluster: &Cluster| cluster.machines[0].commit_rule().unwrap().is_stored;
+    assert!(!is_stored(&cluster));
+    cluster.serve(4);
+    assert!(is_stored(&cluster));
 }
 
 #[test]
