@@ -6,6 +6,7 @@ use balas_tests::output::{assert_output, text};
 use balas_tests::sentinel::Group;
 use balas_tests::server::{Kind, Server};
 use balas_tests::unsupported_type::load_module;
+use balas_tests::wait::{SOON, wait_until};
 use std::process::Command;
 
 fn check(server: &Server, options: &[&str]) -> (Option<i32>, String) {
@@ -16,7 +17,8 @@ fn check(server: &Server, options: &[&str]) -> (Option<i32>, String) {
 #[track_caller]
 fn assert_no_finding(server: &Server, nodes: &str, section: &str) {
     let (code, text) = check(server, &[]);
-    assert!(text.starts_with(nodes) && text.lines().count() == 3, "{text}");
+    let lines = text.lines().filter(|line| !line.starts_with("  new default"));
+    assert!(text.starts_with(nodes) && lines.count() == 3, "{text}");
     assert_output((code, text), 0, section);
 }
 
@@ -58,6 +60,32 @@ fn an_unsupported_type_and_its_commands_are_found_from_any_node() {
         );
         assert_output(output.clone(), 1, "BLOCKS: the command BF.LOAD is in use");
         assert_output(output, 1, &format!("PHGET is in use ({})", replica.address()));
+    }
+}
+
+#[test]
+fn the_new_defaults_that_apply_are_shown_with_the_settings_of_the_manual() {
+    let settings = |server: &Server| {
+        let text = check(server, &[]).1;
+        let lines = text.lines().filter(|line| line.starts_with("  new default"));
+        Vec::from_iter(lines.map(|line| line.split('\'').nth(1).unwrap().to_owned()))
+    };
+    let has = |all: &[String], name: &str| all.iter().any(|setting| setting.starts_with(name));
+    let cache = settings(&Server::start(Kind::Stock, &["save ''"]));
+    assert!(
+        !["replication-mode", "appendonly", "shutdown"].iter().any(|name| has(&cache, name)),
+        "{cache:?}"
+    );
+    assert_eq!(settings(&Server::start(Kind::Balas, &[])), [""; 0]);
+
+    let directives = ["save ''", "save 3600 1 300 100 60 10000", "shutdown-on-sigterm default"];
+    let group = Group::start_with(&[Kind::Stock; 2], &directives, &[Kind::Stock], &[]);
+    wait_until("the Sentinel has subscribed", SOON, || has(&settings(&group.sentinels[0]), "shutdown"));
+    let shown = settings(&group.sentinels[0]);
+    assert!(["replication-mode", "appendonly", "sentinel"].iter().all(|name| has(&shown, name)), "{shown:?}");
+    for setting in shown {
+        let page = include_str!("../../../docs/reference/compatibility.md");
+        assert!(page.contains(&format!("`{setting}`")), "{setting}");
     }
 }
 

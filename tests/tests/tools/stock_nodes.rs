@@ -316,7 +316,7 @@ fn create_refuses_nodes_that_cannot_form_a_cluster() {
     let addresses: Vec<String> = nodes.iter().map(Server::address).collect();
     let [a, b, c] = [&addresses[0], &addresses[1], &addresses[2]].map(String::as_str);
 
-    test.run(&["create", a, b]).fails(&["at least 3 masters"]);
+    test.run(&["create", a, b]).fails(&["at least 3 masters", "Sentinel"]);
     test.run(&["create", a, b, c, "--replicas", "1"]).fails(&["at least 3 masters", "at least 6 nodes"]);
     test.run(&["create", a, b, a]).fails(&["the same node as"]);
     test.run(&["create", a, b, &plain.address()]).fails(&["cluster-enabled"]);

@@ -1,5 +1,6 @@
 //! `balas check-move`: finds all nodes of a deployment and reports any features in use that Balas does not support.
 
+mod defaults;
 mod inspect;
 mod keys;
 mod replication;
@@ -81,6 +82,7 @@ fn print_json(
         "blockers": of(Severity::Blocker),
         "not_checked": of(Severity::Unknown),
         "notes": of(Severity::Note),
+        "changed_defaults": of(Severity::ChangedDefault),
     });
     print_line!("{report}");
 }
@@ -113,7 +115,7 @@ fn verdict(worst: Option<Severity>) -> Result<(), Error> {
         Some(Severity::Unknown) => {
             "the check is incomplete. Run it again when all nodes are reachable, as a user with permission to run these commands"
         }
-        Some(Severity::Note) | None => return Ok(()),
+        Some(Severity::Note | Severity::ChangedDefault) | None => return Ok(()),
     };
     Err(Error::Unhealthy(obstacle.into()))
 }

@@ -83,7 +83,7 @@ fn choose_masters(nodes: &[Address], replicas: usize) -> Result<(ClusterLayoutPl
     if master_count < MASTERS_MIN {
         return Err(Error::Usage(format!(
             "a cluster needs at least {MASTERS_MIN} masters: {} with {} per master would make {master_count}; \
-             specify at least {} nodes",
+             specify at least {} nodes. For failover with fewer servers, use Sentinel: see docs/tasks/sentinel.md",
             plural(nodes.len(), "node"),
             plural(replicas, "replica"),
             MASTERS_MIN * (replicas + 1)

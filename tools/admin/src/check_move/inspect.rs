@@ -1,7 +1,7 @@
 //! Checks which features a single node uses.
 
 use super::keys::{KeyChecks, KeyInspector};
-use super::{replication, to_cluster};
+use super::{defaults, replication, to_cluster};
 use client::{Client, ClientError, InfoReply, Value, attribute};
 use common::DeploymentCredentials;
 use protocol::{DataType, Module};
@@ -51,6 +51,7 @@ pub(super) enum Severity {
     Blocker,
     Unknown,
     Note,
+    ChangedDefault,
 }
 
 impl Severity {
@@ -59,6 +60,7 @@ impl Severity {
             Severity::Blocker => "BLOCKS",
             Severity::Unknown => "NOT CHECKED",
             Severity::Note => "note",
+            Severity::ChangedDefault => "new default",
         }
     }
 }
@@ -185,7 +187,7 @@ impl SourceServerInspector<'_> {
         }
         self.commands(&info);
         self.modules()?;
-        let (acl_lines, masteruser) = self.configuration()?;
+        let (acl_lines, masteruser) = self.configuration(&info)?;
         if info.has_aof() {
             let text = "its AOF may contain commands and keys that the server no longer shows. Before starting Balas on it, \
                 run 'balas check-config --load-data' on that machine, then BGREWRITEAOF if that fails";
@@ -252,7 +254,7 @@ impl SourceServerInspector<'_> {
     }
 
     /// Checks the directives and ACLs. Returns the lines of ACL LIST and the value of `masteruser`.
-    fn configuration(&mut self) -> CheckResult<(Vec<String>, String)> {
+    fn configuration(&mut self, info: &InfoReply) -> CheckResult<(Vec<String>, String)> {
         let directives = self.ask(&["CONFIG", "GET", "*"])?;
         let directives = directives.items().chunks_exact(2).map(|pair| (pair[0].text(), pair[1].text()));
         let acl_lines: Vec<String> = self.ask(&["ACL", "LIST"])?.items().iter().map(Value::text).collect();
@@ -260,6 +262,8 @@ impl SourceServerInspector<'_> {
         let (errors, warnings) = (self.abilities.review)(&directives, &acl_lines);
         errors.into_iter().for_each(|text| self.report.add(Severity::Blocker, text));
         warnings.into_iter().for_each(|text| self.report.add(Severity::Note, text));
+        defaults::changed(info, &directives, self.report.has_sentinels)
+            .for_each(|text| self.report.add(Severity::ChangedDefault, text));
         let masteruser = ["masteruser", "primaryuser"].into_iter().find_map(|name| directives.remove(name));
         Ok((acl_lines, masteruser.unwrap_or_default()))
     }
