@@ -1,7 +1,7 @@
 # An image that can replace redis:7-alpine. docs/tasks/containers.md describes it.
 #
 #     docker build -t balas .                                       # compiles Balas
-#     docker build -t balas --build-context binary=target/dist .    # takes the file `balas` from that folder
+#     docker build -t balas --build-context binary=target/dist .    # takes `balas`, and `licenses` if it exists
 
 # Both must be Debian or derived from it. The C library of BASE_IMAGE must not be older than the one of the build.
 ARG RUST_IMAGE=docker.io/library/rust:1-bookworm
@@ -12,9 +12,11 @@ WORKDIR /src
 COPY . .
 # The names of functions stay, for stack traces.
 RUN cargo build --locked --profile dist && strip --strip-debug -o /balas target/dist/balas
+RUN packages/build --binary /balas --formats licenses --out /
 
 FROM scratch AS binary
 COPY --from=build /balas /balas
+COPY --from=build /licenses /licenses
 
 FROM ${BASE_IMAGE}
 
@@ -38,6 +40,8 @@ RUN groupadd --gid 1000 redis && \
     done
 
 COPY --chmod=644 LICENSE /usr/share/doc/balas.LICENSE
+RUN --mount=type=bind,from=binary,target=/binary \
+    if [ -d /binary/licenses ]; then cp -R /binary/licenses /usr/share/doc/balas.licenses; fi
 COPY --chmod=755 deploy/image/* /usr/local/bin/
 COPY --chmod=755 --from=binary /balas /usr/local/bin/balas
 # Fails if the binary needs a newer C library.

@@ -22,6 +22,10 @@ jobs:
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Build and test the archives, Debian packages, wheels and npm packages
         run: .ci/in-container .ci/packages
+        env:
+          # The maintainer of the Debian package. Repository variables override the owner's GitHub address.
+          DEBFULLNAME: ${{ vars.DEBFULLNAME || github.repository_owner }}
+          DEBEMAIL: ${{ vars.DEBEMAIL || format('{0}@users.noreply.github.com', github.repository_owner) }}
       - name: Build the image
         run: docker build --tag "balas:${GITHUB_REF_NAME#v}" .
       - name: Add the image to the packages and their checksums
