@@ -152,6 +152,10 @@ def logs_of(stage: Stage) -> dict[str, str]:
     return logs | {"journal": str(stage.journal)}
 
 
+def count_crashes(stage: Stage, logs: dict[str, str]) -> int:
+    return sum(host.crashes for host in stage.hosts.values()) + sum("panicked at" in log for log in logs.values())
+
+
 def _settle(stage: Stage, schedule: Schedule) -> Outcome:
     data: dict[Shard, list[tuple[int, list[str]]]] = {}
     undone: list[Write] = []
@@ -192,7 +196,7 @@ def _settle(stage: Stage, schedule: Schedule) -> Outcome:
 
     shards = {shard.name: outcome_of(shard) for shard in stage.deployment.shards}
     logs = logs_of(stage)
-    crashes = sum(host.crashes for host in stage.hosts.values()) + sum("panicked at" in log for log in logs.values())
+    crashes = count_crashes(stage, logs)
     messages = stage.audience.repeated(), stage.audience.missed()
     returned_sentinels = 0 if disorder else administration.know_removed(stage)
     return Outcome(

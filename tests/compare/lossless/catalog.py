@@ -51,7 +51,7 @@ def _partition(rng: Random, deployment: Deployment, host: str, seconds: float) -
     return Firewall(host, seconds, verdict, rng.choices(list(Direction), [6, 2, 2, 1, 1])[0], tuple(peers))
 
 
-def _failure(rng: Random, deployment: Deployment) -> Failure:
+def draw_failure(rng: Random, deployment: Deployment) -> Failure:
     host = "a0" if rng.random() < 0.7 else rng.choice(deployment.shards[0].hosts[1:])
     # It ends before a drop, before an election, around one, or after one.
     spans = [(0, 0.3), (0.3, 1.5), *((TIMEOUT_SECONDS + after, TIMEOUT_SECONDS + after + 2) for after in (0, 2))]
@@ -69,7 +69,7 @@ def draw(seed: int, failures: int) -> Scenario:
     rng = Random(seed)
     persistence = rng.choices(list(Persistence), [2, 1, 3, 1])[0]
     deployment = _deployment(seed % 2 == 0, rng.choice([1, 1, 2]), persistence)
-    return Scenario(deployment, tuple(_failure(rng, deployment) for _ in range(failures)))
+    return Scenario(deployment, tuple(draw_failure(rng, deployment) for _ in range(failures)))
 
 
 def with_hosts(fault: Fault, hosts: Mapping[str, str]) -> Fault:
