@@ -23,6 +23,7 @@ from lossless import runner as lossless_runner
 from measures import GROWTH
 from migrate import runner as migrate_runner
 from program import Program
+from soak import runner as soak_runner
 from sync import runner as sync_runner
 from tables import common_tables
 
@@ -71,6 +72,8 @@ def arguments() -> argparse.Namespace:
     add("--lossless", action="store_true", help="check that with default settings, no single failure loses a write")
     add("--failures", type=int, help=f"with --lossless: how many (default: {lossless_runner.DEFAULT_FAILURES})")
     add("--beside", type=Path, nargs="+", default=[], metavar="BINARY", help="with --lossless: show their losses too")
+    add("--soak", action="store_true", help="check transactions and memory on one default cluster, for --minutes")
+    add("--replication-mode", choices=["async", "sync"], help="with --soak: use this mode instead of the default")
     add("--jobs", type=int, help=f"scenarios side by side (default: {DEFAULT_JOBS}, with --sync {DEFAULT_SYNC_JOBS})")
     add("--only", choices=["cluster", "sentinel"], help="skip the seeds that give the other kind of deployment")
     add("--mix-with", type=Path, metavar="BINARY", help="mix each deployment with this one, such as the last release")
@@ -94,7 +97,12 @@ def arguments() -> argparse.Namespace:
         parser.error("--failures and --beside need --lossless")
     if options.failures is not None and (options.failures < 1 or options.quick):
         parser.error("--failures must be at least 1, and --quick has its own")
-    options.faults |= options.sync or options.migrate or options.life or options.lossless
+    other_modes = other_kinds or options.operators or options.lossless
+    if options.soak and (other_modes or options.mix_with or options.peer or options.only or options.quick):
+        parser.error("--soak takes no other mode, and none of --mix-with, --peer, --only and --quick")
+    if options.replication_mode and not options.soak:
+        parser.error("--replication-mode needs --soak")
+    options.faults |= options.sync or options.migrate or options.life or options.lossless or options.soak
     of_faults = [options.jobs is not None, options.only, options.mix_with, options.logs, options.requirements]
     if any(of_faults) and not options.faults:
         parser.error("--jobs, --only, --mix-with, --logs and --requirements need --faults")
@@ -110,7 +118,7 @@ def arguments() -> argparse.Namespace:
         parser.error("--rounds and --jobs must be at least 1")
     if options.quick and (options.seed is not None or options.minutes is not None):
         parser.error("--quick takes neither --seed nor --minutes")
-    needs_stock = not (options.life or options.lossless)
+    needs_stock = not (options.life or options.lossless or options.soak)
     names = [] if not needs_stock else [options.peer] if options.peer else ["valkey9"] if options.faults else PEERS
     if options.modules and (options.faults or options.quick or not options.peer):
         parser.error("--modules needs --peer, and takes neither --faults nor --quick")
@@ -204,6 +212,8 @@ def main() -> int:
             source = life_runner.results(options, seeds(options))
         elif options.lossless:
             source = lossless_runner.results(options, next(seeds(options)))
+        elif options.soak:
+            source = soak_runner.results(options, next(seeds(options)), options.minutes or DEFAULT_MINUTES)
         elif options.migrate:
             source = migrate_runner.results(options, seeds(options))
         else:

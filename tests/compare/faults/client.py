@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import closing
+from typing import ClassVar
 
 from faults.deployment import Replication, address_of, port_of
 from harness.connection import Command, Connection, Word, encode
@@ -16,8 +17,13 @@ class Unconfirmed(ServerFailure):
 
 
 class Client(Connection):
+    # The `requirepass` of all hosts. Each deployment has a process of its own.
+    password: ClassVar[str | None] = None
+
     def __init__(self, host: str, timeout_seconds: float = TIMEOUT_SECONDS) -> None:
         super().__init__(port_of(host), timeout_seconds, address_of(host))
+        if self.password:
+            self.call("AUTH", self.password)
 
     def ask(self, *command: Word) -> list[str]:
         """Returns the strings and numbers of the reply as a flat list. Raises `ServerFailure` for an error."""

@@ -59,7 +59,9 @@ class Writer:
                         time.sleep(self.interval_seconds)
             except OSError:
                 self._enter("does not answer")
-                time.sleep(INTERVAL_SECONDS)
+            except ServerFailure as error:
+                self._enter(f"refuses writes: {str(error)[:60]}")
+            time.sleep(INTERVAL_SECONDS)
 
     def _write(self, client: Client) -> None:
         self.may_write.wait()

@@ -1,0 +1,1 @@
+"""Runs transactions on one default cluster through a long series of single failures."""
