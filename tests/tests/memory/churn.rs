@@ -233,6 +233,8 @@ fn measure(client: &mut Client, of: Type) -> ([i64; 2], f64) {
     let max_ratio =
         if churned == "hashtable" && reloaded != churned { MAX_RATIO_TO_OTHER_ENCODING } else { MAX_RATIO };
     let freed = ["k", "r"].map(|key| freed_bytes(client, key));
+    // A chunk of a series notes up to 15 changes before it is compressed again, however well its samples compress.
+    let usage = [usage[0] - if of == Type::TimeSeries { 15 * 17 } else { 0 }, usage[1]];
     // Documents share equal strings, so deleting one frees less than its size.
     (if usage[1] < LARGE_BYTES || of == Type::Json { usage } else { freed }, max_ratio)
 }

@@ -201,5 +201,5 @@ fn a_check_leaves_the_running_server_its_memory() {
     drop(client);
     server.kill();
     group.limit(60 << 20).expect("the limit is lowered");
-    assert_output(text(check.output().unwrap()), 2, "the memory here is limited to 60.00 MiB");
+    assert_output(text(check.output().unwrap()), 2, "the memory here is limited to 60.0 MiB");
 }

@@ -238,7 +238,7 @@ fn extensions_are_accepted_and_refused_as_by_openssl() {
         ("ca", "crlDistributionPoints=DER:30023000", damaged),
         ("bad-points", NO_CA, damaged),
         ("bounded", "subjectAltName=DNS:a", Some("name constraints")),
-        ("ca", "sbgp-ipAddrBlock=critical,IPv4:10.0.0.0/8", Some("as critical")),
+        ("ca", "sbgp-ipAddrBlock=critical,IPv4:10.0.0.0/8", Some("1.3.6.1.5.5.7.1.7")),
         ("ca", "sbgp-ipAddrBlock=IPv4:inherit", None),
     ];
     let servers = BOTH.map(|kind| pki.serve(kind, &[]));

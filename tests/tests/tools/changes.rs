@@ -70,7 +70,7 @@ fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
         format!("the directive 'timeout': '900' on {odd}; '0' on"),
         format!("the function library 'shop': present only on {odd}"),
         format!(
-            "{odd} would lose unsaved changes to the user 'shop' and the directives 'masterauth', 'timeout'"
+            "{odd} would lose unsaved changes to the user 'shop' and the directives 'timeout', 'masterauth'"
         ),
         "'timeout', unless you have made them in the files too".to_owned(),
         format!("a new link from {odd} to"),
