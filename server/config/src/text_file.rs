@@ -38,9 +38,9 @@ pub fn content(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut text = Vec::new();
     let mut decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file);
     decoder.read_to_end(&mut text).map_err(|_| DecodeError::Damaged)?;
-    // The decoder replaces what is not UTF-16, and reads the ASCII that `echo >>` appends as CJK characters.
+    // The decoder replaces what is not UTF-16, and reads appended ASCII as CJK characters.
     let is_converted = !file.ends_with(&text);
-    let is_damaged = contains(&text, "\u{fffd}") || file.ends_with(b"\n") && !text.ends_with(b"\n");
+    let is_damaged = contains(&text, "\u{fffd}") || matches!(file, [.., 1..0x80, 1..0x80]);
     if is_converted && is_damaged { Err(DecodeError::Damaged) } else { Ok(text) }
 }
 
@@ -48,7 +48,9 @@ pub fn content(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
 pub fn decode(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let text = content(file)?;
     let is_one_line = !text.trim_ascii().contains(&b'\n');
-    let line_ends: &[&str] = if is_one_line { &["\r", "\u{85}", "\u{2028}", "\u{2029}"] } else { &["\r"] };
+    // ACL SAVE can write a single line with any character in a pattern.
+    let may_hide_lines = is_one_line && !text.starts_with(b"user default ");
+    let line_ends: &[&str] = if may_hide_lines { &["\r", "\u{85}", "\u{2028}", "\u{2029}"] } else { &["\r"] };
     let mut lines = Vec::new();
     for (line, number) in text.split(|&byte| byte == b'\n').zip(1..) {
         // Stock servers ignore the rest of a line after a NUL. Only in a comment is that harmless.
@@ -133,6 +135,7 @@ mod tests {
     fn bytes_that_are_not_utf8_stay() {
         let file = b"# a\0\xe2\x80\xa8\nrequirepass p\xe4ss\xef\xbf\xbd\n";
         assert_eq!(decode(file).unwrap(), file);
+        assert!(decode("user default on ~a\u{2028} +@all\n".as_bytes()).is_ok());
         assert_eq!(decode(&[b"\xef\xbb\xbf", &file[..]].concat()).unwrap(), file);
     }
 
@@ -148,6 +151,7 @@ mod tests {
             (marked.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(), DecodeError::Nul(1)),
             ([b"port 1\n", &marked_wide[..]].concat(), DecodeError::Nul(2)),
             ([&marked_wide[..], b"port 1\n"].concat(), DecodeError::Damaged),
+            ([&marked_wide[..], b"\nrequirepass ab "].concat(), DecodeError::Damaged),
             ([&marked_wide[..], b"port 12\n"].concat(), DecodeError::Damaged),
             ([&marked_wide[..], b"\x00\xd8\n\0"].concat(), DecodeError::Damaged),
             ("# note\rrequirepass a\r".into(), DecodeError::LineEnd(1)),
