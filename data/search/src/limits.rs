@@ -43,5 +43,3 @@ pub const NEAR_PARTS: usize = 1024;
 pub const RESULTS: usize = 1_000_000;
 /// Fields per RETURN clause.
 pub const RETURNED_FIELDS: usize = 4096;
-/// SORTBY compares only this many bytes of a TEXT or TAG field that is not SORTABLE.
-pub const SORT_BYTES: usize = 256;

@@ -12,7 +12,6 @@ use crate::doc_set::DocSet;
 use crate::document::{Document, RawFieldValue};
 use crate::error::Error;
 use crate::hits::{Hit, HitOrder, RankKey, SearchHits, SortValue};
-use crate::limits;
 use crate::postings::DocId;
 use crate::request::{SearchRequest, SortKey};
 use crate::scoring::Scorer;
@@ -24,6 +23,8 @@ use std::ops::{ControlFlow, RangeInclusive};
 const RANK_COST: usize = 4;
 /// The cost of reading a key, in the work units passed to `TimeoutChecker::spend`.
 const READ_WORK: usize = 64;
+/// Copying this many bytes counts as one work unit, so that the memory limit is checked often enough.
+const BYTES_PER_WORK: usize = 256;
 
 /// Reads a document from the keyspace by its key. SORTBY uses it for strings that are not SORTABLE, because the index
 /// stores only their prefixes.
@@ -221,7 +222,7 @@ impl<'a> RunningSearch<'a> {
         let read = |key: &[u8]| {
             let values = stored(key)?.into_values(&self.cx.index.definition).ok()?;
             let RawFieldValue::Strings(strings) = values.get(field)? else { return None };
-            strings.first().map(|text| text[..text.len().min(limits::SORT_BYTES)].to_vec())
+            strings.first().map(|text| text.to_vec())
         };
         let mut top = TopN::new(first.len(), |a: &Hit, b: &Hit| order.compare(&a.rank(), &b.rank()));
         self.visit(docs, |found| {
@@ -230,6 +231,7 @@ impl<'a> RunningSearch<'a> {
             if order.compare(&rank, &last).is_le() || is_cut && rank.sort_value == last.sort_value {
                 let mut hit = found.hit();
                 if is_cut && let Some(text) = read(rank.key) {
+                    self.cx.deadline.spend(text.len() / BYTES_PER_WORK)?;
                     hit.sort_value = SortValue::Text(text);
                 }
                 top.offer(hit);

@@ -22,6 +22,18 @@ fn hashes_are_returned_in_both_protocols() {
 }
 
 #[test]
+fn sortby_compares_whole_strings() {
+    for kind in ["TEXT", "TAG", "TEXT SORTABLE", "TAG SORTABLE"] {
+        let mut shard = Shard::new(&format!("SCHEMA url {kind}"));
+        for (key, end) in [("1", "b"), ("2", "c"), ("3", "a")] {
+            shard.hash(key, &[("url", &format!("{}{end}", "path/".repeat(1000)))]);
+        }
+        assert_eq!(shard.find("*", "SORTBY url"), "3 1 2", "{kind}");
+        assert_eq!(shard.find("*", "SORTBY url DESC LIMIT 0 1"), "2", "{kind}");
+    }
+}
+
+#[test]
 fn json_is_indexed_and_returned_by_path() {
     let mut shard = Shard::new(
         "ON JSON SCHEMA $.t AS t TAG $.n[*] AS n NUMERIC $.s AS s TEXT \
