@@ -40,7 +40,7 @@ macro_rules! rows {
         /// caused.
         Param::choice("propagation-error-behavior", OnPropagationError::NAMES, "ignore").differs() =>
             on_propagation_error: OnPropagationError;
-        /// Sentinels prefer the replica with the lowest value as the new master, and never promote one with 0.
+        /// Among replicas with the same data, Sentinels promote the one with the lowest value. They never promote one with 0.
         Param::int("replica-priority", 100, 0..=I32_MAX).alias("slave-priority") => replica_priority: i64;
         /// How many seconds a master waits for more replicas before starting a diskless sync.
         Param::int("repl-diskless-sync-delay", 5, 0..=I32_MAX) => repl_diskless_sync_delay_seconds: u64;
