@@ -2,7 +2,7 @@ apiVersion: v2
 name: balas
 description: A Redis-compatible cluster of Balas nodes
 type: application
-version: 0.6.0
-appVersion: "0.6.0"
+version: 0.7.0
+appVersion: "0.7.0"
 kubeVersion: ">=1.25.0-0"
 keywords: [redis, valkey, cluster, cache, database]
