@@ -12,16 +12,19 @@ fn after_election(informed: &'static [usize], may_lack_data: bool, is_winner_sto
     let mut cluster = elections::with_replica();
     let conf = NodesConf::parse(cluster.machines[MASTER].nodes_conf_text().as_bytes(), false).unwrap();
     cluster.machines.iter_mut().for_each(|m| m.config.node_timeout_ms = 15_000);
-    cluster.filter = Some(Box::new(move |from, to, message| {
-        message.header.balas.take_if(|_| is_winner_stock && from == WINNER);
-        match from {
-            WINNER => message.header.master.is_some() || informed.contains(&to),
-            _ => !matches!(message.body, MessageBody::Update { .. }),
-        }
+    cluster.filter = Some(Box::new(move |from, to, message| match from {
+        WINNER => message.header.master.is_some() || informed.contains(&to),
+        _ => !matches!(message.body, MessageBody::Update { .. }),
     }));
     cluster.crash_master(|link| BusEvent::LinkClosed { link });
     cluster.tick(5);
     assert!(cluster.machines[WINNER].is_master());
+    // The voters learn this only now, because a stock replica would wait for the node timeout before its election.
+    let winner = cluster.machines[WINNER].my_id();
+    for voter in &mut cluster.machines[1..WINNER] {
+        let idx = voter.nodes.find(&winner).unwrap();
+        voter.nodes[idx].abilities.knows_reelection = !is_winner_stock;
+    }
     cluster.absent.clear();
     cluster.call(MASTER, |m, cx| *m = BusStateMachine::restore(cx, m.config.clone(), &conf));
     let facts = ReplicationStatus { may_lack_data, ..ReplicationStatus::default() };
