@@ -18,6 +18,7 @@ DISK_BYTES = 256 << 20
 
 # One fault, or the same fault of a replica and a voter that share a host.
 Failure = tuple[Fault, ...]
+KINDS: dict[type[Fault], str] = {Restart: "restart", Firewall: "partition", Pause: "pause"}
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,7 @@ from faults.sandbox import Order, Sandboxes
 from faults.schedule import Schedule
 from harness.process import ToolFailure
 from lossless import catalog, standalone, trial
-from lossless.catalog import FAILURES_PER_SEED, Scenario
+from lossless.catalog import FAILURES_PER_SEED, KINDS, Scenario
 from lossless.trial import Outcome, Round
 from program import Program
 
@@ -54,6 +54,11 @@ def _totals(rounds: list[Round]) -> str:
         f" {sum(bool(one.lost) for one in rounds)} with a loss;"
         f" {sum(len(one.lost) for one in rounds)} of {sum(one.acknowledged for one in rounds)} acknowledged writes lost"
     )
+
+
+def _print_totals(program: Program, rounds: list[Round]) -> None:
+    kinds = (f"{kind}: {_totals([one for one in rounds if one.kind == kind])}" for kind in KINDS.values())
+    print(f"\n{program.name}: {_totals(rounds)}", *kinds, sep="\n    ", flush=True)
 
 
 def _report(job: Job, outcome: Outcome, options: argparse.Namespace) -> list[str]:
@@ -106,4 +111,5 @@ def results(options: argparse.Namespace, first_seed: int) -> Results:
                 if job.program is options.ours:
                     yield job.title, findings
         finally:
-            print("", *(f"{program.name}: {_totals(rounds[program])}" for program in programs), sep="\n", flush=True)
+            for program in programs:
+                _print_totals(program, rounds[program])

@@ -21,7 +21,7 @@ from faults.trial import (
 from faults.writer import INTERVAL_SECONDS, Write, Writer, list_of
 from harness.connection import encode
 from harness.waiting import ServerFailure, require, wait_until_passes
-from lossless.catalog import Failure, with_hosts
+from lossless.catalog import KINDS, Failure, with_hosts
 
 PIPELINE_DEPTH = 32
 
@@ -49,6 +49,7 @@ class PipelinedWriter(Writer):
 class Round:
     """A failure from which the deployment has recovered."""
 
+    kind: str
     failure: str
     has_failed_over: bool
     acknowledged: int
@@ -126,7 +127,7 @@ class Trial(Injector):
         name = self.inject(failure)
         writes = self._take_writes()
         lost = [write for shard in self.masters for write in self._lost(shard, writes[shard])]
-        return Round(name, self.masters != before, sum(map(len, writes.values())), lost)
+        return Round(KINDS[type(failure[0])], name, self.masters != before, sum(map(len, writes.values())), lost)
 
     def _take_writes(self) -> dict[Shard, list[Write]]:
         """Removes the acknowledged writes from the writers, which keep running."""
