@@ -72,7 +72,7 @@ fn differences_are_warnings_until_a_change_has_reached_all_nodes() {
         format!(
             "{odd} would lose unsaved changes to the user 'shop' and the directives 'timeout', 'masterauth'"
         ),
-        "'timeout', unless you have made them in the files too".to_owned(),
+        "'masterauth', unless you have made them in the files too".to_owned(),
         format!("a new link from {odd} to"),
     ] {
         assert_output(report.clone(), 0, &warning);
