@@ -113,9 +113,8 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
         .flat_map(|row| lines_of(row, values))
         .collect();
     appended.extend(extra.iter().cloned());
-    // If a file has only one LF-delimited line, the config parser can treat these characters as line endings, and would
-    // split that line. Prevent this by adding the marker as a second line.
-    let needs_second_line = out.iter().any(|line| line.contains(['\u{85}', '\u{2028}', '\u{2029}']));
+    // A file with only one line is refused if it has these characters, so add the marker as a second line.
+    let needs_second_line = out.iter().any(|line| line.contains(['\0', '\u{85}', '\u{2028}', '\u{2029}']));
     if (!appended.is_empty() || needs_second_line)
         && !old.iter().any(|(line, _)| line.trim() == REWRITE_MARKER)
     {
@@ -202,14 +201,12 @@ mod tests {
     }
 
     #[test]
-    fn a_comment_that_becomes_the_only_line_stays_one_line() {
-        let written = rewritten("# a\rb\nuser x\n", &ParamValues::default(), &[]);
-        assert_eq!(written, format!("# a\rb\n{REWRITE_MARKER}\n"));
-    }
-
-    #[test]
-    fn a_line_that_becomes_the_first_does_not_look_like_utf_16() {
-        assert_eq!(rewritten("user x\n\0\0\0y\n#\0z\n", &ParamValues::default(), &[]), "\n#\n");
+    fn a_comment_that_becomes_the_only_line_stays_readable() {
+        for comment in ["# a\u{85}b", "#\0z"] {
+            let written = rewritten(&format!("{comment}\nuser x\n"), &ParamValues::default(), &[]);
+            assert_eq!(written, format!("{comment}\n{REWRITE_MARKER}\n"));
+            assert!(text_file::decode(written.as_bytes()).is_ok());
+        }
     }
 
     #[test]

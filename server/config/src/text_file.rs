@@ -53,11 +53,12 @@ pub fn decode(file: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let line_ends: &[&str] = if may_hide_lines { &["\r", "\u{85}", "\u{2028}", "\u{2029}"] } else { &["\r"] };
     let mut lines = Vec::new();
     for (line, number) in text.split(|&byte| byte == b'\n').zip(1..) {
+        let has_line_end = line_ends.iter().any(|end| contains(line.trim_ascii(), end));
         // Stock servers ignore the rest of a line after a NUL. Only in a comment is that harmless.
-        if line.contains(&0) && (!line.starts_with(b"#") || is_one_line) {
+        if line.contains(&0) && (!line.starts_with(b"#") || is_one_line || has_line_end) {
             return Err(DecodeError::Nul(number));
         }
-        if line_ends.iter().any(|end| contains(line.trim_ascii(), end)) {
+        if has_line_end {
             return Err(DecodeError::LineEnd(number));
         }
         let returns = line.iter().rev().take_while(|&&byte| byte == b'\r').count();
@@ -145,7 +146,7 @@ mod tests {
         let marked = format!("\u{feff}{text}");
         let (wide, marked_wide) = (utf16(text, u16::to_le_bytes), utf16(&marked, u16::to_le_bytes));
         for (file, error) in [
-            (wide.clone(), DecodeError::Nul(2)),
+            (wide.clone(), DecodeError::Nul(1)),
             (utf16(text, u16::to_be_bytes), DecodeError::Nul(1)),
             (utf16("# note\u{2028}requirepass a", u16::to_le_bytes), DecodeError::Nul(1)),
             (marked.chars().flat_map(|c| u32::from(c).to_le_bytes()).collect(), DecodeError::Nul(1)),
