@@ -1,7 +1,8 @@
 //! Finds the AOF that belongs to this server, because servers can share a directory.
 //!
-//! A server owns the AOF whose record names its `dbfilename`, unless a running server has locked that record. Without such a
-//! record, only `appendonly yes` takes over an existing AOF. A server whose usual name is taken uses a numbered one.
+//! A server owns the AOF whose record names its `dbfilename`, unless a running server has locked that record. Among several,
+//! it prefers those with its port, and then the one that was used last. Without such a record, only `appendonly yes` takes
+//! over an existing AOF. A server whose usual name is taken uses a numbered one.
 
 use crate::current::choice::Persistence;
 use crate::current::survey::{AofFiles, has_aof_files};
@@ -9,6 +10,7 @@ use crate::current::{Current, FileRecord};
 use crate::{Disk, LoadError};
 use config::Settings;
 use os::log;
+use std::cmp::Reverse;
 use std::fs;
 use std::io::{self, ErrorKind};
 use threads::ExclusiveProof;
@@ -39,7 +41,10 @@ impl Disk {
             names.contains(name) && record.has_name(&settings.dbfilename)
         };
         let mut own = Vec::from_iter(records.iter().filter(is_own));
-        own.sort_by_key(|(_, record)| record.port != settings.own_port());
+        own.sort_by_cached_key(|(name, record)| {
+            let appended = AofFiles::read(&with_name(&settings, name)).and_then(|aof| aof.modified());
+            (record.port != settings.own_port(), Reverse(record.written.max(appended)))
+        });
         if let Some((name, record)) = own.into_iter().find(|(name, _)| claim(name)) {
             if is_explicit && name != usual && !records.contains_key(usual) && has_aof_files(&settings) {
                 return Err(LoadError::TwoAofs { own: name.clone(), other: usual.clone() });
@@ -85,8 +90,8 @@ impl Disk {
     }
 }
 
-/// Returns a warning if an AOF that a server without a record does not use may have that server's newest data.
-pub(crate) fn warning_of_unused_aof(settings: &Settings) -> Option<String> {
+/// Returns a warning if an AOF that the server does not use may have its newest data. `own` is the server's record.
+pub(crate) fn warning_of_unused_aof(settings: &Settings, own: Option<&FileRecord>) -> Option<String> {
     let (dir, records) = (&settings.appenddirname, FileRecord::read_all());
     let saved = fs::metadata(&settings.dbfilename).and_then(|dump| dump.modified()).ok();
     let files = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -94,8 +99,12 @@ pub(crate) fn warning_of_unused_aof(settings: &Settings) -> Option<String> {
         files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".manifest")?.to_owned()));
     let may_be_newer = |name: &String| match records.get(name) {
         Some(record) => {
-            matches!(record.current, Current::OpenAof | Current::Aof) && !FileRecord::is_locked(name)
+            let is_alike = record.port == settings.own_port() && record.has_name(&settings.dbfilename);
+            own.is_none_or(|own| is_alike && record != own)
+                && matches!(record.current, Current::OpenAof | Current::Aof)
+                && !FileRecord::is_locked(name)
         }
+        None if own.is_some() => false,
         // With the AOF on, this is the only start without a record, so do not rely on the files' times.
         None => {
             settings.appendonly

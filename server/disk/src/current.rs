@@ -251,9 +251,9 @@ impl CurrentFiles {
 
     /// Follows a change of `dbfilename`. Does not wait for a record that is being written.
     pub(crate) fn note_settings(&self, settings: &Settings) {
-        if let Some(mut state) =
-            self.state.try_lock().filter(|state| state.record.dump.name != settings.dbfilename)
-        {
+        let Some(mut state) = self.state.try_lock() else { return };
+        // The name is empty until the dataset is loaded. The last process's record must survive an interrupted load.
+        if !state.record.dump.name.is_empty() && state.record.dump.name != settings.dbfilename {
             state.save(settings, None);
         }
     }

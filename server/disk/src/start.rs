@@ -90,9 +90,10 @@ impl Disk {
             StartKind::Revert => None,
             StartKind::FirstImport if is_copied => None,
             _ if record.is_none() && finding == Finding::NoAof => {
-                warning_of_unused_aof(settings).or_else(|| explain(finding, loads, settings, None))
+                warning_of_unused_aof(settings, None).or_else(|| explain(finding, loads, settings, None))
             }
-            _ => explain(finding, loads, settings, record.as_ref()),
+            _ => explain(finding, loads, settings, record.as_ref())
+                .or_else(|| warning_of_unused_aof(settings, Some(record.as_ref()?))),
         };
         let is_dump_replaced = loads == DataFile::Dump && matches!(finding, Finding::DumpCopied { .. });
         Ok(StartPlan { loads, preserves, is_dump_replaced, warning, record })
@@ -178,6 +179,10 @@ fn explain(
         (Finding::NoAof, _) if is_explicit && fs::metadata(dump).is_ok() => {
             format!("appendonly is set, but there is no append only file: loading {dump} instead.")
         }
+        (Finding::DumpOfOtherServer, DataFile::Aof) => format!(
+            "{dump} was saved by a server on another port, so this server loads its own AOF. If that server was its \
+             predecessor, stop this one with SHUTDOWN NOSAVE, and move {aof_dir} elsewhere."
+        ),
         (_, DataFile::Aof) if !settings.appendonly => {
             format!(
                 "The AOF is newer than {dump}, so it is loaded. To do without it, move {aof_dir} elsewhere."

@@ -5,6 +5,7 @@ use balas_tests::operate::{fill, fill_with, preload, shut_down, wait_for};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command;
 
@@ -143,6 +144,45 @@ fn unconfigured_servers_in_one_directory_keep_their_own_data() {
         servers.iter_mut().rev().for_each(Server::restart);
         assert_eq!(servers.each_ref().map(|server| server.ask_line("DBSIZE")), ["1", "2"], "{names:?}");
     }
+}
+
+/// Starts a second run of `first`, as another container on its volume would be: with the same port at another address.
+fn start_twin(first: &Server) -> Server {
+    let (port, dir) = (first.port, first.dir.display());
+    let mut twin = Server::new(Kind::Balas, &[]);
+    choose(&twin, &format!("dir {dir}\nport {port}\nbind 127.0.0.2"));
+    twin.launch();
+    wait_until("the twin is ready", SOON, || twin.log().contains("Ready to accept"));
+    twin
+}
+
+#[test]
+fn a_second_run_on_the_same_volume_does_not_roll_the_first_back() {
+    balas_tests::missing::needs_linux("a second loopback address");
+    for is_killed in [false, true] {
+        let mut server = start("bind 127.0.0.1");
+        fill(&server, 1);
+        start_twin(&server).sigterm();
+        fill(&server, 10);
+        if is_killed {
+            server.kill();
+        }
+        server.restart();
+        assert_eq!(server.ask_line("DBSIZE"), "10");
+    }
+}
+
+#[test]
+fn a_rolling_update_on_one_volume_loads_the_last_dump() {
+    balas_tests::missing::needs_linux("a second loopback address");
+    let mut server = start("bind 127.0.0.1");
+    let _twin = start_twin(&server);
+    server.terminate();
+    let mut twin = std::net::TcpStream::connect(("127.0.0.2", server.port)).unwrap();
+    twin.write_all(b"SET later 1\r\nSAVE\r\n").unwrap();
+    twin.read_exact(&mut [0; 10]).unwrap();
+    server.restart();
+    assert_eq!(server.ask_line("DBSIZE"), "1");
 }
 
 #[test]
@@ -336,4 +376,34 @@ fn a_rewrite_syncs_a_line_after_the_seals_of_the_old_files() {
     wait_until("the line is followed by a new seal", SOON, || {
         text().split_once("#balas-rewrite\r\n").is_some_and(|(_, rest)| rest.contains("#balas-at:"))
     });
+}
+
+#[test]
+fn an_interrupted_load_does_not_change_the_choice() {
+    let mut server = start("");
+    fill(&server, 1);
+    choose(&server, "appendonly no");
+    server.restart();
+    fill_with(&server, 100, &"x".repeat(1000));
+    server.terminate();
+    server.launch_with(&["key-load-delay 1000000", "loading-process-events-interval-bytes 1024"]);
+    wait_until("the periodic tasks have run during the load", SOON, || {
+        server.try_call(&["PING"]).is_ok() && server.info_number("uptime_in_seconds") >= 3
+    });
+    assert_eq!(keys_after_crash(&mut server), "100");
+}
+
+#[test]
+fn the_last_dump_is_loaded_if_it_is_put_back_with_its_time() {
+    let mut server = start("");
+    fill(&server, 10);
+    server.ok(&["SAVE"]);
+    server.ok(&["MSET", "by", "1", "mistake", "1"]);
+    shut_down(&mut server, &["SHUTDOWN", "NOSAVE"]);
+    // File times have the resolution of the kernel's tick.
+    let script = "sleep 0.05 && cp -p dump.rdb backup && mv backup dump.rdb";
+    assert!(Command::new("sh").args(["-c", script]).current_dir(&server.dir).status().unwrap().success());
+    server.restart();
+    assert_eq!(server.ask_line("DBSIZE"), "10");
+    assert!(is_in_a_file(&server.dir.join(format!("replaced-data-{}", server.port)), "mistake"));
 }

@@ -58,7 +58,7 @@ pub(crate) fn decide(finding: Finding, configured: Persistence) -> Decision {
         // A cache must not bring back the same old AOF at each start.
         (_, Persistence::None) => Load(Dump),
         (Finding::NoManifest { .. }, _) => Refuse,
-        (Finding::Recorded(_) | Finding::AofWrittenLater, _) => Load(Aof),
+        (Finding::Recorded(_) | Finding::AofWrittenLater | Finding::DumpOfOtherServer, _) => Load(Aof),
         (Finding::AofChanged | Finding::AofDamaged, _) => LoadAndPreserve(Aof),
         (Finding::Unknown { .. }, Persistence::Dump) => LoadAndPreserve(Dump),
         (Finding::Unknown { may_be_copied: true }, _) => LoadAndPreserve(Aof),
@@ -88,6 +88,7 @@ mod tests {
             (Finding::DumpRemoved, "aof dump+ dump+"),
             (Finding::DumpSavedLater, "dump+ dump+ dump+"),
             (Finding::AofWrittenLater, "aof aof dump"),
+            (Finding::DumpOfOtherServer, "aof aof dump"),
             (Finding::AofChanged, "aof+ aof+ dump"),
             (Finding::Unknown { may_be_copied: true }, "aof+ dump+ dump"),
             (Finding::Unknown { may_be_copied: false }, "aof dump+ dump"),

@@ -1,6 +1,6 @@
 //! Compares the RDB file and the AOF in the working directory with the file record.
 
-use super::record::{AofId, Current, FileRecord};
+use super::record::{AofId, Current, FileRecord, SUFFIX};
 use crate::{FileId, aof_names};
 use config::Settings;
 use persistence::aof::Manifest;
@@ -31,8 +31,10 @@ pub(crate) enum Finding {
     DumpRemoved,
     /// Another server has saved the RDB file after the last write to the AOF.
     DumpSavedLater,
-    /// The AOF was written after the RDB file was saved, or that file belongs to another server in the directory.
+    /// The AOF was written after the RDB file was saved.
     AofWrittenLater,
+    /// The RDB file belongs to a server with another port in the same directory.
+    DumpOfOtherServer,
     /// Another server has continued the AOF, or it was replaced. The RDB file may have writes that it lacks.
     AofChanged,
     /// The AOF was truncated or has lost a file, and the RDB file has all writes.
@@ -75,6 +77,10 @@ impl AofFiles {
             first.digest() == self.id.first.digest()
                 && (self.id.end == *end || record.current == Current::OpenAof && self.id.end > *end)
         })
+    }
+
+    pub(crate) fn modified(&self) -> Option<SystemTime> {
+        fs::metadata(&self.last).ok()?.modified().ok()
     }
 
     /// Returns when the last file was written, or copied here.
@@ -130,7 +136,7 @@ pub(crate) fn examine(settings: &Settings, record: Option<&FileRecord>) -> Findi
         && dump.as_ref().is_some_and(|dump| is_of_other_server(settings, dump))
         && current != Current::Dump
     {
-        return Finding::AofWrittenLater;
+        return Finding::DumpOfOtherServer;
     }
     let Some(aof) = aof.as_ref().filter(|aof| aof.are_recorded(record)) else {
         let is_shorter = |(aof, id): (&AofFiles, &AofId)| {
@@ -149,7 +155,8 @@ pub(crate) fn examine(settings: &Settings, record: Option<&FileRecord>) -> Findi
         return if current == Current::Dump { Finding::DumpRemoved } else { Finding::Recorded(current) };
     };
     // In a copy of the whole directory, the AOF has a new time too.
-    let is_put_back = own != Some(dump) && record.aof.as_ref().is_some_and(|id| id.first == aof.id.first);
+    let is_put_back = (own != Some(dump) || is_copy_with_old_time(settings, record))
+        && record.aof.as_ref().is_some_and(|id| id.first == aof.id.first);
     if is_own && (had_dump || !is_put_back) {
         return Finding::Recorded(current);
     }
@@ -165,10 +172,21 @@ pub(crate) fn examine(settings: &Settings, record: Option<&FileRecord>) -> Findi
     }
 }
 
-/// Whether the record of another AOF in the directory claims this version of the RDB file.
+/// Whether the RDB file was created after the record was written, as by `cp -p`, and the record was not copied with it.
+fn is_copy_with_old_time(settings: &Settings, record: &FileRecord) -> bool {
+    let is_untouched =
+        |file: fs::Metadata| (file.ctime(), file.ctime_nsec()) == (file.mtime(), file.mtime_nsec());
+    let is_newer = |dump: fs::Metadata| dump.created().ok() > dump.modified().ok().max(record.written);
+    fs::metadata(&settings.dbfilename).is_ok_and(is_newer)
+        && fs::metadata(format!("{}{SUFFIX}", settings.appendfilename)).is_ok_and(is_untouched)
+}
+
+/// Whether the record of another AOF in the directory claims this version of the RDB file. With the same port, that record
+/// belongs to an overlapping run of this server, as in a rolling update of containers that share a volume.
 fn is_of_other_server(settings: &Settings, dump: &FileId) -> bool {
     let claims = |record: &FileRecord| {
-        record.own_dump(&settings.dbfilename, Some(dump)).is_some_and(|(own, _)| own == Some(dump))
+        record.port != settings.own_port()
+            && record.own_dump(&settings.dbfilename, Some(dump)).is_some_and(|(own, _)| own == Some(dump))
     };
     FileRecord::read_all().iter().any(|(name, record)| *name != settings.appendfilename && claims(record))
 }
