@@ -10,6 +10,7 @@ use super::instance::{LeaderVote, MonitoredMaster, MonitoredReplica, PeerMasterV
 use super::link::ExpectedReply;
 use super::profile::{EventSubject, MasterProfile};
 use super::{PeerSentinel, SentinelGlobals};
+use crate::info::ReportedRole;
 use crate::settings::{Epoch, SentinelId};
 use std::collections::BTreeMap;
 
@@ -271,15 +272,25 @@ impl MonitoredMaster {
         })
     }
 
-    /// Starts a coordinated failover if the master is about to shut down, and has asked for one.
+    /// Starts a coordinated failover if the master is about to shut down, and has asked for one. If an earlier candidate
+    /// has stopped, as when it shares the master's machine, this completes its work.
     pub(super) fn start_handover_if_asked(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) -> bool {
         let is_asked = self.server.is_leaving() && self.server.is_current() && self.failover.is_none();
-        if is_asked && self.next_election_ms.is_none() {
-            let earlier = self.connected_sentinels(shared).filter(|id| **id < shared.my_id).count();
-            self.next_election_ms = Some(cx.steady_ms + earlier as i64 * PRECEDENCE_MS);
+        if !is_asked {
+            return false;
         }
-        let is_due = self.next_election_ms.is_none_or(|at_ms| cx.steady_ms >= at_ms);
-        if !is_asked || !is_due || self.best_replica(cx, MonitoredReplica::can_take_over).is_none() {
+        let has_stopped =
+            |id: &SentinelId| shared.peers.get(id).is_some_and(|peer| !peer.link.is_connected());
+        if self.next_election_ms.is_none() || self.vote.leader.as_ref().is_some_and(has_stopped) {
+            let earlier = self.connected_sentinels(shared).filter(|id| **id < shared.my_id).count();
+            let turn_ms = cx.steady_ms + earlier as i64 * PRECEDENCE_MS;
+            self.next_election_ms = Some(self.next_election_ms.map_or(turn_ms, |at_ms| at_ms.min(turn_ms)));
+        }
+        let successor = match self.server.role {
+            Some(ReportedRole::Master) => self.best_replica(cx, MonitoredReplica::can_take_over),
+            _ => self.handed_over_to(cx),
+        };
+        if successor.is_none() || self.next_election_ms > Some(cx.steady_ms) {
             return false;
         }
         self.next_election_ms = Some(cx.steady_ms + VOTE_BINDS_MS);

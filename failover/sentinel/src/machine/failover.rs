@@ -299,8 +299,9 @@ impl MonitoredMaster {
             return (self.handed_over_to(cx).or_else(|| self.best_replica(cx, answers)))
                 .or_else(|| self.best_replica(cx, MonitoredReplica::can_take_over));
         }
-        let synchronized =
-            early().or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
+        let synchronized = early()
+            .or_else(|| self.unannounced_master(cx))
+            .or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
         // Only an operator may promote an unsynced replica, because that discards the data of the master that is down.
         let is_given_up = kind == FailoverKind::Forced && self.server.down.is_down;
         synchronized.or_else(|| self.best_replica(cx, |_| is_given_up))
@@ -313,9 +314,18 @@ impl MonitoredMaster {
 
     /// Returns the replica that already became master in an earlier handover, if the Sentinel leading that handover
     /// never announced the result.
-    fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
+    pub(super) fn handed_over_to(&self, cx: &Cx<'_>) -> Option<&Address> {
         let (address, server) = self.followed_by(cx, &self.server)?;
         (server.role == Some(ReportedRole::Master) && !server.down.is_down).then_some(address)
+    }
+
+    /// Like [`Self::handed_over_to`], but only if neither server has restarted since, so that the new master has all of
+    /// the old one's writes, and may have acknowledged its own.
+    pub(super) fn unannounced_master(&self, cx: &Cx<'_>) -> Option<&Address> {
+        let demoted_ms = Some(self.server.role_since_ms);
+        self.handed_over_to(cx).filter(|address| {
+            self.server.new_run_ms < demoted_ms && self.replicas[*address].server.new_run_ms < demoted_ms
+        })
     }
 
     fn explain_lack_of_replica(&self, cx: &mut Cx<'_>) {

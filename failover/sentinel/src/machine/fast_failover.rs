@@ -51,6 +51,10 @@ pub(super) struct MasterPosition {
 }
 
 impl MasterPosition {
+    pub(super) fn is_past(&self, offset: u64) -> bool {
+        offset < self.offset
+    }
+
     /// Returns whether a server left the master's history before this position.
     pub(super) fn is_past_branch(&self, info: &InfoReply) -> bool {
         info.previous_replid.as_ref() == Some(&self.replid) && info.previous_offset < self.offset
@@ -122,7 +126,7 @@ impl MonitoredMaster {
         if let Some(address) = self.newest_after_wrong_role(cx) {
             return Some((FastFailoverReason::RestartedAsReplica, address));
         }
-        let run = self.run.as_ref()?;
+        let run = self.run.as_ref().filter(|_| self.unannounced_master(cx).is_none())?;
         let lost_ms = self.server.link.ended_ms().filter(|at_ms| cx.steady_ms - at_ms >= RESTART_MS)?;
         let address = self.best_replica(cx, |replica| self.was_in_sync(cx, run, lost_ms, replica))?;
         // Respect replica priorities: skip the fast failover if a regular one would promote a replica with a better

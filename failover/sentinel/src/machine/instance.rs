@@ -89,9 +89,9 @@ impl MonitoredServer {
         self.info.watch_state.is_some_and(|state| state.role != MasterConfirmation::Settled)
     }
 
-    /// Returns whether the server is a master that is requesting a handover before shutdown.
+    /// Returns whether the server is requesting a handover before shutdown, or waits for its result to be announced.
     pub(super) fn is_leaving(&self) -> bool {
-        self.role == Some(ReportedRole::Master) && self.info.watch_state.is_some_and(|state| state.is_leaving)
+        self.info.watch_state.is_some_and(|state| state.is_leaving)
     }
 
     /// Returns whether `self` and `other` are the same process, reached at different addresses.
@@ -185,7 +185,7 @@ impl MonitoredReplica {
     /// Returns whether the master can hand over to this replica. A replica that is shutting down is excluded: it has
     /// just handed over the role itself.
     pub(super) fn can_take_over(&self) -> bool {
-        self.master_link_up && !self.server.info.watch_state.is_some_and(|state| state.is_leaving)
+        self.master_link_up && !self.server.is_leaving()
     }
 
     /// Returns whether the server reports that it is a replica of this master.

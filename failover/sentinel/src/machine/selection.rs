@@ -174,11 +174,20 @@ impl MonitoredMaster {
         replica.served_ms.is_some_and(|served_ms| self.server.link.available_ms - served_ms <= limit_ms)
     }
 
+    /// Returns whether a replica was stopped while the master served for longer than a failover takes, and has not caught
+    /// up. Its own report of how long its link has been down begins only at its restart.
+    fn has_missed_writes(&self, cx: &Cx<'_>, replica: &MonitoredReplica) -> bool {
+        let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS + cx.timing.info_ms);
+        replica.synced_ms < replica.server.new_run_ms
+            && replica.synced_ms.is_some_and(|at_ms| self.server.link.available_ms - at_ms > limit_ms)
+            && self.run.as_ref().is_some_and(|run| run.is_past(replica.offset))
+    }
+
     /// Returns whether a replica has a copy of the master's data. Redis skips this check and can promote an empty
     /// replica, which wipes the other servers' data when they sync from it.
     pub(super) fn has_synchronized(&self, cx: &Cx<'_>, replica: &MonitoredReplica) -> bool {
         let info = &replica.server.info;
-        if self.has_data_of(replica) {
+        if self.has_data_of(replica) || self.has_missed_writes(cx, replica) {
             return false;
         }
         if self.histories.contains(info.replid.as_ref()) || self.was_replaced_early(replica) {

@@ -50,6 +50,21 @@ fn the_handover_of_an_earlier_leader_is_completed() {
 }
 
 #[test]
+fn a_successor_is_announced_although_the_leader_of_the_handover_has_stopped() {
+    for has_exited in [false, true] {
+        let mut bench = Bench::new();
+        bench.pass(12_000);
+        let watch = format!("sentinel_watch:role=settled,offset=200,leaving={}\n", u8::from(!has_exited));
+        bench.infos.insert(OLD_REPLICA.to_owned(), "role:master\n".to_owned());
+        bench.infos.insert(MASTER.to_owned(), replica_info(OLD_REPLICA, 200, 100) + &watch);
+        bench.pass(10_000);
+        bench.dead.extend(has_exited.then(|| MASTER.to_owned()));
+        bench.pass(if has_exited { 9000 } else { 1000 });
+        assert_eq!(bench.machine.master_address("m"), Some(&address(OLD_REPLICA)), "{:#?}", bench.events);
+    }
+}
+
+#[test]
 fn a_refusal_does_not_abort_a_handover_that_has_succeeded() {
     let mut bench = Bench::new();
     bench.pass(12_000);

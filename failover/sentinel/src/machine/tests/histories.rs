@@ -83,3 +83,21 @@ fn a_master_that_restarts_as_a_replica_is_compared_by_history() {
         assert_eq!(promotion, Some(&format!("{winner} SLAVEOF NO ONE")), "{:#?}", bench.events);
     }
 }
+
+#[test]
+fn a_restarted_replica_is_not_promoted_if_the_master_has_long_served_without_it() {
+    for (stopped_ms, offset, winner) in
+        [(30_000, 100, MASTER), (30_000, 150, NEW_REPLICA), (2000, 100, NEW_REPLICA)]
+    {
+        let mut bench = bench_with_two_histories();
+        bench.dead.extend([OLD_REPLICA, NEW_REPLICA].map(str::to_owned));
+        bench.pass(stopped_ms);
+        bench.dead.insert(MASTER.to_owned());
+        bench
+            .infos
+            .insert(NEW_REPLICA.to_owned(), orphan("b", offset, &format!("run_id:{SELF}\ndb0:keys=1")));
+        bench.dead.remove(NEW_REPLICA);
+        bench.pass(30_000);
+        assert_eq!(bench.machine.master_address("m"), Some(&address(winner)), "{:#?}", bench.events);
+    }
+}
