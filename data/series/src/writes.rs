@@ -49,6 +49,11 @@ impl<'d> Compaction<'d> {
     }
 }
 
+/// Whether two results differ only by rounding.
+fn is_close(result: f64, stored: f64) -> bool {
+    result == stored || (result - stored).abs() <= 1e-9 * stored.abs() || result.is_nan() && stored.is_nan()
+}
+
 impl TimeSeries {
     /// Whether a sample at `time` could read or change a destination.
     #[inline]
@@ -99,7 +104,7 @@ impl TimeSeries {
     }
 
     /// Whether a completed bucket at `time` may count expired samples of which a loaded series has no trace: it begins before
-    /// the first sample, and its stored value is not that of the retained ones.
+    /// the first sample, and its stored value is not that of the retained ones, or of those since the rule was created.
     fn has_unexplained_bucket(&self, time: u64, compaction: &Compaction<'_>) -> bool {
         if !self.links.as_ref().is_some_and(|links| links.was_loaded) || self.newest_expired().is_some() {
             return false;
@@ -113,11 +118,18 @@ impl TimeSeries {
                 return false;
             };
             let mut bucket = Bucket::empty(times.clone(), aggregator, None);
-            retained
-                .iter(times.clone(), Direction::Forward)
-                .for_each(|sample| bucket.add(aggregator, sample));
-            let result = bucket.result(aggregator, retained.number_after(*times.end()), Semantics::Exact);
-            result.is_none_or(|result| (result.value - stored.value).abs() > 1e-9 * stored.value.abs())
+            let next = retained.number_after(*times.end());
+            let mut explains = |sample| {
+                bucket.add(aggregator, sample);
+                let result = bucket.result(aggregator, next, Semantics::Exact);
+                result.is_some_and(|result| is_close(result.value, stored.value))
+            };
+            let needs_order = matches!(aggregator, Aggregator::First | Aggregator::Last | Aggregator::Twa);
+            if needs_order || stored.time < self.earliest_time() {
+                !retained.iter(times, Direction::Forward).fold(false, |_, sample| explains(sample))
+            } else {
+                !retained.iter(times, Direction::Backward).any(explains)
+            }
         })
     }
 

@@ -156,6 +156,20 @@ fn a_restart_keeps_what_a_rule_knows_of_expired_samples() {
 }
 
 #[test]
+fn a_rule_that_began_inside_a_bucket_does_not_count_as_expiry_after_a_restart() {
+    assert_replies(
+        &Server::start(Kind::Balas, LOGGING),
+        "TS.CREATE sums => +OK
+         TS.ADD s 10 1 => :10
+         TS.CREATERULE s sums AGGREGATION sum 100 => +OK
+         TS.MADD s 20 2 s 30 4 s 100 0 => *[:20, :30, :100]
+         DEBUG RELOAD => +OK
+         TS.ADD s 5 8 => :5
+         TS.GET sums => *[:0, +15]",
+    );
+}
+
+#[test]
 fn the_aof_of_redis_keeps_a_counter_whose_timestamps_it_lacks() {
     let lines = ["TS.CREATE c", "TS.INCRBY c 1", "TS.INCRBY c 2 TIMESTAMP 5", "TS.ADD k 1 1", "TS.ADD k 1 2"];
     let server = replayed(&encoded(&lines));
