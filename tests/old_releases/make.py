@@ -197,6 +197,24 @@ def killed_with_redis_8_types(group: Group, name: str, port: int, *lines: str) -
     record_replies(name, port, [read.format(prefix) for prefix in prefixes for _, read in REDIS_8_VALUES])
 
 
+def killed_without_settings(group: Group, port: int) -> None:
+    """The AOF is newer than the dump. It has a late sample and a projection, whose results depend on their writer."""
+    group.start("killed/defaults/redis.conf", port, is_killed=True)
+    writes = [
+        "SET version saved",
+        "SAVE",
+        "SET version logged",
+        "TS.CREATE series RETENTION 10",
+        "TS.CREATE sums",
+        "TS.CREATERULE series sums AGGREGATION sum 100",
+        "TS.MADD series 1 1000 series 95 1 series 101 1 series 96 4",
+        f"VADD projected REDUCE 1 VALUES 384 {' '.join(map(str, range(384)))} member NOQUANT",
+    ]
+    cli(f"-p {port}", "\n".join([*writes, ""]).encode())
+    reads = ["GET version", "EVAL return(redis.call(unpack(ARGV))[2]) 0 TS.GET sums", "VEMB projected member"]
+    record_replies("defaults", port, reads)
+
+
 def killed(group: Group) -> None:
     """Servers with other settings, killed while they run. replies.txt has what each one last served."""
     with Group(group.balas) as earlier:
@@ -210,6 +228,7 @@ def killed(group: Group) -> None:
     killed_with_dictionaries(group, port)
     killed_with_redis_8_types(group, "types", port + 1)
     killed_with_redis_8_types(group, "types-no-preamble", port + 2, "aof-use-rdb-preamble no")
+    killed_without_settings(group, port + 3)
 
 
 if __name__ == "__main__":
