@@ -51,8 +51,9 @@ pub(super) struct MasterPosition {
 }
 
 impl MasterPosition {
-    pub(super) fn is_past(&self, offset: u64) -> bool {
-        offset < self.offset
+    /// Returns whether the master was still accepting writes after `at_ms`, and was then beyond `offset`.
+    pub(super) fn is_past(&self, offset: u64, at_ms: i64) -> bool {
+        offset < self.offset && at_ms < self.heard_ms
     }
 
     /// Returns whether a server left the master's history before this position.

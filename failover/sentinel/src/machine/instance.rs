@@ -158,6 +158,8 @@ pub(super) struct MonitoredReplica {
     pub reported_master_since_ms: i64,
     pub master_link_up: bool,
     pub master_link_down_ms: i64,
+    /// When this Sentinel learned of the replica, or restarted.
+    pub known_since_ms: i64,
     /// When the replica was last seen in sync. `None` if it never was, or has lost its data since.
     pub synced_ms: Option<i64>,
     /// When this server last served as the master, unless it has synced as a replica since.
@@ -176,6 +178,7 @@ impl MonitoredReplica {
             reported_master_since_ms: now_ms,
             master_link_up: false,
             master_link_down_ms: 0,
+            known_since_ms: now_ms,
             synced_ms: None,
             served_ms: None,
             reconfiguration: ReconfigState::NotStarted,

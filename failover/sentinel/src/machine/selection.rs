@@ -178,9 +178,12 @@ impl MonitoredMaster {
     /// up. Its own report of how long its link has been down begins only at its restart.
     fn has_missed_writes(&self, cx: &Cx<'_>, replica: &MonitoredReplica) -> bool {
         let limit_ms = self.profile.options.down_after_ms.saturating_add(FAILOVER_MS + cx.timing.info_ms);
+        let synced_ms = replica.synced_ms.unwrap_or(replica.known_since_ms);
         replica.synced_ms < replica.server.new_run_ms
-            && replica.synced_ms.is_some_and(|at_ms| self.server.link.available_ms - at_ms > limit_ms)
-            && self.run.as_ref().is_some_and(|run| run.is_past(replica.offset))
+            && self
+                .run
+                .as_ref()
+                .is_some_and(|run| run.is_past(replica.offset, synced_ms.saturating_add(limit_ms)))
     }
 
     /// Returns whether a replica has a copy of the master's data. Redis skips this check and can promote an empty

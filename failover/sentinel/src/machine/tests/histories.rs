@@ -101,3 +101,16 @@ fn a_restarted_replica_is_not_promoted_if_the_master_has_long_served_without_it(
         assert_eq!(bench.machine.master_address("m"), Some(&address(winner)), "{:#?}", bench.events);
     }
 }
+
+#[test]
+fn a_replica_that_was_stopped_before_the_sentinel_started_is_stale_too() {
+    let mut bench = Bench::new();
+    bench.dead.extend([OLD_REPLICA, NEW_REPLICA].map(str::to_owned));
+    *bench.infos.get_mut(MASTER).expect("the master") += "master_replid:b\nmaster_repl_offset:150\n";
+    bench.pass(30_000);
+    bench.dead.insert(MASTER.to_owned());
+    bench.infos.insert(NEW_REPLICA.to_owned(), orphan("b", 100, &format!("run_id:{SELF}\ndb0:keys=1")));
+    bench.dead.remove(NEW_REPLICA);
+    bench.pass(30_000);
+    assert_eq!(bench.machine.master_address("m"), Some(&address(MASTER)), "{:#?}", bench.events);
+}
