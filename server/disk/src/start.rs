@@ -180,7 +180,7 @@ fn explain(
             format!("appendonly is set, but there is no append only file: loading {dump} instead.")
         }
         (Finding::DumpOfOtherServer, DataFile::Aof) => format!(
-            "{dump} was saved by a server on another port, so this server loads its own AOF. If that server was its \
+            "{dump} was saved by another server in the directory, so this one loads its own AOF. If that server was its \
              predecessor, stop this one with SHUTDOWN NOSAVE, and move {aof_dir} elsewhere."
         ),
         (_, DataFile::Aof) if !settings.appendonly => {

@@ -401,9 +401,15 @@ fn the_last_dump_is_loaded_if_it_is_put_back_with_its_time() {
     server.ok(&["MSET", "by", "1", "mistake", "1"]);
     shut_down(&mut server, &["SHUTDOWN", "NOSAVE"]);
     // File times have the resolution of the kernel's tick.
-    let script = "sleep 0.05 && cp -p dump.rdb backup && mv backup dump.rdb";
-    assert!(Command::new("sh").args(["-c", script]).current_dir(&server.dir).status().unwrap().success());
-    server.restart();
-    assert_eq!(server.ask_line("DBSIZE"), "10");
+    for (files, keys) in [("dump.rdb appendonlydir", "12"), ("dump.rdb", "10")] {
+        let script =
+            format!("sleep 0.05; for file in {files}; do cp -a $file copy; rm -r $file; mv copy $file; done");
+        assert!(
+            Command::new("sh").args(["-ec", &script]).current_dir(&server.dir).status().unwrap().success()
+        );
+        server.restart();
+        assert_eq!(server.ask_line("DBSIZE"), keys);
+        server.kill();
+    }
     assert!(is_in_a_file(&server.dir.join(format!("replaced-data-{}", server.port)), "mistake"));
 }

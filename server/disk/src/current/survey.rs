@@ -33,7 +33,7 @@ pub(crate) enum Finding {
     DumpSavedLater,
     /// The AOF was written after the RDB file was saved.
     AofWrittenLater,
-    /// The RDB file belongs to a server with another port in the same directory.
+    /// The RDB file belongs to another server in the directory.
     DumpOfOtherServer,
     /// Another server has continued the AOF, or it was replaced. The RDB file may have writes that it lacks.
     AofChanged,
@@ -155,7 +155,7 @@ pub(crate) fn examine(settings: &Settings, record: Option<&FileRecord>) -> Findi
         return if current == Current::Dump { Finding::DumpRemoved } else { Finding::Recorded(current) };
     };
     // In a copy of the whole directory, the AOF has a new time too.
-    let is_put_back = (own != Some(dump) || is_copy_with_old_time(settings, record))
+    let is_put_back = (own != Some(dump) || is_copy_with_old_time(settings, record, aof))
         && record.aof.as_ref().is_some_and(|id| id.first == aof.id.first);
     if is_own && (had_dump || !is_put_back) {
         return Finding::Recorded(current);
@@ -172,23 +172,27 @@ pub(crate) fn examine(settings: &Settings, record: Option<&FileRecord>) -> Findi
     }
 }
 
-/// Whether the RDB file was created after the record was written, as by `cp -p`, and the record was not copied with it.
-fn is_copy_with_old_time(settings: &Settings, record: &FileRecord) -> bool {
+/// Whether the RDB file was created after the record was written, as by `cp -p`, and neither the record nor the AOF was
+/// copied with it.
+fn is_copy_with_old_time(settings: &Settings, record: &FileRecord, aof: &AofFiles) -> bool {
     let is_untouched =
         |file: fs::Metadata| (file.ctime(), file.ctime_nsec()) == (file.mtime(), file.mtime_nsec());
-    let is_newer = |dump: fs::Metadata| dump.created().ok() > dump.modified().ok().max(record.written);
-    fs::metadata(&settings.dbfilename).is_ok_and(is_newer)
+    let is_new = |path: &str| {
+        fs::metadata(path).is_ok_and(|file| file.created().ok() > file.modified().ok().max(record.written))
+    };
+    is_new(&settings.dbfilename)
+        && !is_new(&aof.first)
         && fs::metadata(format!("{}{SUFFIX}", settings.appendfilename)).is_ok_and(is_untouched)
 }
 
-/// Whether the record of another AOF in the directory claims this version of the RDB file. With the same port, that record
-/// belongs to an overlapping run of this server, as in a rolling update of containers that share a volume.
+/// Whether the record of another AOF in the directory claims this version of the RDB file. A running server with the same
+/// port does not count. It is the one that this process replaces, as in a rolling update of containers that share a volume.
 fn is_of_other_server(settings: &Settings, dump: &FileId) -> bool {
-    let claims = |record: &FileRecord| {
-        record.port != settings.own_port()
+    FileRecord::read_all().iter().any(|(name, record)| {
+        *name != settings.appendfilename
             && record.own_dump(&settings.dbfilename, Some(dump)).is_some_and(|(own, _)| own == Some(dump))
-    };
-    FileRecord::read_all().iter().any(|(name, record)| *name != settings.appendfilename && claims(record))
+            && !(record.port == settings.own_port() && FileRecord::is_locked(name))
+    })
 }
 
 /// Returns when a file's inode last changed, in seconds and nanoseconds. Unlike the other times, `mv` and `cp -p` renew it.
