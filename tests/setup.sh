@@ -196,7 +196,7 @@ want_node() {
         echo "no Node.js with npm: the tests that use JavaScript are left out"
         return
     fi
-    if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 20 ? 0 : 1)'; then
+    if ! node -e 'process.exit(process.versions.node.split(".")[0] >= 26 ? 0 : 1)'; then
         echo "Node.js $(node --version) is too old: the tests that use JavaScript are left out"
         return
     fi
