@@ -1,11 +1,11 @@
 # The system in which the workflows run. tests/setup.sh installs the further tools that it needs.
 # The version of Rust is fixed, so that a new lint does not fail an unchanged commit.
-FROM rust:1.95-bookworm
+FROM rust:1.100-bookworm
 
 COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
 # Debian's Node.js is too old.
-COPY --from=node:20-bookworm-slim /usr/local/bin/node /usr/local/bin/
-COPY --from=node:20-bookworm-slim /usr/local/lib/node_modules /usr/local/lib/node_modules
+COPY --from=node:26-bookworm-slim /usr/local/bin/node /usr/local/bin/
+COPY --from=node:26-bookworm-slim /usr/local/lib/node_modules /usr/local/lib/node_modules
 RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm
 
 RUN rustup component add clippy rustfmt && rustup target add aarch64-unknown-linux-gnu

@@ -184,7 +184,7 @@ impl NodesConf {
             return Err(NodesConfErrorKind::Vars);
         }
         self.saw_vars = true;
-        for pair in words.chunks_exact(2) {
+        for pair in words.as_chunks::<2>().0 {
             // Unknown variables are ignored: a later version may write them.
             if pair[0].eq_ignore_ascii_case("currentEpoch") {
                 self.current_epoch = Epoch(number(pair[1])?);

@@ -246,6 +246,7 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::single_range_in_vec_init, reason = "a set is made of ranges")]
     fn sets_are_combined() {
         let (one, other) = (SlotSet::of([0..=9]), SlotSet::of([5..=u16::MAX]));
         assert_eq!([one.and(&other), one.without(&other)], [SlotSet::of([5..=9]), SlotSet::of([0..=4])]);

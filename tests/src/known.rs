@@ -158,7 +158,7 @@ fn without_idle_consumers(value: &Value) -> Value {
     let Value::List(kind, items) = value else { return value.clone() };
     let kind = if *kind == b'%' { b'*' } else { *kind };
     let is_idle = |item: &Value| {
-        let pairs = item.items().chunks_exact(2);
+        let pairs = item.items().as_chunks::<2>().0.iter();
         let is_consumer = pairs.len() > 0 && item.items().len() <= 6;
         is_consumer && { pairs }.any(|pair| {
             matches!(pair[0].bytes(), Some(b"pending" | b"pel-count")) && pair[1].as_i64() == Some(0)

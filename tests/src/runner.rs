@@ -148,7 +148,7 @@ fn default_parallelism() -> usize {
     }
     // This respects CPU affinity and cgroup quotas.
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut system = sysinfo::System::new();
+    let mut system = sysinfo::System::new().expect("a supported system");
     system.refresh_memory();
     let container_limit = system.cgroup_limits().map_or(u64::MAX, |limits| limits.total_memory);
     parallelism(cpus, system.available_memory().min(container_limit))

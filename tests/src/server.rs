@@ -107,10 +107,10 @@ pub fn stock_is_7_0() -> bool {
     })
 }
 
-/// The test is in target/PROFILE/deps, and the server in target/PROFILE.
+/// The test is in target/PROFILE/build/PACKAGE/HASH/out, and the server in target/PROFILE.
 fn built() -> PathBuf {
     let test = std::env::current_exe().expect("the path of the test");
-    test.ancestors().nth(2).expect("cargo's folders").join("balas")
+    test.ancestors().nth(5).expect("cargo's folders").join("balas")
 }
 
 /// Runs Balas until it ends by itself.

@@ -134,7 +134,7 @@ impl BusStateMachine {
                     reclaims = true;
                     continue;
                 }
-                lost_by_me.extend(Some(slot).filter(|_| !is_offered));
+                lost_by_me.extend((!is_offered).then_some(slot));
                 self.todo.open_slots |= !is_same_shard && self.slots.migrating.remove(&slot).is_some();
             }
             taken_from_shard += usize::from(owner.is_some() && owner == shard_master && !is_outdated);

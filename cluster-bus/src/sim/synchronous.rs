@@ -129,7 +129,7 @@ impl Run<'_> {
             for _ in 0..PAUSE_MAX_MS / 5 {
                 self.world.run_for(5)?;
                 if let Some(host) = (0..self.hosts()).find(|host| progress(self, *host) != before[*host]) {
-                    self.target = Some(host).filter(|_| self.world.rng.u8(..3) > 0).or(self.target);
+                    self.target = (self.world.rng.u8(..3) > 0).then_some(host).or(self.target);
                     break;
                 }
             }

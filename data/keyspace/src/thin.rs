@@ -233,8 +233,7 @@ impl DerefMut for ThinBytes {
 
 impl Clone for ThinBytes {
     fn clone(&self) -> ThinBytes {
-        match self.owners().fetch_update(Ordering::Relaxed, Ordering::Relaxed, |owners| owners.checked_add(1))
-        {
+        match self.owners().try_update(Ordering::Relaxed, Ordering::Relaxed, |owners| owners.checked_add(1)) {
             Ok(_) => ThinBytes(self.0),
             Err(_) => ThinBytes::new(self),
         }

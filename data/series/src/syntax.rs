@@ -100,7 +100,7 @@ impl SeriesOptions {
 }
 
 fn parse_labels(words: Words<'_>) -> Result<Labels> {
-    let pairs = words.chunks_exact(2).map(|pair| (pair[0], pair[1]));
+    let pairs = words.as_chunks::<2>().0.iter().map(|pair| (pair[0], pair[1]));
     let is_valid = |(name, value): (&[u8], &[u8])| {
         !name.is_empty() && !value.is_empty() && !value.iter().any(|byte| b"(),".contains(byte))
     };

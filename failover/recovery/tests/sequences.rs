@@ -336,7 +336,7 @@ impl Shard {
         if is_replica && self.is_cluster {
             node.server.step(Event::Followed { master: NAMES[1 - at], is_successor: true, heard_ms: 0 });
         }
-        node.server.facts.rules = Some(RULES).filter(|_| !self.is_cluster);
+        node.server.facts.rules = (!self.is_cluster).then_some(RULES);
         if node.server.facts.has_aof && node.file.as_ref().is_none_or(|file| file.is_sealed.is_none()) {
             node.file = Some(DataFile {
                 writes: node.writes,

@@ -37,7 +37,7 @@ impl RateBudget {
 
     fn add_debt(&self, nanos: i64, now_nanos: i64) {
         let spent = |at: i64| Some((at.max(now_nanos - BURST_NANOS) + nanos).min(now_nanos + DEBT_MAX_NANOS));
-        let _ = self.earned_at_nanos.fetch_update(Relaxed, Relaxed, spent);
+        let _ = self.earned_at_nanos.try_update(Relaxed, Relaxed, spent);
     }
 
     /// Returns the time until budget is available again. Zero or less means that it is available now.
@@ -237,7 +237,7 @@ impl UserConnectionGuard {
     pub fn begin(usage: &Arc<UserUsage>) -> Option<UserConnectionGuard> {
         let limit = usage.limit(LimitedResource::Connections);
         let is_allowed = |count: u64| (limit == 0 || count < limit).then_some(count + 1);
-        if usage.connections.fetch_update(Relaxed, Relaxed, is_allowed).is_err() {
+        if usage.connections.try_update(Relaxed, Relaxed, is_allowed).is_err() {
             usage.totals.refused.fetch_add(1, Relaxed);
             return None;
         }

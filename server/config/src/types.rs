@@ -17,8 +17,8 @@ pub struct SavePoint {
 
 impl SettingType for Vec<SavePoint> {
     fn of(value: &ParamValue) -> Vec<SavePoint> {
-        let point = |pair: &[u64]| SavePoint { seconds: pair[0] as i64, changes: pair[1] };
-        numbers(value).chunks_exact(2).map(point).collect()
+        let point = |&[seconds, changes]: &[u64; 2]| SavePoint { seconds: seconds as i64, changes };
+        numbers(value).as_chunks().0.iter().map(point).collect()
     }
 }
 

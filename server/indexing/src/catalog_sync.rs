@@ -31,7 +31,7 @@ fn other_masters(routing: &Routing) -> impl Iterator<Item = &RouteNode> + Clone 
 impl SearchService {
     pub(crate) fn run_spread(&self) {
         let mut last_version = 0;
-        for tick in 0.. {
+        for tick in 0..usize::MAX {
             std::thread::sleep(TICK);
             self.idle.close_old();
             self.drop_idle_indexes();

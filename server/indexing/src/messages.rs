@@ -88,16 +88,17 @@ impl<Q: ShardQuery> ShardResponse<Q> {
 
     pub(crate) fn read(question: &Q, value: &Value) -> Option<ShardResponse<Q>> {
         let [part, ranges, migrating, counted] = value.items() else { return None };
-        if let [nanos] = ranges.items().chunks_exact(2).remainder() {
+        let (ranges, rest) = ranges.items().as_chunks();
+        if let [nanos] = rest {
             cpu::count_other_node(nanos.integer()?.try_into().ok()?);
         }
         let slot = |value: &Value| Slot::new(value.integer()?.try_into().ok()?);
-        let range = |pair: &[Value]| Some(slot(&pair[0])?.get()..=slot(&pair[1])?.get());
-        let target = |pair: &[Value]| NodeId::parse(pair[0].bytes()?).zip(slot(&pair[1]));
+        let range = |[first, last]: &[Value; 2]| Some(slot(first)?.get()..=slot(last)?.get());
+        let target = |[node, number]: &[Value; 2]| NodeId::parse(node.bytes()?).zip(slot(number));
         Some(ShardResponse {
             part: question.decode(part.bytes()?)?,
-            ranges: ranges.items().chunks_exact(2).map(range).collect::<Option<_>>()?,
-            migrating: migrating.items().chunks_exact(2).map(target).collect::<Option<_>>()?,
+            ranges: ranges.iter().map(range).collect::<Option<_>>()?,
+            migrating: migrating.items().as_chunks().0.iter().map(target).collect::<Option<_>>()?,
             counted: counted.items().iter().map(|key| key.bytes().map(Vec::from)).collect::<Option<_>>()?,
         })
     }

@@ -54,8 +54,8 @@ impl JobContext<'_> {
     /// Starts a step that modifies keys. Until the returned guard is dropped, no thread can get exclusive access to the
     /// server. Returns `None` on a replica, or while writes are paused.
     pub(crate) fn enter(&self) -> Option<OrderedGuard<'_, ()>> {
-        Some(self.gate.enter_background())
-            .filter(|_| !self.data.is_replica() && !self.data.are_writes_paused())
+        let guard = self.gate.enter_background();
+        (!self.data.is_replica() && !self.data.are_writes_paused()).then_some(guard)
     }
 
     /// Starts a step that modifies keys, waiting for as long as writes are paused. The returned guard blocks exclusive

@@ -247,7 +247,7 @@ fn count_for_work(line: usize, bytes: i64) {
     }
     // These threads can free more than they allocated, for example by dropping the last reference to old settings.
     let add = |before: i64| Some((before + bytes).max(0));
-    let (Ok(before) | Err(before)) = HTTP_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+    let (Ok(before) | Err(before)) = HTTP_BYTES.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     if before + bytes < 0 {
         COUNTS[SHARED].fetch_add(before + bytes, Ordering::Relaxed);
     }
@@ -314,7 +314,7 @@ fn line_of(line: &Cell<usize>) -> usize {
 #[cold]
 fn take_line(limit: usize) -> usize {
     let next = |line| (line < limit).then_some(line + 1);
-    NEXT_LINE.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or(SHARED)
+    NEXT_LINE.try_update(Ordering::Relaxed, Ordering::Relaxed, next).unwrap_or(SHARED)
 }
 
 /// Gives the calling thread its own counter, even if it started too late to get one automatically.

@@ -172,11 +172,11 @@ impl OutputBuffer {
 
     /// Appends as many full blocks as `bytes` contains, and returns the remainder. Requires: `tail` is empty.
     fn push_blocks<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
-        let mut blocks = bytes.chunks_exact(BLOCK_BYTES);
-        for block in blocks.by_ref() {
-            self.push(OutputChunk::Block(block.into()));
+        let (blocks, rest) = bytes.as_chunks::<BLOCK_BYTES>();
+        for block in blocks {
+            self.push(OutputChunk::Block(block.as_slice().into()));
         }
-        blocks.remainder()
+        rest
     }
 
     /// Turns `tail` into pieces.

@@ -93,7 +93,7 @@ impl ActiveDefragState {
         // Unlock fairly, so that a waiting thread gets the lock before this thread's next step.
         parking_lot::MutexGuard::unlock_fair(pass);
         let visits = (tally.hits + tally.misses) as usize;
-        let _ = self.debt.fetch_update(Relaxed, Relaxed, |debt| Some(debt.saturating_sub(visits)));
+        let _ = self.debt.try_update(Relaxed, Relaxed, |debt| Some(debt.saturating_sub(visits)));
         self.history.lock().tally += tally;
         progress
     }

@@ -55,7 +55,7 @@ async fn accept_forever(server: Arc<Server>) {
         server,
         peers: Mutex::new(ConnectionLimiter::new()),
     });
-    for id in 0.. {
+    for id in 0..u64::MAX {
         match shared.server.http_listeners.next().await {
             Ok(HttpListenerEvent::Connection(stream, peer)) => open(&shared, id, stream, peer),
             Ok(HttpListenerEvent::Replaced) => {

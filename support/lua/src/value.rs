@@ -61,19 +61,27 @@ macro_rules! handle {
 
 handle!(
     /// A string. Equal strings have equal handles.
-    Str, STR_TAG, as_str
+    Str,
+    STR_TAG,
+    as_str
 );
 handle!(
     /// A table.
-    Table, TABLE_TAG, as_table
+    Table,
+    TABLE_TAG,
+    as_table
 );
 handle!(
     /// A function in Lua or in Rust.
-    Function, FUNCTION_TAG, as_function
+    Function,
+    FUNCTION_TAG,
+    as_function
 );
 handle!(
     /// A coroutine.
-    Thread, THREAD_TAG, as_thread
+    Thread,
+    THREAD_TAG,
+    as_thread
 );
 
 impl Value {

@@ -8,6 +8,8 @@
 
 // The server itself asks for huge pages, for the largest values only.
 #define MI_NO_THP 1
+// With the default of 2, memory would go back to the operating system only in whole huge pages.
+#define MI_DEFAULT_ALLOW_THP 1
 
 // A thread gives up its full pages, and owns one again when it frees a block in it, unless it already owns more than this
 // many pages for that block size. The owner of a page must visit each block that another thread has freed in it. Without a
@@ -36,5 +38,6 @@ __attribute__((constructor)) static void keep_free_memory(void) {
 bool balas_is_in_sparse_page(const void* block) {
   const mi_page_t* page = _mi_safe_ptr_page(block);
   if (page == NULL || (mi_page_thread_id(page) == _mi_thread_id() && page->prev == NULL)) return false;
-  return 16 * __atomic_load_n(&page->used, __ATOMIC_RELAXED) < 15 * __atomic_load_n(&page->capacity, __ATOMIC_RELAXED);
+  const mi_used_t used = { .used_alloc = __atomic_load_n(&page->xused.used_alloc, __ATOMIC_RELAXED) };
+  return 16 * mi_xused_used_count(used) < 15 * __atomic_load_n(&page->capacity, __ATOMIC_RELAXED);
 }

@@ -182,7 +182,7 @@ fn list(mut list: ListValue, rng: &mut fastrand::Rng, limits: &EncodingLimits) {
     list.remove(0, &element, limits);
     assert_eq!(
         list.pop(ListEnd::Head, limits).as_deref(),
-        Some(&b"head"[..]).filter(|_| some != 0).or(Some(b"set"))
+        Some(if some != 0 { &b"head"[..] } else { b"set" })
     );
     let copy = DecodedValue::Object(Object::List(list.clone()));
     round_trip(&copy, limits);

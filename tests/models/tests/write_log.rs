@@ -147,7 +147,7 @@ fn the_log_keeps_the_data_that_a_reader_needs() {
         let node = Node::new(0);
         let early = node.log.cursor_at(0).unwrap();
         let writer = start(&node, |node| {
-            for letter in [b'a', b'b', b'c', b'd'] {
+            for letter in *b"abcd" {
                 node.log.append_stream(&[letter; PIECE_BYTES]);
             }
         });

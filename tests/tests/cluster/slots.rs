@@ -52,7 +52,10 @@ fn a_cluster_client_reads_all_keys_from_masters_and_replicas() {
             cluster.nodes[n].call(&["DBSIZE"]) == cluster.nodes[n + 3].call(&["DBSIZE"])
         });
     }
-    let reader = ClusterClient::builder(urls()).read_from_replicas().build().expect("valid addresses");
+    let reader = ClusterClient::builder(urls())
+        .read_routing_strategy(redis::cluster_read_routing::RandomReplicaStrategy)
+        .build()
+        .expect("valid addresses");
     assert_eq!(reader.get_connection().expect("a cluster").get::<_, i64>("key:7"), Ok(7));
 }
 
@@ -255,8 +258,8 @@ fn a_cluster_with_missing_slots_serves_the_commands_that_its_settings_allow() {
     assert_eq!(cluster.nodes[0].ask(&["SET", &mine, "3"]), "-CLUSTERDOWN The cluster is down");
     cluster.nodes[1].restart();
     cluster.nodes[2].restart();
-    for n in 1..3 {
-        cluster.nodes[n].ok(&["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
+    for node in &cluster.nodes[1..3] {
+        node.ok(&["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
     }
     cluster.wait_ok();
     assert_eq!(cluster.nodes[0].ask(&["GET", &mine]), "2");
@@ -447,8 +450,8 @@ fn failover_takeover_works_without_any_master() {
     wait_until("the replica has the key", SOON, || cluster.nodes[3].call(&["DBSIZE"]).as_i64() == Some(1));
     (0..3).for_each(|n| cluster.nodes[n].kill());
     // There is no majority that could vote.
-    for n in 3..6 {
-        cluster.nodes[n].ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    for node in &cluster.nodes[3..6] {
+        node.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
     }
     cluster.wait_ok();
     assert_eq!(cluster.nodes[3].ask(&["GET", &key]), "1");

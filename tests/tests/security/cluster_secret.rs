@@ -62,9 +62,9 @@ fn a_node_without_the_secret_loses_its_links_when_authentication_is_required() {
 #[test]
 fn with_the_old_secret_a_rolling_restart_needs_no_link_without_authentication() {
     let mut cluster = three_nodes(&["cluster-secret a"]);
-    for at in 0..3 {
-        cluster.nodes[at].restart_with(&["cluster-secret b", "cluster-old-secret a"]);
-        wait_for_links(&cluster.nodes[at], "authenticated=1");
+    for node in &mut cluster.nodes[..3] {
+        node.restart_with(&["cluster-secret b", "cluster-old-secret a"]);
+        wait_for_links(node, "authenticated=1");
     }
     cluster.nodes.iter().for_each(|node| wait_for_links(node, "outdated=0"));
 }

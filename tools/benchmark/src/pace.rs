@@ -32,7 +32,7 @@ impl RateLimiter {
             let turn_ns = next_ns.max(now_ns.saturating_sub(CATCH_UP_NS));
             (next_ns <= now_ns).then(|| turn_ns.saturating_add(self.batch_ns))
         };
-        let taken = self.next_ns.fetch_update(Relaxed, Relaxed, following);
+        let taken = self.next_ns.try_update(Relaxed, Relaxed, following);
         taken.map(drop).map_err(|next_ns| Duration::from_nanos(next_ns - now_ns))
     }
 }

@@ -85,7 +85,7 @@ impl CommandDocTable {
 
     /// Adds the commands from a map of names to descriptions, ignoring malformed entries.
     fn add(&mut self, map: &Value) {
-        for pair in map.items().chunks_exact(2) {
+        for pair in map.items().as_chunks::<2>().0 {
             let (Some(name), description) = (pair[0].bytes(), &pair[1]) else { continue };
             self.commands.push(CommandDoc {
                 name: harmless_line(&name.to_ascii_uppercase()).replace('|', " "),
@@ -129,7 +129,7 @@ fn strip_prefix_in_any_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str> 
 }
 
 fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
-    let mut pairs = map.items().chunks_exact(2);
+    let mut pairs = map.items().as_chunks::<2>().0.iter();
     pairs.find(|pair| pair[0].bytes() == Some(name.as_bytes())).map_or(&Value::Null, |pair| &pair[1])
 }
 

@@ -14,7 +14,7 @@ impl InfoReply {
 
     /// Parses an array of alternating names and values, as found in CONFIG GET and SENTINEL MASTERS replies.
     pub fn from_pairs(reply: &Value) -> InfoReply {
-        let pairs = reply.items().chunks_exact(2);
+        let pairs = reply.items().as_chunks::<2>().0.iter();
         let text = |value: &Value| value.integer().map_or_else(|| value.text(), |number| number.to_string());
         InfoReply(pairs.map(|pair| (pair[0].text(), text(&pair[1]))).collect())
     }
@@ -56,7 +56,13 @@ impl InfoReply {
 
 /// Looks up `name` in an array of alternating names and values.
 pub fn field<'a>(pairs: &'a Value, name: &str) -> Option<&'a Value> {
-    pairs.items().chunks_exact(2).find(|pair| pair[0].bytes() == Some(name.as_bytes())).map(|pair| &pair[1])
+    pairs
+        .items()
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .find(|pair| pair[0].bytes() == Some(name.as_bytes()))
+        .map(|pair| &pair[1])
 }
 
 /// Parses a FUNCTION LIST WITHCODE reply into a map from library name to source code.

@@ -233,7 +233,7 @@ impl CommandRefusal {
 
 /// Iterates over the key-value pairs of a map reply.
 pub(crate) fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
-    reply.items().chunks_exact(2).map(|pair| (&pair[0], &pair[1]))
+    reply.items().as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1]))
 }
 
 pub(crate) use client::field;

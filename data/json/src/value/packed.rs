@@ -131,7 +131,7 @@ impl PackedElementType {
             _ => unreachable!("only numbers are packed"),
         };
         fn fill<const WIDTH: usize>(out: &mut [u8], elements: impl Iterator<Item = u64>) {
-            for (place, bits) in out.chunks_exact_mut(WIDTH).zip(elements) {
+            for (place, bits) in out.as_chunks_mut::<WIDTH>().0.iter_mut().zip(elements) {
                 place.copy_from_slice(&bits.to_le_bytes()[..WIDTH]);
             }
         }

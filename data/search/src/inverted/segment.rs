@@ -149,7 +149,9 @@ impl SegmentWriter {
         debug_assert!((0..segment.len()).map(|number| segment.entry(number).0).is_sorted_by(|a, b| a < b));
         segment.guides = segment
             .offsets
-            .chunks_exact(GUIDE_STEP)
+            .as_chunks::<GUIDE_STEP>()
+            .0
+            .iter()
             .map(|step| leading_bytes(segment.entry_at(step[GUIDE_STEP - 1]).0.text))
             .collect();
         segment.forms.sort();

@@ -27,7 +27,9 @@ pub(super) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     match (after("NAME").first(), after("ASM-TASK").first()) {
         (Some(name), _) if is("ESTABLISH") => {
             let ranges = after("SLOTSRANGE")
-                .chunks_exact(2)
+                .as_chunks::<2>()
+                .0
+                .iter()
                 .map_while(|pair| parse_u64(pair[0]).zip(parse_u64(pair[1])));
             imports.begin(name, ranges.collect());
         }

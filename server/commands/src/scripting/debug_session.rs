@@ -29,7 +29,7 @@ struct DebugSessionPermit;
 impl DebugSessionPermit {
     fn new() -> Option<DebugSessionPermit> {
         SESSIONS
-            .fetch_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1))
+            .try_update(Relaxed, Relaxed, |n| (n < SESSIONS_MAX).then_some(n + 1))
             .ok()
             .map(|_| DebugSessionPermit)
     }

@@ -39,9 +39,7 @@ fn next() -> i64 {
             SEEDED.set(Some(step(state)));
             state
         }
-        None => {
-            COMMON.fetch_update(Relaxed, Relaxed, |state| Some(step(state))).unwrap_or_else(|state| state)
-        }
+        None => COMMON.try_update(Relaxed, Relaxed, |state| Some(step(state))).unwrap_or_else(|state| state),
     };
     (step(before) >> 17) as i64
 }

@@ -29,7 +29,7 @@ pub fn disable_huge_pages() -> nix::Result<()> {
 }
 
 pub fn total_memory_bytes() -> Option<u64> {
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
     Some(system.total_memory()).filter(|&bytes| bytes > 0)
 }

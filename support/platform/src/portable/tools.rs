@@ -83,7 +83,7 @@ fn all_threads_are(pid: Pid, wanted: ProcessStatus) -> Option<bool> {
 
 fn inspect<T>(pid: sysinfo::Pid, details: ProcessRefreshKind, read: impl FnOnce(&Process) -> T) -> Option<T> {
     // Use a fresh `System`, because a reused one keeps stale values.
-    let mut system = System::new();
+    let mut system = System::new().ok()?;
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), true, details);
     system.process(pid).map(read)
 }

@@ -7,7 +7,7 @@ use libc::{c_char, c_int, c_long, c_uint, c_ulong, c_void};
 use nix::errno::Errno;
 
 #[unsafe(no_mangle)]
-pub(super) extern "C" fn close(fd: c_int) -> c_int {
+pub(super) unsafe extern "C" fn close(fd: c_int) -> c_int {
     if !is_simulated(fd) {
         if is_server() {
             kernel::now(|kernel, process| kernel.processes[process].files.remove(&fd));

@@ -14,7 +14,7 @@ pub(crate) fn end_process(state: ProcessState) -> ! {
 }
 
 #[unsafe(no_mangle)]
-pub(super) extern "C" fn exit(code: c_int) -> ! {
+pub(super) unsafe extern "C" fn exit(code: c_int) -> ! {
     if is_server() {
         end_process(ProcessState::Exited(code));
     }

@@ -27,10 +27,14 @@ pub(crate) fn load_library(copies: usize) -> io::Result<()> {
 /// Copies the server's library, because each copy has its own static variables. The copy is kept for the next time.
 fn copy_library(number: usize) -> io::Result<PathBuf> {
     let program = std::env::current_exe()?;
-    let library = program.with_file_name("deps/libbalas_simulated_node.so");
+    let builds = std::fs::read_dir(program.with_file_name("build/balas-simulated-node"))?.flatten();
+    let libraries = builds.map(|build| build.path().join("out/libbalas_simulated_node.so"));
+    let (changed, library) = (libraries
+        .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path))))
+    .max()
+    .ok_or(io::ErrorKind::NotFound)?;
     let dir = program.with_file_name("simulated-nodes");
     let copy = dir.join(format!("{number}.so"));
-    let changed = library.metadata()?.modified()?;
     if !copy.metadata().and_then(|file| file.modified()).is_ok_and(|copied| copied > changed) {
         let unfinished = dir.join(format!("{number}.{}", std::process::id()));
         std::fs::create_dir_all(&dir)?;

@@ -161,7 +161,7 @@ pub(super) fn require_permissions(
     verdicts: &[Value],
 ) -> Result<(), Error> {
     let needs = dependants.iter().flat_map(|one| one.commands.iter().map(move |line| (one, line)));
-    for ((dependant, line), verdicts) in needs.zip(verdicts.chunks_exact(2)) {
+    for ((dependant, line), verdicts) in needs.zip(verdicts.as_chunks::<2>().0) {
         if verdicts[0].text() == "OK" && verdicts[1].text() != "OK" {
             let words = line.split(' ').take_while(|word| word.starts_with(char::is_uppercase)).take(2);
             return Err(lockout(node, dependant, &format!("run {}", Vec::from_iter(words).join(" "))));

@@ -195,7 +195,7 @@ fn json(out: &mut Vec<u8>, value: &Value, quote: QuoteFn) {
         }
         Value::Map(items) => {
             out.push(b'{');
-            for (index, pair) in items.chunks_exact(2).enumerate() {
+            for (index, pair) in items.as_chunks::<2>().0.iter().enumerate() {
                 out.extend((index > 0).then_some(b','));
                 json_key(out, &pair[0], quote);
                 out.push(b':');

@@ -39,7 +39,7 @@ impl ClusterDiscovery {
         }
         let chosen = Arc::clone(self.chosen.as_ref()?);
         self.remember_shards(&chosen.view);
-        let shards = self.shards(&chosen, Some(seed).filter(|_| scope != PollScope::Cluster), targets);
+        let shards = self.shards(&chosen, (scope != PollScope::Cluster).then_some(seed), targets);
         let mut layout =
             DeploymentLayout { shards, view: Arc::clone(&chosen), ..DeploymentLayout::default() };
         if targets.values().all(|target| target.current().is_none()) {
@@ -174,7 +174,7 @@ fn member(
 ) -> DiscoveredNode {
     let id_at = |address| Some(&targets.get(address)?.current()?.view.as_ref()?.view.myself()?.id);
     let seed = seed.filter(|seed| id_at(*seed) == Some(&node.id));
-    let target = seed.or(Some(&node.address).filter(|_| !node.is("noaddr")));
+    let target = seed.or((!node.is("noaddr")).then_some(&node.address));
     let fault = match target {
         None => Some("its address is unknown"),
         Some(target) if id_at(target).is_some_and(|id| *id != node.id) => {

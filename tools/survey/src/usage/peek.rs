@@ -122,6 +122,6 @@ impl ValueReader<'_> {
 
 /// Returns the names and values in a flat array.
 pub(super) fn pairs(reply: &Value) -> Vec<(&[u8], &[u8])> {
-    let pairs = reply.items().chunks_exact(2);
+    let pairs = reply.items().as_chunks::<2>().0.iter();
     pairs.filter_map(|pair| pair[0].bytes().zip(pair[1].bytes())).collect()
 }

@@ -125,7 +125,7 @@ pub fn outdate(hll: &mut [u8]) {
 /// Returns the cached cardinality, unless it is outdated.
 pub fn cached_cardinality(hll: &[u8]) -> Option<u64> {
     let kept = hll.get(CARDINALITY_AT..HEADER_BYTES)?.try_into().ok()?;
-    Some(u64::from_le_bytes(kept)).filter(|_| hll[HEADER_BYTES - 1] & OUT_OF_DATE == 0)
+    (hll[HEADER_BYTES - 1] & OUT_OF_DATE == 0).then_some(u64::from_le_bytes(kept))
 }
 
 pub fn cache_cardinality(hll: &mut [u8], cardinality: u64) {
