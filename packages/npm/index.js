@@ -4,6 +4,7 @@
 const { BalasError, Control, binaryPath } = require("./control.js");
 
 /** @import * as api from "./index.d.ts" */
+/** @typedef {InstanceType<typeof Control>} Control */
 /** @typedef {{ host: string, port: number, url: string }} Address */
 /**
  * @typedef {object} Description The first reply.
