@@ -38,13 +38,13 @@ fn uses(code: &str, dependency: &str) -> bool {
 
 #[test]
 fn each_dependency_is_used() {
-    /// These provide C sources, and a library that is loaded at run time.
-    const FOR_FILES: [&str; 2] = ["libmimalloc-sys", "balas-simulated-node"];
+    /// These provide C sources, a library that is loaded at run time, and a feature.
+    const INDIRECT: [&str; 3] = ["libmimalloc-sys", "balas-simulated-node", "rand"];
     assert!(uses("use a_b::c;", "a-b") && !uses("use std::time::Instant; runtime::new()", "time"));
     let mut unused = Vec::new();
     for Package { name, roots, mut dependencies } in packages() {
         // A package depends on itself to give its tests a feature.
-        dependencies.retain(|dependency| *dependency != name && !FOR_FILES.contains(&dependency.as_str()));
+        dependencies.retain(|dependency| *dependency != name && !INDIRECT.contains(&dependency.as_str()));
         for file in roots.iter().flat_map(|root| sources(root)) {
             let code = std::fs::read_to_string(file).expect("text");
             dependencies.retain(|dependency| !uses(&code, dependency));
