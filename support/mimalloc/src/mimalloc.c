@@ -6,6 +6,9 @@
 #undef MI_MAX_ALIGN_SIZE
 #define MI_MAX_ALIGN_SIZE 8
 
+// Blocks of 80 to 512 KB use size classes too, which is how the server counts them.
+#define MI_ENABLE_LARGE_PAGES 1
+
 // The server itself asks for huge pages, for the largest values only.
 #define MI_NO_THP 1
 // With the default of 2, memory would go back to the operating system only in whole huge pages.
