@@ -286,9 +286,14 @@ pub(crate) fn accepted(reply: Value) -> io::Result<Value> {
     if reply.is_error() { fail(reply) } else { Ok(reply) }
 }
 
-/// Turns UNCOMMITTED into an error. As after the loss of a connection, the command may have run.
+/// Turns UNCOMMITTED, and the MISCONF of a write that could not be stored, into an error. As after the loss of a
+/// connection, the command may have run.
 pub(crate) fn determinate(reply: Value) -> io::Result<Value> {
-    if reply.is_error() && reply.to_string().starts_with("-UNCOMMITTED") { fail(reply) } else { Ok(reply) }
+    if reply.is_error() && reply.to_string().ends_with("may or may not take effect.") {
+        fail(reply)
+    } else {
+        Ok(reply)
+    }
 }
 
 pub(crate) fn fail<T>(reason: impl Display) -> io::Result<T> {
