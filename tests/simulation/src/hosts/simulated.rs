@@ -27,12 +27,11 @@ pub(crate) fn load_library(copies: usize) -> io::Result<()> {
 /// Copies the server's library, because each copy has its own static variables. The copy is kept for the next time.
 fn copy_library(number: usize) -> io::Result<PathBuf> {
     let program = std::env::current_exe()?;
+    // Cargo keeps each build of the library in a folder named after a hash, so take the newest.
     let builds = std::fs::read_dir(program.with_file_name("build/balas-simulated-node"))?.flatten();
     let libraries = builds.map(|build| build.path().join("out/libbalas_simulated_node.so"));
-    let (changed, library) = (libraries
-        .filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path))))
-    .max()
-    .ok_or(io::ErrorKind::NotFound)?;
+    let newest = libraries.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path))).max();
+    let (changed, library) = newest.ok_or(io::ErrorKind::NotFound)?;
     let dir = program.with_file_name("simulated-nodes");
     let copy = dir.join(format!("{number}.so"));
     if !copy.metadata().and_then(|file| file.modified()).is_ok_and(|copied| copied > changed) {
