@@ -1,11 +1,11 @@
 //! Finds the AOF that belongs to this server, because servers can share a directory.
 //!
 //! A server owns the AOF whose record names its `dbfilename`, unless a running server has locked that record. Among several,
-//! it prefers those with its port, and then the one that was used last. Without such a record, only `appendonly yes` takes
+//! it prefers those with its port, and then the one whose data changed last. Without such a record, only `appendonly yes` takes
 //! over an existing AOF. A server whose usual name is taken uses a numbered one.
 
 use crate::current::choice::Persistence;
-use crate::current::survey::{AofFiles, has_aof_files};
+use crate::current::survey::{AofFiles, has_aof_files, last_change_ms};
 use crate::current::{Current, FileRecord};
 use crate::{Disk, LoadError};
 use config::Settings;
@@ -42,8 +42,8 @@ impl Disk {
         };
         let mut own = Vec::from_iter(records.iter().filter(is_own));
         own.sort_by_cached_key(|(name, record)| {
-            let appended = AofFiles::read(&with_name(&settings, name)).and_then(|aof| aof.modified());
-            (record.port != settings.own_port(), Reverse(record.written.max(appended)))
+            let changed_ms = last_change_ms(&with_name(&settings, name), record);
+            (record.port != settings.own_port(), Reverse(changed_ms), *name != usual)
         });
         if let Some((name, record)) = own.into_iter().find(|(name, _)| claim(name)) {
             if is_explicit && name != usual && !records.contains_key(usual) && has_aof_files(&settings) {

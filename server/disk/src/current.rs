@@ -17,14 +17,16 @@ pub(crate) use record::{Current, FileRecord};
 
 use crate::FileId;
 use config::{Settings, strerror};
-use os::log;
+use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::storage::TemporaryFile;
 use record::{NamedDump, SUFFIX};
 use std::fs::File;
 use std::io;
 use std::path::Path;
-use survey::AofFiles;
+use std::sync::Arc;
+use store::Dataset;
+use survey::{AofFiles, last_change_ms, unix_ms};
 
 /// Orders the snapshots of this process. The file whose data is from the later moment is current.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -49,6 +51,9 @@ struct CurrentFilesState {
     dump_at: Moment,
     /// The RDB file that is about to be installed.
     next: Option<(FileId, Moment)>,
+    data: Option<Arc<Dataset>>,
+    /// The value of [`Dataset::changes`] that the record's `changed_ms` covers.
+    changes: u64,
 }
 
 impl CurrentFilesState {
@@ -92,9 +97,18 @@ impl CurrentFilesState {
         }
     }
 
+    /// Returns whether the dataset has changed since the last call.
+    fn take_has_changed(&mut self) -> bool {
+        let changes = self.data.as_ref().map_or(0, |data| data.changes());
+        std::mem::replace(&mut self.changes, changes) != changes
+    }
+
     /// Writes the record. `at_stop` replaces the state that follows from the moments.
     fn write(&mut self, settings: &Settings, at_stop: Option<Current>) -> io::Result<Option<&File>> {
         self.refresh_dump(settings);
+        if self.take_has_changed() {
+            self.record.changed_ms = Some(clock::now_ms());
+        }
         self.record.current = at_stop.unwrap_or(self.current_beside(self.dump_at));
         self.record.next = self.next.clone().map(|(id, at)| (id, self.current_beside(at)));
         (self.record.port, self.record.is_implied) = (settings.own_port(), settings.is_aof_implied);
@@ -117,6 +131,11 @@ impl CurrentFilesState {
 }
 
 impl CurrentFiles {
+    pub(crate) fn new(data: Arc<Dataset>) -> CurrentFiles {
+        let state = CurrentFilesState { data: Some(data), ..CurrentFilesState::default() };
+        CurrentFiles { clock: Mutex::default(), state: Mutex::new(state) }
+    }
+
     /// Returns the moment of a snapshot that begins now.
     pub fn now(&self) -> Moment {
         let mut clock = self.clock.lock();
@@ -142,6 +161,14 @@ impl CurrentFiles {
         let foreign =
             found.as_ref().map(FileId::digest).filter(|found| own.map(FileId::digest) != Some(found));
         state.record.seed = foreign.map(str::to_owned).or(last.and_then(|last| last.seed.clone()));
+        let taken_over = match loaded {
+            DataFile::Aof if last.is_none() => AofFiles::read(settings).and_then(|aof| aof.written()),
+            DataFile::Dump if foreign.is_some() => survey::written(&settings.dbfilename),
+            _ => None,
+        };
+        state.take_has_changed();
+        state.record.changed_ms =
+            last.map(|last| last_change_ms(settings, last)).max(Some(unix_ms(taken_over)));
         if loaded == DataFile::Aof {
             state.aof_at = if settings.appendonly { ALWAYS } else { self.now() };
         }
@@ -246,6 +273,7 @@ impl CurrentFiles {
         let mut state = self.state.lock();
         if state.file.is_some() {
             state.adopt_dump(settings);
+            state.record.changed_ms = Some(clock::now_ms());
         }
     }
 
@@ -260,7 +288,8 @@ impl CurrentFiles {
 
     /// Leaves the record behind, after a change of the working directory.
     pub fn note_new_directory(&self) {
-        *self.state.lock() = CurrentFilesState::default();
+        let mut state = self.state.lock();
+        *state = CurrentFilesState { data: state.data.take(), ..CurrentFilesState::default() };
     }
 
     /// Records which files have all writes at a shutdown. The record does not change afterward.

@@ -82,7 +82,7 @@ impl Disk {
         scripts: Arc<ScriptingState>,
         now_ms: i64,
     ) -> Disk {
-        let saves = Arc::new(saves::SaveState::new(now_ms));
+        let saves = Arc::new(saves::SaveState::new(now_ms, CurrentFiles::new(data.clone())));
         let snapshots =
             Arc::new(snapshot::SnapshotService::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());

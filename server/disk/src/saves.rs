@@ -123,8 +123,9 @@ impl SaveState {
     reader!(loading: &LoadProgress);
     reader!(dialect: &DirDialect);
 
-    pub(crate) fn new(now_ms: i64) -> SaveState {
+    pub(crate) fn new(now_ms: i64, current: CurrentFiles) -> SaveState {
         SaveState {
+            current: Arc::new(current),
             last_save_ms: AtomicI64::new(now_ms),
             last_bgsave_ok: AtomicBool::new(true),
             aof_write_ok: AtomicBool::new(true),

@@ -173,6 +173,39 @@ fn a_second_run_on_the_same_volume_does_not_roll_the_first_back() {
 }
 
 #[test]
+fn a_second_run_without_writes_never_replaces_the_first() {
+    balas_tests::missing::needs_linux("a second loopback address");
+    for first_does in ["PING", "SAVE", "BGREWRITEAOF"] {
+        let mut server = start("bind 127.0.0.1");
+        fill(&server, 1);
+        server.ok(&["SAVE"]);
+        fill(&server, 10);
+        server.ask_line(first_does);
+        wait_until_idle(&server);
+        for stop in [Server::kill, |twin: &mut Server| _ = twin.terminate(), Server::kill] {
+            stop(&mut start_twin(&server));
+            assert_eq!(keys_after_crash(&mut server), "10", "{first_does}");
+        }
+    }
+}
+
+#[test]
+fn a_second_run_with_the_last_write_replaces_the_first() {
+    balas_tests::missing::needs_linux("a second loopback address");
+    let mut server = start("bind 127.0.0.1");
+    fill(&server, 10);
+    let mut twin = start_twin(&server);
+    server.kill();
+    let mut client = std::net::TcpStream::connect(("127.0.0.2", server.port)).unwrap();
+    client.write_all(b"SET later 1\r\n").unwrap();
+    client.read_exact(&mut [0; 5]).unwrap();
+    twin.kill();
+    for _ in 0..2 {
+        assert_eq!(keys_after_crash(&mut server), "1");
+    }
+}
+
+#[test]
 fn a_rolling_update_on_one_volume_loads_the_last_dump() {
     balas_tests::missing::needs_linux("a second loopback address");
     let mut server = start("bind 127.0.0.1");

@@ -60,6 +60,8 @@ pub(crate) struct FileRecord {
     pub former: Option<NamedDump>,
     /// The digest of the last RDB file that the server has found at startup, but had not saved.
     pub seed: Option<String>,
+    /// The Unix time by which the data had last changed. Starts, saves and rewrites without new writes keep it.
+    pub changed_ms: Option<i64>,
     /// The modification time of the record's file.
     pub written: Option<SystemTime>,
 }
@@ -112,6 +114,7 @@ impl FileRecord {
             next: field("next").and_then(next),
             former: dump("former"),
             seed: field("seed").map(str::to_owned),
+            changed_ms: field("changed").and_then(|ms| ms.parse().ok()),
         })
     }
 
@@ -149,6 +152,7 @@ impl fmt::Display for FileRecord {
             ("aof", self.aof.as_ref().map(|AofId { first, end }| format!("{first} {} {}", end.0, end.1))),
             ("next", self.next.as_ref().map(|(id, current)| format!("{id} {current}"))),
             ("seed", self.seed.clone()),
+            ("changed", self.changed_ms.map(|ms| ms.to_string())),
             ("dump", Some(dump(&self.dump))),
             ("former", self.former.as_ref().map(dump)),
         ];
@@ -165,7 +169,7 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "balas-files 1\ncurrent closed-aof\nport 6379\nimplied 1\naof 88:a@5.1 2 70\nnext 90:c@7.0 dump\n\
-                        seed 9:f\ndump 90:b@6.0 my dump.rdb\nformer none old.rdb\nend\n";
+                        seed 9:f\nchanged 5000\ndump 90:b@6.0 my dump.rdb\nformer none old.rdb\nend\n";
 
     #[test]
     fn only_a_whole_record_counts() {

@@ -79,15 +79,28 @@ impl AofFiles {
         })
     }
 
-    pub(crate) fn modified(&self) -> Option<SystemTime> {
-        fs::metadata(&self.last).ok()?.modified().ok()
-    }
-
     /// Returns when the last file was written, or copied here.
     pub(crate) fn written(&self) -> Option<SystemTime> {
-        let last = fs::metadata(&self.last).ok()?;
-        last.modified().ok().max(last.created().ok())
+        written(&self.last)
     }
+}
+
+/// Returns when a file was written, or copied here.
+pub(crate) fn written(path: &str) -> Option<SystemTime> {
+    let file = fs::metadata(path).ok()?;
+    file.modified().ok().max(file.created().ok())
+}
+
+pub(crate) fn unix_ms(time: Option<SystemTime>) -> i64 {
+    time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).map_or(0, |since| since.as_millis() as i64)
+}
+
+/// Returns the Unix time at which the data of the record's server last changed. `settings` name its AOF.
+pub(crate) fn last_change_ms(settings: &Settings, record: &FileRecord) -> i64 {
+    let grown =
+        AofFiles::read(settings).filter(|aof| record.aof.as_ref().is_none_or(|id| id.end != aof.id.end));
+    let appended = grown.and_then(|aof| fs::metadata(aof.last).ok()?.modified().ok());
+    record.changed_ms.unwrap_or(unix_ms(record.written)).max(unix_ms(appended))
 }
 
 /// Whether any file belongs to the AOF with these settings.
