@@ -120,7 +120,13 @@ impl Server {
         let scripts = Arc::new(ScriptingState::default());
         let disk = Arc::new(Disk::new(shared, data.clone(), scripts.clone(), started_ms));
         Server {
-            replication: Arc::new(Replication::new(shared, data.clone(), disk.clone(), tls.clone())),
+            replication: Arc::new(Replication::new(
+                shared,
+                data.clone(),
+                disk.clone(),
+                tls.clone(),
+                run_id.clone(),
+            )),
             searches: Arc::new(SearchService::new(shared, data.clone(), tls.clone(), None)),
             stalls: StallDetector::new(shared, data.clone(), disk.clone(), None),
             acl,

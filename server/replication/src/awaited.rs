@@ -2,12 +2,15 @@
 //! [`ConfirmedRoster`] with facts, and turns its decisions into the commit rule.
 
 use crate::in_sync::{CommitRule, GETACK};
+use crate::replica::address_in;
 use crate::{ConnectedReplica, Replication};
 use cluster_bus::{ConfirmedRoster, DropReason, ReplicaProgress, RosterChange};
 use config::ReplicationMode;
 use os::{clock, log};
 use recovery::DropConfirmation;
 use session::{IoThreadMessage, PauseOwner};
+use std::collections::HashMap;
+use threads::ExclusiveProof;
 
 pub(crate) const UNCONFIRMED: &str = "This master has lost a replica, and too few of the other masters or Sentinels have \
     confirmed that it is still the master, so it acknowledges no writes. Restore the connection to them or to the replica. \
@@ -44,6 +47,9 @@ pub(crate) struct AwaitedReplicas {
     is_overdue: bool,
     /// The log offset after the last probe.
     probed_offset: u64,
+    /// What the replicas that disconnected during a handover had acknowledged. A successor closes its link before its
+    /// master learns of the promotion.
+    departed: HashMap<String, u64>,
 }
 
 impl ConnectedReplica {
@@ -88,6 +94,7 @@ impl Replication {
             mode,
             is_overdue: false,
             probed_offset: 0,
+            departed: HashMap::new(),
         });
         if std::mem::replace(&mut awaited.mode, mode) != mode {
             for replica in self.replicas().iter().filter(|replica| !replica.is_suitable(mode)) {
@@ -165,6 +172,25 @@ impl Replication {
         }
     }
 
+    pub(crate) fn note_departure(&self, replica: ConnectedReplica) {
+        if self.data.holds().has(PauseOwner::Failover)
+            && let Some(awaited) = &mut *self.awaited.lock()
+        {
+            awaited.departed.extend(replica.safe_offset.map(|offset| (replica.name, offset)));
+        }
+    }
+
+    /// Commits the writes that `successor` has acknowledged, if it has replaced this master in a cluster's manual failover.
+    /// A synchronous shard needs them on all in-sync replicas, because each of those may be elected next.
+    pub(crate) fn commit_after_manual_failover(&self, proof: ExclusiveProof<'_>, successor: &str) {
+        if self.data.holds().has(PauseOwner::Failover) && !self.data.commits().holds_reads() {
+            let linked = self.replicas().into_iter().rfind(|replica| replica.name == successor);
+            let departed = || self.awaited.lock().as_ref()?.departed.get(successor).copied();
+            let acked = linked.map_or_else(departed, |replica| replica.safe_offset);
+            self.commit_for_successor(proof, acked.unwrap_or(0));
+        }
+    }
+
     /// Whether this master waits for a replica, or may come to. If not, it needs no acknowledgments and no reviews.
     pub fn has_candidates(&self) -> bool {
         self.data.commits().holds_reads()
@@ -209,7 +235,7 @@ impl Replication {
     pub fn listed_standalone(&self) -> Option<Vec<String>> {
         let state = self.awaited.lock();
         let awaited = state.as_ref().filter(|awaited| awaited.mode == ReplicationMode::Sync)?;
-        Some(awaited.roster.listed().cloned().collect())
+        Some(awaited.roster.listed().map(|name| address_in(name).to_owned()).collect())
     }
 }
 

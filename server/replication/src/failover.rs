@@ -160,7 +160,7 @@ impl Replication {
             }
             Some(FailoverAction::HandOver(host, port)) => {
                 log::notice(&format!("Failover target {host}:{port} is synced, failing over."));
-                self.commit_for_successor(exclusive.proof());
+                self.commit_for_successor(exclusive.proof(), self.data.log().end());
                 (host, port)
             }
             Some(FailoverAction::Force(host, port)) => {

@@ -189,13 +189,13 @@ impl Replication {
         self.data.commits().advance(self.data.log(), progress);
     }
 
-    /// Commits all writes, because the replica that is about to take over has them. The other replicas may acknowledge
+    /// Commits the writes up to `reached`, because the replica that takes over has them. The other replicas may acknowledge
     /// them only after the role has changed.
-    pub(crate) fn commit_for_successor(&self, _: ExclusiveProof<'_>) {
+    pub(crate) fn commit_for_successor(&self, _: ExclusiveProof<'_>, reached: u64) {
         let (commits, log) = (self.data.commits(), self.data.log());
         let _rules = self.in_sync.rules.lock();
         let progress = CommitProgress {
-            reached: log.end(),
+            reached,
             are_enough: !commits.lacks_replicas(),
             holds_reads: commits.holds_reads(),
         };

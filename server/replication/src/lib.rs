@@ -61,7 +61,7 @@ pub use failover::FailoverOptions;
 pub use in_sync::CommitRule;
 pub use json_marks::ValkeyReaderGuard;
 pub use log_entries::{LogEntry, LogEntryScope, all_entries};
-pub use master_check::{CAPABILITY, CAPABLE_REPLY, READS_RDB_17, RESTORES_PARTS};
+pub use master_check::{CAPABILITY, CAPABLE_REPLY, READS_RDB_17, RESTORES_PARTS, RUN_ID_PREFIX};
 pub use projection_mark::VADD_OF_REDIS;
 pub use protection::{ProtectionCause, ProtectionGap, ProtectionLevel};
 pub use recovery::PERSISTS_NOTHING;
@@ -97,6 +97,7 @@ pub struct Replication {
     mailboxes: Arc<Mailboxes>,
     disk: Arc<Disk>,
     tls: Arc<ReloadableTlsContext>,
+    run_id: String,
     link_state: AtomicCell<LinkState>,
     /// The number of replicas whose last acknowledgment is recent enough for `min-replicas-to-write`.
     good_replicas: AtomicUsize,
@@ -189,6 +190,7 @@ impl Replication {
         data: Arc<Dataset>,
         disk: Arc<Disk>,
         tls: Arc<ReloadableTlsContext>,
+        run_id: String,
     ) -> Replication {
         let (recorder, last) = recorder::RestartRecorder::open(&shared.config);
         let settings = shared.config.settings_shared();
@@ -203,6 +205,7 @@ impl Replication {
             mailboxes: shared.mailboxes.clone(),
             disk,
             tls,
+            run_id,
             link_state: AtomicCell::new(LinkState::Down),
             good_replicas: AtomicUsize::new(0),
             replicas: ComponentMutex::default(),
@@ -327,13 +330,17 @@ impl Replication {
 
     fn replica_gone(&self, client: u64) {
         let mut replicas = self.replicas.lock();
-        if let Some(replica) = replicas.remove(&client) {
+        let gone = replicas.remove(&client);
+        if let Some(replica) = &gone {
             let address = replica.address();
             log::event!(Notice, "replica_lost", "Connection with replica {address} lost.", replica = address);
             self.dialects.note_gone(replica.dialect, self.data.log().end());
         }
         self.change_feeds(&replicas, |feeds| feeds.retain(|feed| feed.client() != client));
         drop(replicas);
+        if let Some(replica) = gone {
+            self.note_departure(replica);
+        }
         self.full_syncs.forget(client);
         self.count_good();
     }

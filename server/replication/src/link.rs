@@ -234,13 +234,18 @@ impl MasterLinkAttempt<'_> {
             return Err(sync_error(format!("Unable to AUTH to MASTER: {refusal}")));
         }
         announce_address(wire, &settings)?;
+        let run_id = format!("{}{}", crate::RUN_ID_PREFIX, self.replication.run_id);
         let capabilities = ["eof", "psync2", CAPABILITY, READS_RDB_17, crate::RESTORES_PARTS]
             .into_iter()
             .chain(FOR_LAST_RELEASE)
             .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
             .chain(protocol::TypeSet::supported().capabilities());
-        let words = std::iter::once("REPLCONF").chain(capabilities.flat_map(|name| ["capa", name]));
-        let answer = wire.ask(&words.map(str::as_bytes).collect::<Vec<_>>())?;
+        let mut words = vec!["REPLCONF"];
+        words.extend(capabilities.flat_map(|name| ["capa", name]));
+        if self.master.own_node_id.is_none() {
+            words.extend(["capa", &run_id]);
+        }
+        let answer = wire.ask(&Vec::from_iter(words.into_iter().map(str::as_bytes)))?;
         let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);
         self.replication.in_sync.has_balas_master.store(is_balas, Ordering::Relaxed);
         // Report a recent version, which Valkey requires before it sends expiring hash fields. Redis rejects this

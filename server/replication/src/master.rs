@@ -2,7 +2,9 @@
 
 use crate::dialects::{exact_dialect, possible_types};
 use crate::full_sync::{SnapshotRequirements, WaitingReplica};
-use crate::replica::{ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip, replica_label};
+use crate::replica::{
+    ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip, replica_label, unique_name,
+};
 use crate::round_trips::RoundTrips;
 use crate::{Replication, SentinelWatchHandle};
 use disk::SnapshotRecipient;
@@ -88,11 +90,12 @@ impl Replication {
         if cursor.is_none() {
             self.dialects.forget_version(&address);
         }
-        let replica = ConnectedReplica {
+        let mut replica = ConnectedReplica {
             ip: announced_ip(Some(&handshake), conn.session().peer()).to_owned(),
             port: handshake.listening_port,
             state,
-            name: handshake.node_id.clone().unwrap_or_else(|| address.clone()),
+            name: handshake.node_id.clone().unwrap_or_default(),
+            run_id: handshake.run_id.clone(),
             safe_offset: None,
             is_promotable: !handshake.snapshot_only && handshake.listening_port != 0,
             persists: !handshake.persists_nothing,
@@ -115,6 +118,9 @@ impl Replication {
         let feed = Arc::new(ReplicaFeed::new(conn.session().id(), socket, cursor));
         let dialect = replica.dialect;
         let mut replicas = self.replicas.lock();
+        if handshake.node_id.is_none() {
+            replica.name = unique_name(&address, handshake.run_id.as_deref(), replicas.values());
+        }
         replicas.insert(feed.client(), replica);
         self.change_feeds(&replicas, |feeds| feeds.push(feed.clone()));
         drop(replicas);

@@ -32,6 +32,8 @@ pub const READS_RDB_17: &str = "balas-rdb-17";
 pub(crate) const FOR_LAST_RELEASE: [&str; 2] = ["balas-stop", "balas-json-marks"];
 /// The capability announced by a replica or a migration target that has the command RESTORE-PARTS.
 pub const RESTORES_PARTS: &str = "balas-restore-parts";
+/// Precedes the run ID of a replica outside a cluster, in a capability.
+pub const RUN_ID_PREFIX: &str = "balas-run-";
 /// The reply to REPLCONF CAPA from a master that supports [`CAPABILITY`].
 pub const CAPABLE_REPLY: &str = "OK balas";
 /// The maximum length, in bytes, of the master's reply to INFO or CLUSTER MYID.

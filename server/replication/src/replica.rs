@@ -26,8 +26,9 @@ pub struct ConnectedReplica {
     pub ip: String,
     pub port: u16,
     pub state: ReplicaSyncState,
-    /// The replica's node ID in a cluster, and otherwise its address.
+    /// The replica's node ID in a cluster, and otherwise its [numbered address](unique_name).
     pub(crate) name: String,
+    pub(crate) run_id: Option<Box<[u8]>>,
     /// The offset up to which the replica's copy counts for a [commit](super::in_sync). `None` before its first
     /// acknowledgment.
     pub(crate) safe_offset: Option<u64>,
@@ -73,6 +74,27 @@ impl ConnectedReplica {
     pub fn address(&self) -> String {
         format!("{}:{}", self.ip, self.port)
     }
+}
+
+/// Returns the name of a new connection outside a cluster. Replicas behind NAT or a proxy can have the same address, so
+/// further processes get a number, as in `10.0.0.1:6379#2`. A restarted replica gets its former name back.
+pub(crate) fn unique_name<'a>(
+    address: &str,
+    run_id: Option<&[u8]>,
+    connected: impl Iterator<Item = &'a ConnectedReplica>,
+) -> String {
+    let (own, others): (Vec<_>, Vec<_>) = connected
+        .filter(|replica| address_in(&replica.name) == address)
+        .partition(|replica| replica.run_id.as_deref() == run_id);
+    let numbered = (2..).map(|number| format!("{address}#{number}"));
+    let mut names =
+        own.iter().map(|replica| replica.name.clone()).chain([address.to_owned()]).chain(numbered);
+    names.find(|name| others.iter().all(|other| other.name != *name)).expect("the numbers do not end")
+}
+
+/// Returns a [`unique_name`] without its number.
+pub(crate) fn address_in(name: &str) -> &str {
+    name.rsplit_once('#').map_or(name, |(address, _)| address)
 }
 
 /// Returns the IP address that a replica announced, or else its connection's peer address.

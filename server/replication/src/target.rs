@@ -174,6 +174,9 @@ impl Replication {
             self.demoted_ms.store(clock::steady_ms(), Ordering::Relaxed);
         }
         let proof = exclusive.proof();
+        if let Some(successor) = master.node_id.as_ref().filter(|_| is_successor && !self.is_replica()) {
+            self.commit_after_manual_failover(proof, successor);
+        }
         let mut target = self.target.lock();
         if !self.is_replica() && self.data.log().end() > 0 {
             log::event!(

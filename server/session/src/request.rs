@@ -79,6 +79,8 @@ pub struct ReplicaHandshake {
     pub restores_parts: bool,
     /// The node ID of the replica in a cluster.
     pub node_id: Option<String>,
+    /// The run ID of a Balas replica outside a cluster.
+    pub run_id: Option<Box<[u8]>>,
     /// Set when this node asks a Redis or Valkey replica for its profile. Stays empty if there is no answer.
     pub inquiry: Option<std::sync::Arc<std::sync::OnceLock<ReplicaProfile>>>,
 }

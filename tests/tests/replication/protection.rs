@@ -261,6 +261,49 @@ fn a_handover_confirms_the_writes_that_only_its_target_has() {
 }
 
 #[test]
+fn a_cluster_handover_confirms_the_writes_that_only_its_target_has() {
+    let directives = [&NO_TIMEOUT[..], &["cluster-manual-failover-timeout 600000"]].concat();
+    let cluster = Cluster::start(&[Kind::Balas; 5], &directives);
+    cluster.form(3);
+    let [master, voter, other_voter, target, other] = &cluster.nodes[..] else { unreachable!() };
+    other.ok(&["CLUSTER", "REPLICATE", &master.id()]);
+    wait_for(master, "connected_slaves", "2");
+    wait_until("the master knows both replicas", SOON, || {
+        master.call(&["CLUSTER", "REPLICAS", &master.id()]).items().len() == 2
+    });
+    wait_for_protection(master, "full");
+    [voter, other_voter, other].into_iter().for_each(Server::pause);
+    let mut writer = sending(master, &["SET {b}key 1"]);
+    wait_for(master, "uncommitted_clients", "1");
+    wait_until("the target has acknowledged the write", SOON, || {
+        let acked =
+            format!("port={},state=online,offset={},", target.port, master.info("master_repl_offset"));
+        master.ask_line("INFO replication").contains(&acked)
+    });
+    target.ok(&["CLUSTER", "FAILOVER"]);
+    wait_until("the master has paused", SOON, || master.log().contains("Manual failover requested"));
+    // This needs no votes. The voters would also let the master drop the other replica.
+    target.ok(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    assert_eq!(writer.receive().to_string(), "OK");
+    [voter, other_voter, other].into_iter().for_each(Server::resume);
+}
+
+#[test]
+fn replicas_with_one_address_are_awaited_separately() {
+    let master = start(&[]);
+    let replicas = [(); 2].map(|()| replica_of(master.port, &["replica-announce-port 6379"]));
+    let count = |text: &str| master.log().matches(text).count();
+    wait_until("writes wait for both", SOON, || count("and writes wait for it") >= 2);
+    for replica in &replicas {
+        wait_for_protection(&master, "crash");
+        replica.pause();
+        master.ok(&["SET", "k", "1"]);
+        assert_eq!(master.info("protection_warning"), "Replica 127.0.0.1:6379 is catching up");
+        replica.resume();
+    }
+}
+
+#[test]
 fn a_stalled_replica_reads_what_its_crashed_master_has_left_in_the_socket() {
     for mode in ["replication-mode async", "replication-mode auto"] {
         let mut master = start(&[mode]);

@@ -467,6 +467,9 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         _ if name == replication::RESTORES_PARTS.as_bytes() => handshake.restores_parts = true,
         _ if name == replication::PERSISTS_NOTHING.as_bytes() => handshake.persists_nothing = true,
         _ if name == replication::READS_RDB_17.as_bytes() => handshake.dialect = Some(Dialect::Redis812),
+        _ if let Some(id) = name.strip_prefix(replication::RUN_ID_PREFIX.as_bytes()) => {
+            handshake.run_id = Some(id.into());
+        }
         _ => handshake.types.note_capability(name),
     }
 }
