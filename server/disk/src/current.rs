@@ -97,18 +97,21 @@ impl CurrentFilesState {
         }
     }
 
-    /// Returns whether the dataset has changed since the last call.
-    fn take_has_changed(&mut self) -> bool {
+    fn refresh_changes(&mut self) {
         let changes = self.data.as_ref().map_or(0, |data| data.changes());
-        std::mem::replace(&mut self.changes, changes) != changes
+        if std::mem::replace(&mut self.changes, changes) != changes {
+            self.note_change();
+        }
+    }
+
+    fn note_change(&mut self) {
+        (self.record.changed_ms, self.record.is_idle) = (Some(clock::now_ms()), false);
     }
 
     /// Writes the record. `at_stop` replaces the state that follows from the moments.
     fn write(&mut self, settings: &Settings, at_stop: Option<Current>) -> io::Result<Option<&File>> {
         self.refresh_dump(settings);
-        if self.take_has_changed() {
-            self.record.changed_ms = Some(clock::now_ms());
-        }
+        self.refresh_changes();
         self.record.current = at_stop.unwrap_or(self.current_beside(self.dump_at));
         self.record.next = self.next.clone().map(|(id, at)| (id, self.current_beside(at)));
         (self.record.port, self.record.is_implied) = (settings.own_port(), settings.is_aof_implied);
@@ -166,7 +169,9 @@ impl CurrentFiles {
             DataFile::Dump if foreign.is_some() => survey::written(&settings.dbfilename),
             _ => None,
         };
-        state.take_has_changed();
+        // Loading the AOF has counted as changes.
+        state.refresh_changes();
+        state.record.is_idle = FileRecord::read_all().keys().any(|name| *name != settings.appendfilename);
         state.record.changed_ms =
             last.map(|last| last_change_ms(settings, last)).max(Some(unix_ms(taken_over)));
         if loaded == DataFile::Aof {
@@ -273,15 +278,20 @@ impl CurrentFiles {
         let mut state = self.state.lock();
         if state.file.is_some() {
             state.adopt_dump(settings);
-            state.record.changed_ms = Some(clock::now_ms());
+            state.note_change();
         }
     }
 
-    /// Follows a change of `dbfilename`. Does not wait for a record that is being written.
-    pub(crate) fn note_settings(&self, settings: &Settings) {
+    /// Follows changes of `dbfilename` and of the data. Does not wait for a record that is being written.
+    pub(crate) fn cron(&self, settings: &Settings) {
         let Some(mut state) = self.state.try_lock() else { return };
         // The name is empty until the dataset is loaded. The last process's record must survive an interrupted load.
-        if !state.record.dump.name.is_empty() && state.record.dump.name != settings.dbfilename {
+        if state.record.dump.name.is_empty() {
+            return;
+        }
+        let was_idle = state.record.is_idle;
+        state.refresh_changes();
+        if state.record.dump.name != settings.dbfilename || state.record.is_idle != was_idle {
             state.save(settings, None);
         }
     }

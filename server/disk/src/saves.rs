@@ -253,7 +253,7 @@ impl Disk {
     /// Starts an AOF rewrite or a save if one is due. Runs about once a second.
     pub fn cron(&self, settings: &Settings, now_ms: i64) {
         self.aof.cron();
-        self.current.note_settings(settings);
+        self.current.cron(settings);
         let saves = &self.saves;
         let changes = self.data.changes().saturating_sub(saves.changes_at_save.load(Ordering::Relaxed));
         let since_ms = now_ms - saves.last_save_ms.load(Ordering::Relaxed);

@@ -189,6 +189,16 @@ fn a_second_run_without_writes_never_replaces_the_first() {
     }
 }
 
+/// Runs a command with the reply OK on the twin of `first`, and waits until its file record shows a write.
+fn write_to_twin(first: &Server, line: &str) {
+    let mut client = std::net::TcpStream::connect(("127.0.0.2", first.port)).unwrap();
+    write!(client, "{line}\r\n").unwrap();
+    client.read_exact(&mut [0; 5]).unwrap();
+    wait_until("the twin has noted the write", SOON, || {
+        !fs::read_to_string(first.dir.join("appendonly-2.aof.current")).unwrap().contains("idle")
+    });
+}
+
 #[test]
 fn a_second_run_with_the_last_write_replaces_the_first() {
     balas_tests::missing::needs_linux("a second loopback address");
@@ -196,13 +206,45 @@ fn a_second_run_with_the_last_write_replaces_the_first() {
     fill(&server, 10);
     let mut twin = start_twin(&server);
     server.kill();
-    let mut client = std::net::TcpStream::connect(("127.0.0.2", server.port)).unwrap();
-    client.write_all(b"SET later 1\r\n").unwrap();
-    client.read_exact(&mut [0; 5]).unwrap();
+    write_to_twin(&server, "SET later 1");
     twin.kill();
     for _ in 0..2 {
         assert_eq!(keys_after_crash(&mut server), "1");
     }
+}
+
+#[test]
+fn a_second_run_does_not_become_newer_by_stopping_last() {
+    balas_tests::missing::needs_linux("a second loopback address");
+    let mut server = start("bind 127.0.0.1");
+    let mut twin = start_twin(&server);
+    write_to_twin(&server, "SET stray 1");
+    fill(&server, 10);
+    server.terminate();
+    twin.terminate();
+    server.restart();
+    assert_eq!(server.ask_line("DBSIZE"), "10");
+}
+
+#[test]
+fn a_second_run_does_not_become_newer_by_expiring_a_key() {
+    balas_tests::missing::needs_linux("a second loopback address");
+    let mut server = start("bind 127.0.0.1");
+    server.ok(&["SET", "short", "1", "PX", "3000"]);
+    server.ok(&["SAVE"]);
+    let mut twin = start_twin(&server);
+    server.ok(&["SET", "later", "1"]);
+    server.kill();
+    let mut client = std::net::TcpStream::connect(("127.0.0.2", server.port)).unwrap();
+    wait_until("the key has expired", SOON, || {
+        let mut reply = [0; 4];
+        client.write_all(b"EXISTS short\r\n").unwrap();
+        client.read_exact(&mut reply).unwrap();
+        reply == *b":0\r\n"
+    });
+    twin.kill();
+    server.restart();
+    assert_eq!(server.ask_line("GET later"), "1");
 }
 
 #[test]

@@ -62,6 +62,8 @@ pub(crate) struct FileRecord {
     pub seed: Option<String>,
     /// The Unix time by which the data had last changed. Starts, saves and rewrites without new writes keep it.
     pub changed_ms: Option<i64>,
+    /// The server shares the directory, and no client has changed its data. Its AOF may grow nevertheless, as keys expire.
+    pub is_idle: bool,
     /// The modification time of the record's file.
     pub written: Option<SystemTime>,
 }
@@ -115,6 +117,7 @@ impl FileRecord {
             former: dump("former"),
             seed: field("seed").map(str::to_owned),
             changed_ms: field("changed").and_then(|ms| ms.parse().ok()),
+            is_idle: field("idle").is_some(),
         })
     }
 
@@ -153,6 +156,7 @@ impl fmt::Display for FileRecord {
             ("next", self.next.as_ref().map(|(id, current)| format!("{id} {current}"))),
             ("seed", self.seed.clone()),
             ("changed", self.changed_ms.map(|ms| ms.to_string())),
+            ("idle", self.is_idle.then(|| "1".to_owned())),
             ("dump", Some(dump(&self.dump))),
             ("former", self.former.as_ref().map(dump)),
         ];
@@ -169,7 +173,7 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "balas-files 1\ncurrent closed-aof\nport 6379\nimplied 1\naof 88:a@5.1 2 70\nnext 90:c@7.0 dump\n\
-                        seed 9:f\nchanged 5000\ndump 90:b@6.0 my dump.rdb\nformer none old.rdb\nend\n";
+                        seed 9:f\nchanged 5000\nidle 1\ndump 90:b@6.0 my dump.rdb\nformer none old.rdb\nend\n";
 
     #[test]
     fn only_a_whole_record_counts() {

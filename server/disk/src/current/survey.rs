@@ -97,8 +97,9 @@ pub(crate) fn unix_ms(time: Option<SystemTime>) -> i64 {
 
 /// Returns the Unix time at which the data of the record's server last changed. `settings` name its AOF.
 pub(crate) fn last_change_ms(settings: &Settings, record: &FileRecord) -> i64 {
-    let grown =
-        AofFiles::read(settings).filter(|aof| record.aof.as_ref().is_none_or(|id| id.end != aof.id.end));
+    let has_writes =
+        |aof: &AofFiles| !record.is_idle && record.aof.as_ref().is_none_or(|id| id.end != aof.id.end);
+    let grown = AofFiles::read(settings).filter(has_writes);
     let appended = grown.and_then(|aof| fs::metadata(aof.last).ok()?.modified().ok());
     record.changed_ms.unwrap_or(unix_ms(record.written)).max(unix_ms(appended))
 }
