@@ -77,7 +77,8 @@ impl ConnectedReplica {
 }
 
 /// Returns the name of a new connection outside a cluster. Replicas behind NAT or a proxy can have the same address, so
-/// further processes get a number, as in `10.0.0.1:6379#2`. A restarted replica gets its former name back.
+/// further processes get a number, as in `10.0.0.1:6379#2`. A replica gets its former name back once its old
+/// connection has closed, or immediately if it has the same run ID.
 pub(crate) fn unique_name<'a>(
     address: &str,
     run_id: Option<&[u8]>,
@@ -85,7 +86,7 @@ pub(crate) fn unique_name<'a>(
 ) -> String {
     let (own, others): (Vec<_>, Vec<_>) = connected
         .filter(|replica| address_in(&replica.name) == address)
-        .partition(|replica| replica.run_id.as_deref() == run_id);
+        .partition(|replica| run_id.is_some() && replica.run_id.as_deref() == run_id);
     let numbered = (2..).map(|number| format!("{address}#{number}"));
     let mut names =
         own.iter().map(|replica| replica.name.clone()).chain([address.to_owned()]).chain(numbered);

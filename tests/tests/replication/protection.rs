@@ -290,16 +290,18 @@ fn a_cluster_handover_confirms_the_writes_that_only_its_target_has() {
 
 #[test]
 fn replicas_with_one_address_are_awaited_separately() {
-    let master = start(&[]);
-    let replicas = [(); 2].map(|()| replica_of(master.port, &["replica-announce-port 6379"]));
-    let count = |text: &str| master.log().matches(text).count();
-    wait_until("writes wait for both", SOON, || count("and writes wait for it") >= 2);
-    for replica in &replicas {
-        wait_for_protection(&master, "crash");
-        replica.pause();
-        master.ok(&["SET", "k", "1"]);
-        assert_eq!(master.info("protection_warning"), "Replica 127.0.0.1:6379 is catching up");
-        replica.resume();
+    for (kind, mode) in [(Kind::Balas, "replication-mode auto"), (Kind::Stock, "replication-mode sync")] {
+        let master = start(&[mode]);
+        let replicas = [(); 2].map(|()| Server::start_for_replication(kind, &["replica-announce-port 6379"]));
+        replicas.iter().for_each(|replica| replica.replicate(master.port));
+        replicas.iter().for_each(Server::wait_until_linked);
+        for replica in &replicas {
+            wait_for_protection(&master, "crash");
+            replica.pause();
+            master.ok(&["SET", "k", "1"]);
+            assert_eq!(master.info("protection_warning"), "Replica 127.0.0.1:6379 is catching up");
+            replica.resume();
+        }
     }
 }
 
