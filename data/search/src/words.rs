@@ -127,7 +127,7 @@ impl Language {
         match str::from_utf8(word) {
             Ok(text) if word.len() <= MAX_ANALYZED_BYTES => {
                 let algorithm = LANGUAGES[usize::from(self.0)].1;
-                // The Greek stemmer panics on some words, such as "αντιθετε", so catch the panic and leave the word
+                // The generated stemmers slice words at computed offsets. If one panics, leave the word
                 // unstemmed. The server's panic hook lets this panic unwind.
                 std::panic::catch_unwind(|| Stemmer::create(algorithm).stem(text).as_bytes().to_vec())
                     .unwrap_or_else(|_| word.to_vec())
