@@ -142,6 +142,14 @@ impl Totals {
         self.sum = sum;
     }
 
+    /// Takes a number out of the totals that the variance uses.
+    pub(crate) fn remove_from_spread(&mut self, value: f64) {
+        self.count -= 1;
+        self.add_to_sum(-value);
+        self.squares -= value * value;
+        self.spread.iter_mut().for_each(|spread| spread.remove(value));
+    }
+
     /// Adds the values of samples. Totals that are not in `needs` become meaningless.
     ///
     /// The sums are added in order, so that they agree with Redis to the last bit.

@@ -20,8 +20,10 @@ pub(crate) struct Difference {
     pub(crate) new: Bucket,
     /// The value of the bucket's newest expired sample, if it is known and not NaN.
     pub(crate) expired: Option<f64>,
-    /// The value that was written, unless the change is a deletion.
-    pub(crate) written: Option<f64>,
+    /// The numbers that the bucket had at the times of the change.
+    pub(crate) removed: Vec<f64>,
+    /// The numbers that it has there now.
+    pub(crate) added: Vec<f64>,
 }
 
 impl Difference {
@@ -114,6 +116,9 @@ impl Bucket {
         let count = (known.count_for(aggregator) + new.count_for(aggregator))
             .saturating_sub(old.count_for(aggregator));
         let totals = &mut self.totals;
+        let expired = change.expired.unwrap_or(f64::NAN);
+        let min = || least(known.min, old.min, new.min.min(expired));
+        let max = || least(-known.max, -old.max, -new.max.max(expired)).map(|max| -max);
         match aggregator {
             Count | CountAll | CountNan => return Bucket::with_result(self.times, aggregator, count as f64),
             Sum | Avg => {
@@ -123,20 +128,32 @@ impl Bucket {
                 totals.scaled_sum = totals.sum * OVERFLOW_SCALE;
                 change.is_precise(totals.sum).then_some(())?;
             }
-            Min => totals.min = least(known.min, old.min, new.min)?,
-            Max => totals.max = -least(-known.max, -old.max, -new.max)?,
-            Range => {
-                totals.min = least(known.min, old.min, new.min)?;
-                totals.max = -least(-known.max, -old.max, -new.max)?;
-            }
+            Min => totals.min = min()?,
+            Max => totals.max = max()?,
+            Range => (totals.min, totals.max) = (min()?, max()?),
             First => (change.expired.is_some() || known.first != old.first || new.first == old.first)
                 .then_some(())?,
             Last => totals.last = if new.count > 0 { new.last } else { change.expired? },
-            StdP | StdS | VarP | VarS => totals.add(change.written.filter(|_| new.count > old.count)?),
+            StdP | StdS | VarP | VarS => self.amend_spread(change)?,
             Twa => self.amend_area(change)?,
         }
         self.totals.count = count;
         Some(self)
+    }
+
+    fn amend_spread(&mut self, Difference { removed, added, .. }: &Difference) -> Option<()> {
+        let totals = &mut self.totals;
+        added.iter().for_each(|&value| totals.add(value));
+        if removed.is_empty() {
+            return Some(());
+        }
+        let squares = totals.squares;
+        removed.iter().for_each(|&value| totals.remove_from_spread(value));
+        let is_precise = match totals.spread {
+            Some(spread) => spread.cancellation(totals.count as f64) <= CANCELLATION_MAX,
+            None => squares <= totals.squares * CANCELLATION_MAX,
+        };
+        is_precise.then_some(())
     }
 
     fn amend_area(&mut self, change: &Difference) -> Option<()> {

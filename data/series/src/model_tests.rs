@@ -4,6 +4,7 @@ use crate::model::{self, Expected, Model, Points};
 use crate::*;
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::ops::RangeInclusive;
 
 /// A source with its destinations, and the model of each.
@@ -20,14 +21,41 @@ struct Trial {
     /// The greatest magnitude so far. Amending a cut bucket keeps rounding errors of replaced values.
     size_max: f64,
     clock: u64,
-    /// All retained samples were deleted after an expired NaN, so a weighted average lacks the previous number.
+    /// All retained samples were deleted after an expired NaN or before a restart, so a weighted average lacks the previous number.
     has_lost_line: bool,
+    /// Whether each write is repeated by a reader of the write log that has just loaded the source.
+    checks_reader: bool,
     /// How many writes to cut buckets were accepted and refused.
     cut_writes: [usize; 2],
 }
 
 fn points(series: &TimeSeries) -> Points {
     series.iter(0..=u64::MAX, Direction::Forward).map(|sample| (sample.time, sample.value)).collect()
+}
+
+fn is_extreme(aggregator: Aggregator) -> bool {
+    matches!(aggregator, Aggregator::Min | Aggregator::Max | Aggregator::Range)
+}
+
+/// Returns a series with only the state that Redis' format holds.
+fn reloaded(series: &TimeSeries) -> TimeSeries {
+    use Aggregator::*;
+    let saved = |rule: &Rule| {
+        let open = rule.open_bucket().map(|mut open| {
+            let has_count = !matches!(rule.aggregator, Min | Max | Range | Sum | First | Last);
+            let count =
+                if has_count || open.totals.count == 0 { open.totals.count } else { Totals::UNKNOWN_COUNT };
+            open.totals = Totals { count, sum_error: 0.0, spread: None, ..open.totals };
+            OpenBucket::from(open)
+        });
+        Rule { open, ..rule.clone() }
+    };
+    let mut loaded = TimeSeries { links: None, ..series.clone() };
+    loaded.edit_links(|links| links.rules = series.rules().iter().map(saved).collect());
+    let mut chunks = (0..series.samples.chunk_count()).map(|index| series.samples.decoded(index));
+    let Ok(()) =
+        loaded.load(|out| Ok::<_, Infallible>(chunks.next().map(|chunk| out.extend(chunk)).is_some()));
+    loaded
 }
 
 #[track_caller]
@@ -70,11 +98,37 @@ impl Trial {
             clock: rng.u64(..2) * 1_700_000_000_000,
             size_max: 0.0,
             has_lost_line: false,
+            checks_reader: false,
             cut_writes: [0; 2],
             rng,
             source,
             destinations,
         }
+    }
+
+    /// Returns a trial with one rule and the given samples.
+    fn of(aggregator: Aggregator, duration: u64, retention: u64, samples: &[(u64, f64)]) -> Trial {
+        let mut trial = Trial::new(0);
+        let buckets = Buckets { duration, alignment: 0 };
+        trial.source.edit_links(|links| {
+            links.rules.truncate(1);
+            (links.rules[0].aggregator, links.rules[0].buckets) = (aggregator, buckets);
+        });
+        trial.destinations.truncate(1);
+        (trial.source.settings.retention, trial.model.retention) = (retention, retention);
+        samples.iter().for_each(|&(time, value)| assert_eq!(trial.set(time, value), Ok(time)));
+        trial
+    }
+
+    /// Writes a sample, and checks the destinations unless it is refused.
+    fn set(&mut self, time: u64, value: f64) -> Result<u64, WriteError> {
+        let sample = Sample { time, value };
+        self.write(true, |source, compaction| source.add(sample, DuplicatePolicy::Last, compaction))?;
+        self.model.visible.insert(time, value);
+        self.model.expire();
+        self.compact(time);
+        self.check_contents();
+        Ok(time)
     }
 
     fn value(&mut self) -> f64 {
@@ -94,11 +148,32 @@ impl Trial {
     fn write<R>(
         &mut self,
         reaches: bool,
-        write: impl FnOnce(&mut TimeSeries, &mut Compaction<'_>) -> R,
-    ) -> R {
+        write: impl Fn(&mut TimeSeries, &mut Compaction<'_>) -> Result<R, WriteError>,
+    ) -> Result<R, WriteError> {
         let destinations = Vec::from_iter(self.destinations.iter().filter(|_| reaches).map(Some));
         let mut compaction = Compaction { destinations: &destinations, ..Compaction::default() };
+        let reader = self.checks_reader.then(|| reloaded(&self.source));
         let result = write(&mut self.source, &mut compaction);
+        if let Some(mut reader) = reader.filter(|_| result.is_ok() && !self.source.samples.is_empty()) {
+            let (last, mut forced) = (
+                reader.samples.last(),
+                Compaction { is_forced: true, destinations: &destinations, ..Compaction::default() },
+            );
+            assert!(write(&mut reader, &mut forced).is_ok());
+            for (own, other) in self.source.rules().iter().zip(reader.rules()) {
+                // The saved state has no extreme without the newest sample, and no line without any sample.
+                let [value, found] = [own, other].map(|rule| rule.latest().map_or(f64::NAN, |it| it.value));
+                let is_excused = last.is_none_or(|last| {
+                    is_extreme(own.aggregator) && self.source.retained().get(last.time) != Some(last)
+                });
+                let expected = Expected { value, error: 1e-6 * value.abs().max(1.0) };
+                assert!(
+                    is_excused || expected.admits(found),
+                    "{:?}: a reader has {found} instead of {value}",
+                    own.aggregator
+                );
+            }
+        }
         for RuleWrite { rule, write, .. } in compaction.writes {
             assert!(reaches, "a write has reached a destination without announcing it");
             self.destinations[rule].apply(write, Semantics::Exact);
@@ -139,7 +214,6 @@ impl Trial {
             Ok(_) => assert!(time >= self.model.earliest_time()),
         }
         self.cut_writes[0] += usize::from(is_cut && !is_append);
-        let earliest_time = self.model.earliest_time();
         let previous = self.model.history().into_iter().rfind(|(_, value)| !value.is_nan());
         self.model.visible.insert(time, combined.unwrap());
         self.size_max = self.size_max.max(combined.unwrap().abs());
@@ -151,7 +225,7 @@ impl Trial {
         if !value.is_nan() && std::mem::take(&mut self.has_lost_line) {
             self.excuse_cut_bucket(time, |aggregator| aggregator == Aggregator::Twa);
         }
-        self.compact(time, earliest_time);
+        self.compact(time);
     }
 
     fn excuse_cut_bucket(&mut self, time: u64, is_excused: impl Fn(Aggregator) -> bool) {
@@ -168,8 +242,11 @@ impl Trial {
         let kept = self.model.visible.keys().rfind(|time| !times.contains(time)).copied();
         if from >= earliest_time && self.model.expired.range(from..).next().is_some() {
             // Deleting whole buckets of expired samples is outside the model.
-            if self.source.rules().iter().any(|rule| model::bucket_of(rule.buckets, from).0 < from) {
-                assert!(self.write(true, |source, compaction| source.remove(times, compaction)).is_err());
+            let splits = |rule: &Rule| model::bucket_of(rule.buckets, from).0 < from;
+            if self.source.rules().iter().any(splits) && !self.source.was_loaded() {
+                assert!(
+                    self.write(true, |source, compaction| source.remove(times.clone(), compaction)).is_err()
+                );
             }
             return false;
         }
@@ -178,23 +255,27 @@ impl Trial {
             let mut rules = self.source.rules().iter();
             let begins_earlier = rules.any(|rule| model::bucket_of(rule.buckets, from).0 < earliest_time);
             assert!(begins_earlier || self.is_cut_at(from) || kept.is_some_and(|kept| self.is_cut_at(kept)));
-            assert!(kept.is_some() || from < earliest_time, "the series cannot be emptied");
+            let first = self.model.visible.keys().next().copied().filter(|_| self.source.was_loaded());
+            assert!(kept.is_some() || from < first.unwrap_or(earliest_time), "the series cannot be emptied");
             return false;
         };
         assert_eq!(removed, self.model.visible.extract_if(times, |_, _| true).count());
         if let Some((&expired, _)) =
             self.model.expired.last_key_value().filter(|_| kept.is_none() && removed > 0)
         {
-            self.has_lost_line = self.model.expired[&expired].is_nan();
-            self.excuse_cut_bucket(expired, |aggregator| !aggregator.is_count());
+            let has_trace = self.source.newest_expired().is_some();
+            self.has_lost_line = self.model.expired[&expired].is_nan() || !has_trace;
+            self.excuse_cut_bucket(expired, |aggregator| !aggregator.is_count() || !has_trace);
+            if let Some((&number, _)) = self.model.expired.iter().rfind(|(_, value)| !value.is_nan()) {
+                self.excuse_cut_bucket(number, |aggregator| aggregator == Aggregator::Twa);
+            }
         }
-        self.compact(from, earliest_time);
+        self.compact(from);
         true
     }
 
-    /// Computes the closed buckets after a change from `changed` on. Those that were closed and ended before `earliest_time`
-    /// are final.
-    fn compact(&mut self, changed: u64, earliest_time: u64) {
+    /// Computes the closed buckets after a change from `changed` on.
+    fn compact(&mut self, changed: u64) {
         let history = self.model.history();
         let (newest, expired) = (history.keys().next_back().copied(), self.model.expired.keys().next_back());
         let previous =
@@ -202,7 +283,7 @@ impl Trial {
         for (rule, closed) in self.source.rules().iter().zip(&mut self.compacted) {
             let bucket = |time| model::bucket_of(rule.buckets, time);
             let open = newest.map_or(0, |newest| bucket(newest).0);
-            let is_live = |start: u64| bucket(start).1 >= earliest_time.max(previous);
+            let is_live = |start: u64| bucket(start).1 >= previous;
             closed.retain(|&start, _| start < open && !is_live(start));
             let from = closed.keys().next_back().map_or(0, |&start| bucket(start).1 + 1);
             for times in
@@ -236,7 +317,10 @@ impl Trial {
                 let to = earlier + self.rng.u64(..reach);
                 self.remove(earlier..=to);
             }
-            310..316 => self.alter(),
+            310..316 => {
+                let retention = [0, 25, 90, 700][self.rng.usize(..4)];
+                self.alter(retention);
+            }
             316..319 => self.mistake(),
             _ => {
                 self.clock += [1, 1, 2, 3, 5, 8, 30][self.rng.usize(..7)];
@@ -245,8 +329,21 @@ impl Trial {
         }
     }
 
-    fn alter(&mut self) {
-        self.model.retention = [0, 25, 90, 700][self.rng.usize(..4)];
+    fn restart(&mut self) {
+        self.source = reloaded(&self.source);
+        let Some((&expired, _)) = self.model.expired.last_key_value() else { return };
+        if self.source.newest_expired().is_none() {
+            self.has_lost_line |= self.model.visible.values().all(|value| value.is_nan());
+            // The retained samples can yield the same result as the whole bucket. Nothing then shows that it is cut.
+            let repeats_values = self.value_kind == 0;
+            self.excuse_cut_bucket(expired, |aggregator| {
+                repeats_values && aggregator != Aggregator::Twa || is_extreme(aggregator)
+            });
+        }
+    }
+
+    fn alter(&mut self, retention: u64) {
+        self.model.retention = retention;
         self.model.expire();
         self.source.alter(
             SeriesSettings { retention: self.model.retention, ..self.source.settings },
@@ -392,6 +489,91 @@ fn queries_and_destinations_agree_with_the_model() {
         refused > 100 && accepted > 5 * refused,
         "cut buckets have accepted {accepted} samples, and refused {refused}"
     );
+}
+
+#[test]
+fn destinations_agree_with_the_model_across_restarts() {
+    for seed in 0..120 {
+        println!("seed {seed}");
+        // Half of the trials have a weighted average, which depends on the most expired samples.
+        let mut trial = Trial::new(if seed % 2 == 0 { seed / 2 } else { seed * 15 + Aggregator::Twa as u64 });
+        // Redis' format lacks the digits for the other kinds.
+        trial.value_kind %= 3;
+        trial.checks_reader = true;
+        for _ in 0..300 {
+            trial.step();
+            if trial.rng.u8(..30) == 0 {
+                trial.alter(trial.model.retention * 3 % 1000);
+            }
+            if trial.rng.u8(..10) == 0 {
+                trial.restart();
+            }
+            trial.check_contents();
+        }
+    }
+}
+
+#[test]
+fn the_newest_sample_of_a_cut_bucket_can_be_replaced_after_a_restart() {
+    for aggregator in Aggregator::ALL {
+        let mut trial = Trial::of(aggregator, 1000, 10, &[(1, 9.0), (2, 1.0), (50, 3.0), (55, 4.0)]);
+        trial.restart();
+        assert_eq!(trial.set(55, 6.0), Ok(55), "{aggregator:?}");
+    }
+    // The expired sample shows that the replaced one is not the only maximum.
+    let mut trial = Trial::of(Aggregator::Max, 1000, 10, &[(1, 9.0), (50, 9.0)]);
+    trial.restart();
+    assert_eq!(trial.set(50, 6.0), Ok(50));
+    // The saved state lacks the second greatest value.
+    let mut trial = Trial::of(Aggregator::Max, 1000, 10, &[(1, 8.0), (2, 1.0), (50, 9.0)]);
+    trial.restart();
+    assert_eq!(trial.set(50, 6.0), Err(WriteError::CutsBucket));
+}
+
+#[test]
+fn an_open_weighted_bucket_keeps_its_expired_predecessor_after_a_restart() {
+    let mut trial = Trial::of(Aggregator::Twa, 100, 30, &[(90, 80.0), (130, 0.0), (150, 4.0)]);
+    trial.alter(1000);
+    trial.restart();
+    assert_eq!(trial.set(140, 7.0), Ok(140));
+    assert_eq!(trial.set(150, 5.0), Ok(150));
+    for time in [120, 130] {
+        assert_eq!(trial.set(time, 1.0), Err(WriteError::CutsBucket));
+    }
+    assert_eq!(trial.set(200, 1.0), Ok(200));
+}
+
+#[test]
+fn a_restart_lets_no_write_drop_expired_samples_from_a_bucket() {
+    let mut trial = Trial::of(Aggregator::Sum, 100, 30, &[(10, 1.0), (110, 2.0), (190, 4.0), (200, 8.0)]);
+    trial.alter(1000);
+    trial.restart();
+    for times in [200..=200, 50..=200] {
+        let result = trial.write(true, |source, compaction| source.remove(times.clone(), compaction));
+        assert_eq!(result, Err(WriteError::CutsBucket));
+    }
+    let mut trial = Trial::of(Aggregator::Sum, 100, 30, &[(10, 1.0), (90, 2.0)]);
+    trial.alter(1000);
+    trial.restart();
+    assert_eq!(trial.set(10, 4.0), Err(WriteError::CutsBucket));
+}
+
+#[test]
+fn a_sample_that_would_change_an_expired_weighted_bucket_is_refused() {
+    for (second, restarts) in [(2.0, false), (f64::NAN, false), (2.0, true)] {
+        let mut trial =
+            Trial::of(Aggregator::Twa, 100, 30, &[(80, 80.0), (90, second), (240, 0.0), (250, 4.0)]);
+        if restarts {
+            trial.alter(40);
+            trial.restart();
+        }
+        for time in [230, 240] {
+            assert_eq!(trial.set(time, 1.0), Err(WriteError::CutsBucket));
+        }
+        assert!(!trial.remove(240..=240));
+        assert_eq!(trial.set(245, 1.0), Ok(245));
+        assert!(trial.remove(240..=250));
+    }
 }
 
 #[test]

@@ -17,6 +17,10 @@ pub(crate) struct SourceEdit<'s> {
     pub(crate) after: RetainedSamples<'s>,
     /// The newest sample that has expired.
     pub(crate) expired: Option<Sample>,
+    /// Whether saving the series before the change would have kept `expired`.
+    pub(crate) is_expired_saved: bool,
+    /// Whether the series was loaded, and so may lack `expired` although samples have expired.
+    pub(crate) was_loaded: bool,
     /// The time of the last sample before the change.
     pub(crate) old_last: u64,
 }
@@ -56,6 +60,7 @@ impl<'r> Revision<'r> {
     /// Revises all buckets that the change affects.
     pub(crate) fn revise_all(&mut self) {
         let (buckets, edit) = (self.rule.buckets, self.edit);
+        self.is_exact &= !self.moves_unknown_line();
         let [first, last] = [edit.times.start(), edit.times.end()].map(|&time| buckets.around(time));
         let newest = edit.newest_time().map(|time| buckets.around(time));
         let reopened = newest.clone().filter(|newest| !newest.contains(&edit.old_last));
@@ -84,21 +89,19 @@ impl<'r> Revision<'r> {
         neighbors.into_iter().filter(|times| *times.end() < time).for_each(|times| self.revise(times));
     }
 
-    /// Returns the existing buckets of the numbers beside the change, whose time-weighted averages depend on it. A bucket that
-    /// has left the retention entirely is final.
+    /// Returns the existing buckets of the numbers beside the change, whose time-weighted averages depend on it.
     fn neighbors(&self) -> Vec<RangeInclusive<u64>> {
-        let SourceEdit { times, semantics, before, after, expired, .. } = self.edit;
+        let SourceEdit { times, semantics, after, expired, .. } = self.edit;
         if self.rule.aggregator != Aggregator::Twa || *semantics == Semantics::Legacy {
             return Vec::new();
         }
         let earlier = after.number_before(*times.start()).or(*expired);
         // An open bucket without numbers still holds the previous one.
         let later = after.number_after(*times.end()).or(after.samples.last());
-        let is_live = |times: &RangeInclusive<u64>| {
-            *times.end() >= before.unwrap_or(*after).earliest_time
-                && (self.rule.open_at(*times.start()).is_some() || self.stored(times).is_some())
+        let exists = |times: &RangeInclusive<u64>| {
+            self.rule.open_at(*times.start()).is_some() || self.stored(times).is_some()
         };
-        earlier.into_iter().chain(later).map(|it| self.rule.buckets.around(it.time)).filter(is_live).collect()
+        earlier.into_iter().chain(later).map(|it| self.rule.buckets.around(it.time)).filter(exists).collect()
     }
 
     /// Returns the destination's sample for a bucket.
@@ -106,14 +109,33 @@ impl<'r> Revision<'r> {
         self.destination?.get(*times.start())
     }
 
+    /// Whether the line of a time-weighted average may lead to the first retained number from an unknown one.
+    fn has_unknown_line(&self) -> bool {
+        let (rule, edit) = (&*self.rule, self.edit);
+        let Some(before) = edit.before.filter(|_| rule.aggregator == Aggregator::Twa) else { return false };
+        if let Some(expired) = edit.expired {
+            return expired.value.is_nan();
+        }
+        let has_earlier_bucket = || {
+            let start = *rule.buckets.around(before.first_number()?.time).start();
+            self.destination?.number_before(start)
+        };
+        rule.open.as_ref().is_some_and(|open| open.has_unknown_samples)
+            || edit.was_loaded && has_earlier_bucket().is_some()
+    }
+
+    fn moves_unknown_line(&self) -> bool {
+        let SourceEdit { before, after, .. } = self.edit;
+        self.has_unknown_line() && before.and_then(RetainedSamples::first_number) != after.first_number()
+    }
+
     fn is_cut(&self, times: &RangeInclusive<u64>) -> bool {
         let (edit, start) = (self.edit, *times.start());
         let is_erased = edit.times.contains(&start) && edit.times.contains(times.end());
-        let lacks_predecessor =
-            || self.rule.aggregator == Aggregator::Twa && edit.number_before(start).is_none();
         edit.before.is_some()
             && !is_erased
-            && (edit.expired.is_some_and(|expired| expired.time >= start || lacks_predecessor())
+            && (edit.expired.is_some_and(|expired| expired.time >= start)
+                || self.has_unknown_line() && edit.after.number_before(start).is_none()
                 || self.rule.open_at(start).is_some_and(|open| open.has_unknown_samples))
     }
 
@@ -126,6 +148,8 @@ impl<'r> Revision<'r> {
                 self.recomputed(times.clone())
             }),
             (None, Some(stored)) => {
+                // A reader of the write log that has lost `expired` would reopen the bucket without its expired samples.
+                self.is_exact &= !is_newest || self.edit.is_expired_saved;
                 let known = Bucket::with_result(times.clone(), aggregator, stored.value);
                 let Some(amended) = known.and_then(|known| self.amended(known.into())) else {
                     self.is_exact &= !is_newest && self.is_unchanged(&times);
@@ -171,16 +195,21 @@ impl<'r> Revision<'r> {
     fn difference(&self, times: &RangeInclusive<u64>, newest: Option<Sample>) -> Option<Difference> {
         let (edit, aggregator) = (self.edit, self.rule.aggregator);
         let expired = edit.expired.filter(|expired| times.contains(&expired.time) && !expired.value.is_nan());
-        let [old, new] = [edit.before?, edit.after].map(|samples| {
+        let [(old, removed), (new, added)] = [edit.before?, edit.after].map(|samples| {
+            let mut changed = Vec::new();
             let mut bucket = Bucket::empty(times.clone(), aggregator, expired);
             bucket.weighted.begin = expired.map(|expired| expired.time);
             let settled = samples.iter(times.clone(), Direction::Forward);
             let settled = settled.take_while(|sample| newest.is_none_or(|newest| sample.time < newest.time));
-            settled.for_each(|sample| bucket.add(aggregator, sample));
-            bucket
+            for sample in settled {
+                bucket.add(aggregator, sample);
+                changed.extend(
+                    (edit.times.contains(&sample.time) && !sample.value.is_nan()).then_some(sample.value),
+                );
+            }
+            (bucket, changed)
         });
-        let written = edit.after.get(*edit.times.start()).map(|sample| sample.value);
-        Some(Difference { old, new, expired: expired.map(|expired| expired.value), written })
+        Some(Difference { old, new, expired: expired.map(|expired| expired.value), removed, added })
     }
 
     /// Whether a closed bucket depends on the same numbers as before.

@@ -20,7 +20,7 @@ pub struct OpenBucket {
     pub(crate) settled: Bucket,
     /// The source's last sample is kept apart, so that any aggregator can replace it. A saved state does not have it apart.
     pub(crate) newest: Option<Sample>,
-    /// The saved state includes samples that the source lacks.
+    /// The saved state depends on samples that the source lacks.
     pub(crate) has_unknown_samples: bool,
 }
 
@@ -84,9 +84,10 @@ impl Rule {
         self.open.as_ref().filter(|open| open.settled.times.contains(&time))
     }
 
-    /// Whether a change at `time` can depend on expired samples, which are all before `horizon`.
+    /// Whether a change at `time` can depend on expired samples. The known ones are all before `horizon`.
     pub(crate) fn may_need_expired(&self, time: u64, horizon: u64) -> bool {
-        horizon > 0 && (self.aggregator == Aggregator::Twa || *self.buckets.around(time).start() < horizon)
+        self.aggregator == Aggregator::Twa
+            || *self.buckets.around(time).start() < horizon
             || self.open.as_ref().is_some_and(|open| open.has_unknown_samples)
     }
 
@@ -98,16 +99,20 @@ impl Rule {
         self.aggregator == Aggregator::Twa && self.open.as_ref().is_some_and(has_only_nan)
     }
 
-    /// Follows an append to the source. Returns the bucket that the sample has closed. If no bucket is open, the line
-    /// of a weighted average continues from `purged`.
-    pub(crate) fn append(&mut self, sample: Sample, purged: Option<Sample>) -> Option<OpenBucket> {
+    /// Follows an append to the source. Returns the bucket that the sample has closed. If the rule knows no number,
+    /// the line of a weighted average continues from `purged`.
+    pub(crate) fn append(
+        &mut self,
+        sample: Sample,
+        purged: impl FnOnce() -> Option<Sample>,
+    ) -> Option<OpenBucket> {
         let aggregator = self.aggregator;
         let closed = self.open.take_if(|open| !open.settled.times.contains(&sample.time));
         let open = self.open.get_or_insert_with(|| {
             let times = self.buckets.around(sample.time);
-            let purged = purged.filter(|purged| purged.time < *times.start() && !purged.value.is_nan());
-            let previous =
-                closed.as_ref().map_or(purged, |closed| closed.whole(aggregator).weighted.previous);
+            let purged = || purged().filter(|purged| purged.time < *times.start() && !purged.value.is_nan());
+            let previous = || closed.as_ref().and_then(|closed| closed.whole(aggregator).weighted.previous);
+            let previous = (aggregator == Aggregator::Twa).then(|| previous().or_else(purged)).flatten();
             Bucket::empty(times, aggregator, previous).into()
         });
         open.add(aggregator, sample);

@@ -378,6 +378,11 @@ impl<'s> RetainedSamples<'s> {
         last.or_else(|| self.iter(time..=time, Direction::Forward).next())
     }
 
+    /// Returns the first sample that is not NaN.
+    pub(crate) fn first_number(self) -> Option<Sample> {
+        self.iter(0..=u64::MAX, Direction::Forward).find(|sample| !sample.value.is_nan())
+    }
+
     /// Returns the last sample before `time` that is not NaN.
     pub(crate) fn number_before(self, time: u64) -> Option<Sample> {
         self.iter(0..=time.checked_sub(1)?, Direction::Backward).find(|sample| !sample.value.is_nan())

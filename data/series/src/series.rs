@@ -147,8 +147,16 @@ impl TimeSeries {
 
     /// Returns the newest sample that has expired.
     pub(crate) fn newest_expired(&self) -> Option<Sample> {
-        let hidden = |to| self.samples.batches(0..=to, Direction::Backward).flatten().next();
-        self.earliest_time().checked_sub(1).and_then(hidden).or(self.purged())
+        self.newest_hidden().or(self.purged())
+    }
+
+    /// Returns the newest expired sample that is still among the samples, and therefore saved.
+    pub(crate) fn newest_hidden(&self) -> Option<Sample> {
+        self.samples.batches(0..=self.earliest_time().checked_sub(1)?, Direction::Backward).flatten().next()
+    }
+
+    pub(crate) fn was_loaded(&self) -> bool {
+        self.links.as_ref().is_some_and(|links| links.was_loaded)
     }
 
     pub(crate) fn purged(&self) -> Option<Sample> {

@@ -27,6 +27,22 @@ impl Spread {
         }
     }
 
+    /// Takes out a value that was added. The unit stays.
+    pub(crate) fn remove(&mut self, value: f64) {
+        let distance = value / 2.0 - self.origin.unwrap_or(value) / 2.0;
+        if distance != 0.0 {
+            let scaled = distance / self.unit;
+            self.sum -= scaled;
+            self.squares -= scaled * scaled;
+        }
+    }
+
+    /// Returns how many times larger the sums have been than what they yield for `count` values.
+    pub(crate) fn cancellation(self, count: f64) -> f64 {
+        let rest = self.squares - self.sum * self.sum / count;
+        if self.unit == 0.0 { 1.0 } else { self.squares.max(1.0) / rest.abs() }
+    }
+
     /// Returns the standard deviation of `count` values. `divisor` is their count, or one less for a sample.
     pub(crate) fn deviation(self, count: f64, divisor: f64) -> f64 {
         ((self.squares - self.sum * self.sum / count) / divisor).sqrt() * self.unit * 2.0

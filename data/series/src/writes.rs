@@ -6,8 +6,8 @@
 use crate::revision::{Revision, SourceEdit};
 use crate::samples::RetainedSamples;
 use crate::{
-    Aggregator, Bucket, DestinationWrite, Direction, DuplicatePolicy, OpenBucket, Sample, Samples, Semantics,
-    SeriesSettings, TimeSeries, Totals, WriteError,
+    Aggregator, Bucket, DestinationWrite, Direction, DuplicatePolicy, OpenBucket, Rule, Sample, Samples,
+    Semantics, SeriesSettings, TimeSeries, Totals, WriteError,
 };
 use std::ops::RangeInclusive;
 
@@ -63,7 +63,6 @@ impl TimeSeries {
             None => rule.open_at(time).is_none() || rule.awaits_number(),
             Some(last) => {
                 rule.open_at(time).and(rule.open_at(last)).is_none()
-                    || rule.aggregator == Aggregator::Twa
                     || rule.may_need_expired(time, self.horizon())
             }
         })
@@ -93,24 +92,44 @@ impl TimeSeries {
         }
         // A longer retention admits times whose samples have expired already.
         let is_among_expired = time < self.horizon() && compaction.has_destination();
-        if !compaction.is_forced && (is_among_expired || self.has_unexplained_bucket(time, compaction)) {
+        if !compaction.is_forced
+            && (is_among_expired
+                || self.may_be_among_unknown(time, compaction)
+                || self.has_unexplained_bucket(time, compaction))
+        {
             return Err(WriteError::CutsBucket);
         }
-        let may_cut = self.rules().iter().any(|rule| rule.may_need_expired(time, self.horizon()));
-        self.edit(time..=time, may_cut, compaction, |samples| {
+        self.edit(time..=time, self.may_cut(time), None, compaction, |samples| {
             samples.upsert(time, |old| old.map_or(Ok(value), |old| policy.combine(old, value)))
         })?;
         Ok(time)
     }
 
-    /// Whether a completed bucket at `time` may count expired samples of which a loaded series has no trace: it begins before
-    /// the first sample, and its stored value is not that of the retained ones, or of those since the rule was created.
+    /// Whether a change from `time` on can depend on expired samples.
+    fn may_cut(&self, time: u64) -> bool {
+        (self.horizon() > 0 || self.was_loaded())
+            && self.rules().iter().any(|rule| rule.may_need_expired(time, self.horizon()))
+    }
+
+    /// Whether an open bucket may count a sample at `time` or later of which a loaded series has no trace.
+    fn may_be_among_unknown(&self, time: u64, compaction: &Compaction<'_>) -> bool {
+        let has_unknown_samples =
+            |rule: &Rule| rule.open_at(time).is_some_and(|open| open.has_unknown_samples);
+        compaction.has_destination()
+            && self.rules().iter().any(has_unknown_samples)
+            && self.newest_expired().is_none()
+            && self.first_time_and_len().0.is_some_and(|first| time < first)
+    }
+
+    /// Whether a change at `time` affects a completed bucket that may count expired samples of which a loaded series has no
+    /// trace: it begins before the first sample, and its stored value is not that of the retained ones, or of those since
+    /// the rule was created.
     fn has_unexplained_bucket(&self, time: u64, compaction: &Compaction<'_>) -> bool {
-        if !self.links.as_ref().is_some_and(|links| links.was_loaded) || self.newest_expired().is_some() {
+        if !self.was_loaded() || self.newest_expired().is_some() {
             return false;
         }
         let (retained, first) = (self.retained(), self.first_time_and_len().0.unwrap_or(u64::MAX));
-        self.rules().iter().enumerate().any(|(at, rule)| {
+        let is_unexplained = |at, rule: &Rule, time| {
             let (times, aggregator) = (rule.buckets.around(time), rule.aggregator);
             let stored = compaction.destination(at).and_then(|destination| destination.get(*times.start()));
             let Some(stored) = stored.filter(|stored| stored.time < first && rule.open_at(time).is_none())
@@ -130,6 +149,12 @@ impl TimeSeries {
             } else {
                 !retained.iter(times, Direction::Backward).any(explains)
             }
+        };
+        self.rules().iter().enumerate().any(|(at, rule)| {
+            let neighbors = (rule.aggregator == Aggregator::Twa)
+                .then(|| [retained.number_before(time), retained.number_after(time)]);
+            let neighbors = neighbors.into_iter().flatten().flatten().map(|neighbor| neighbor.time);
+            neighbors.chain([time]).any(|time| is_unexplained(at, rule, time))
         })
     }
 
@@ -154,6 +179,8 @@ impl TimeSeries {
             links.rules.iter_mut().for_each(|rule| rule.open = None);
         }
         let (horizon, purged, semantics) = (self.horizon(), self.purged(), compaction.semantics);
+        let stored = RetainedSamples { samples: &self.samples, earliest_time: 0 };
+        let purged = || purged.filter(|_| stored.number_before(sample.time).is_none());
         let mut awaiting = Vec::new();
         for (at, rule) in self.links.iter_mut().flat_map(|links| &mut links.rules).enumerate() {
             if rule.awaits_number() && !sample.value.is_nan() && semantics == Semantics::Exact {
@@ -173,10 +200,19 @@ impl TimeSeries {
             }
         }
         for at in awaiting {
-            let expired = self.newest_expired();
+            let (expired, was_loaded) = (self.newest_expired(), self.was_loaded());
             let after = RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() };
             let (times, old_last) = (sample.time..=sample.time, sample.time);
-            let edit = SourceEdit { times, semantics, before: Some(after), after, expired, old_last };
+            let edit = SourceEdit {
+                times,
+                semantics,
+                before: Some(after),
+                after,
+                expired,
+                is_expired_saved: false,
+                was_loaded,
+                old_last,
+            };
             let Some(links) = &mut self.links else { return };
             let mut revision = Revision::new(&mut links.rules[at], &edit, compaction.destination(at));
             revision.revise_predecessor();
@@ -185,11 +221,12 @@ impl TimeSeries {
     }
 
     /// Changes the samples in `times`, and revises the rules. If that fails, nothing changes. Without `may_cut`, no bucket
-    /// depends on expired samples.
+    /// depends on expired samples. `hidden` is the newest hidden sample, if this write has purged it.
     fn edit<R>(
         &mut self,
         times: RangeInclusive<u64>,
         may_cut: bool,
+        hidden: Option<Sample>,
         compaction: &mut Compaction<'_>,
         change: impl FnOnce(&mut Samples) -> Result<R, WriteError>,
     ) -> Result<R, WriteError> {
@@ -197,12 +234,26 @@ impl TimeSeries {
         let old_last = self.samples.last().map_or(0, |last| last.time);
         let original =
             (may_cut && semantics == Semantics::Exact).then(|| (self.samples.clone(), self.links.clone()));
-        let expired = original.as_ref().and_then(|_| self.newest_expired());
+        let hidden = original.as_ref().and_then(|_| hidden.or_else(|| self.newest_hidden()));
         let result = change(&mut self.samples)?;
+        // A reader of the write log may have loaded the series without the purged sample. Only a write that cannot fail may
+        // therefore depend on its value.
+        let value = |purged: Sample| if self.samples.is_empty() { purged.value } else { f64::NAN };
+        let purged = original.as_ref().and(self.purged()).map(|it| Sample { value: value(it), ..it });
+        let (expired, was_loaded) = (hidden.or(purged), self.was_loaded());
         let before =
             original.as_ref().map(|(samples, _)| RetainedSamples { samples, earliest_time: old_earliest });
         let after = RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() };
-        let edit = SourceEdit { times, semantics, before, after, expired, old_last };
+        let edit = SourceEdit {
+            times,
+            semantics,
+            before,
+            after,
+            expired,
+            is_expired_saved: hidden.is_some(),
+            was_loaded,
+            old_last,
+        };
         let (mut is_exact, earlier_writes) = (true, compaction.writes.len());
         for (at, rule) in self.links.iter_mut().flat_map(|links| &mut links.rules).enumerate() {
             let destination = compaction.destination(at);
@@ -239,10 +290,7 @@ impl TimeSeries {
             return !(self.horizon()..=first).contains(&from) || to < last;
         }
         let Some(purged) = self.purged().filter(|purged| from <= purged.time) else {
-            let is_everything = self.first_time_and_len().0.is_none_or(|first| from <= first)
-                && self.samples.last().is_none_or(|last| last.time <= to);
-            return !is_everything
-                && [from, to].into_iter().any(|time| self.has_unexplained_bucket(time, compaction));
+            return self.was_loaded() && self.splits_untraced((from, to), compaction);
         };
         let mut rules =
             self.rules().iter().zip(compaction.destinations).filter(|(_, destination)| destination.is_some());
@@ -250,6 +298,25 @@ impl TimeSeries {
             *rule.buckets.around(from).start() < from
                 || to < purged.time && to < *rule.buckets.around(to).end()
         })
+    }
+
+    /// Whether a deletion may need expired samples of which a loaded series has no trace.
+    fn splits_untraced(&self, (from, to): (u64, u64), compaction: &Compaction<'_>) -> bool {
+        let is_unexplained = |time| self.has_unexplained_bucket(time, compaction);
+        let begins_inside = self.rules().iter().any(|rule| *rule.buckets.around(from).start() < from);
+        let begins_earlier = self.first_time_and_len().0.is_some_and(|first| from < first);
+        if begins_inside
+            && begins_earlier
+            && (self.may_be_among_unknown(from, compaction) || is_unexplained(from))
+        {
+            return true;
+        }
+        if self.samples.last().is_some_and(|last| to < last.time) {
+            return [from, to].into_iter().any(is_unexplained);
+        }
+        // The bucket of the last remaining sample is reopened.
+        let kept = self.iter(0..=from, Direction::Backward).find(|sample| sample.time < from);
+        kept.is_some_and(|kept| [from, kept.time].into_iter().any(is_unexplained))
     }
 
     /// Removes samples, and returns their number.
@@ -267,32 +334,32 @@ impl TimeSeries {
         let Some(last) = self.samples.last().filter(|_| from <= to) else { return Ok(0) };
         // Deleting the last sample can reopen any earlier bucket.
         let earliest_change = if to >= last.time { 0 } else { from };
-        let may_cut = self.rules().iter().any(|rule| rule.may_need_expired(earliest_change, self.horizon()));
+        let may_cut = self.may_cut(earliest_change);
         let original = (may_cut && is_exact && compaction.has_destination())
             .then(|| (self.samples.clone(), self.links.clone()));
-        if is_exact && (from..=to).contains(&last.time) {
-            self.purge();
-        }
+        let hidden = if is_exact && (from..=to).contains(&last.time) { self.purge() } else { None };
         if let Some(links) = &mut self.links
             && links.purged.is_some_and(|purged| (from..=to).contains(&purged.time))
         {
             // Unknown expired samples may precede the deleted ones.
             links.purged = from.checked_sub(1).map(|time| Sample { time, value: f64::NAN });
         }
-        let result = self.edit(from..=to, may_cut, compaction, |samples| Ok(samples.remove(from..=to)));
+        let result =
+            self.edit(from..=to, may_cut, hidden, compaction, |samples| Ok(samples.remove(from..=to)));
         if let Some(original) = original.filter(|_| result.is_err()) {
             (self.samples, self.links) = original;
         }
         result
     }
 
-    /// Removes all expired samples.
-    fn purge(&mut self) {
-        let Some(newest) = self.newest_expired() else { return };
+    /// Removes all hidden samples, and returns the newest.
+    fn purge(&mut self) -> Option<Sample> {
+        let newest = self.newest_hidden()?;
         self.samples.remove(0..=newest.time);
         if let Some(links) = self.links.as_mut().filter(|links| !links.rules.is_empty()) {
             links.purged = Some(newest);
         }
+        Some(newest)
     }
 
     /// Requires: the encoding stays the same.
@@ -364,9 +431,16 @@ impl TimeSeries {
             if !has_same_count
                 || !is_weighted && saved.plain_value(aggregator) != totals.plain_value(aggregator)
             {
-                open.has_unknown_samples = first_time.is_none_or(|first| *times.start() < first);
+                // A rule that has counted fewer samples was created after the first one.
+                let began_later = count < totals.count_for(aggregator);
+                open.has_unknown_samples =
+                    !began_later && first_time.is_none_or(|first| *times.start() < first);
             } else if !is_weighted {
                 *open = rebuilt;
+            } else if expired.is_none() && retained.number_before(*times.start()).is_none() {
+                // The line begins before the first number if that had a predecessor.
+                let (saved, own) = (open.settled.weighted, rebuilt.whole(aggregator).weighted);
+                open.has_unknown_samples = saved.begin != own.begin || saved.previous != own.previous;
             }
         }
     }
