@@ -153,4 +153,6 @@ class HelmRelease:
 
     @property
     def config(self) -> str:
-        return str(self.get(f"configmaps/{self.config_map}")["data"]["redis.conf"])
+        """The redis.conf that a new pod gets, without its comments."""
+        lines = self.get(f"configmaps/{self.config_map}")["data"]["redis.conf"].splitlines(keepends=True)
+        return "".join(line for line in lines if not line.startswith("#"))

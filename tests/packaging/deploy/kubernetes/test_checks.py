@@ -80,7 +80,8 @@ class Upgrades(unittest.TestCase):
                 podAnnotations spreadOverZones""",
             "A wrong value stops the update at its first pod": """image.repository image.tag image.pullPolicy
                 image.pullSecrets tls.certKey tls.keyKey resources priorityClassName serviceAccountName nodeSelector
-                tolerations affinity topologySpreadConstraints extraVolumes extraEnv podSecurityContext""",
+                tolerations affinity topologySpreadConstraints extraVolumes extraEnv podSecurityContext
+                auth.enabled""",
             "The right value depends on the clients or the data": """tls.authClients networkPolicy.enabled
                 networkPolicy.clients networkPolicy.monitoring networkPolicy.extraEgress shardWaitSeconds
                 terminationGracePeriodSeconds""",
