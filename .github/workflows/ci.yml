@@ -40,7 +40,7 @@ jobs:
       - name: Keep Balas' own crates, which each checkout rebuilds, out of the cache
         run: |
           sudo chown -R "$(id -u)" target
-          rm -rf target/{doc,packaged,site} target/{ci,quick,release}/{,deps/}{balas,libbalas,main-}*
+          rm -rf target/{doc,packaged,site} target/{ci,quick,release}/{balas,libbalas,build/balas}*
 
   macos:
     runs-on: macos-15
