@@ -25,11 +25,11 @@ jobs:
     steps:
       - name: Free disk space for the build
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Cache dependencies, stock servers and tools
-        uses: actions/cache@v4
+        uses: actions/cache@v6
         with:
           path: target
           key: ${{ matrix.stage }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', '.ci/Dockerfile', 'tests/setup.sh') }}
@@ -48,7 +48,7 @@ jobs:
     # macOS support is experimental, so a failure does not block a change.
     continue-on-error: true
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Add the loopback addresses that the tests use

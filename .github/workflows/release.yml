@@ -15,7 +15,7 @@ jobs:
     steps:
       - name: Free disk space for the build
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag names this version
@@ -37,7 +37,7 @@ jobs:
           sha256sum "$image" >>SHA256SUMS
           sha256sum --check SHA256SUMS
         shell: bash
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: target/packages
@@ -52,7 +52,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
           path: packages

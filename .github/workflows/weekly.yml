@@ -45,14 +45,14 @@ jobs:
     steps:
       - name: Free disk space for the build
         run: sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/dotnet
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # `cargo install --git` clones this checkout.
           fetch-depth: 0
       - name: Get the tests of Redis
         if: matrix.name == 'redis-suite'
-        uses: actions/checkout@v5
+        uses: actions/checkout@v7
         with:
           repository: redis/redis
           ref: ae6a2aa95cd094b032e7a69b8b59f64dd1ed085f # 7.2.6
@@ -61,7 +61,7 @@ jobs:
       - run: ${{ matrix.command }}
       - name: Keep the logs or the inputs that have failed
         if: failure() && matrix.evidence
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: ${{ matrix.evidence }}
