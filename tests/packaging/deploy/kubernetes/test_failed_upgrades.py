@@ -255,7 +255,10 @@ class Helm4(unittest.TestCase):
                 config_map = release.config_map
                 before = release.config, release.get("secrets/cache-balas")["data"]
                 release.upgrade(values if option == "--reset-values" else {}, option)
-                self.assertEqual((release.config, release.get("secrets/cache-balas")["data"]), before)
+                # This option also reuses the defaults of the last chart.
+                added = "replication-mode async\n" if option == "--reuse-values" and not values else ""
+                self.assertEqual(release.config, before[0] + added)
+                self.assertEqual(release.get("secrets/cache-balas")["data"], before[1])
             release.helm("rollback", "cache", "1", "--no-hooks")
             self.assertEqual((release.config_map, release.config), (config_map, before[0]))
             release.upgrade(values)
