@@ -22,7 +22,7 @@ pub enum RdbError {
         offset: u64,
         what: &'static str,
     },
-    /// Like `Corrupt`, if the value of a key is invalid. Only [`load`](super::load) returns this.
+    /// Like `Corrupt`, if the value of a key is invalid. Only [`load`](super::load()) returns this.
     CorruptValue {
         offset: u64,
         key: Vec<u8>,

@@ -81,8 +81,9 @@ fn publish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
 }
 
-/// Handles PUBLISH sent by a Sentinel. Besides hello messages, the hello channel can carry a [`SentinelNotice`]: a control
-/// message for this server, which is answered here and not delivered to subscribers.
+/// Handles PUBLISH sent by a Sentinel. Besides hello messages, the hello channel can carry a
+/// [notice](sentinel::SentinelNotice): a control message for this server, which is answered here and not delivered to
+/// subscribers.
 fn publish_of_sentinel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     /// How long INFO keeps warning that a Sentinel authenticated with credentials that are no longer valid. Each
     /// message from that Sentinel renews the warning, so this must exceed the two seconds between messages.
