@@ -115,3 +115,13 @@ fn a_cluster_replica_redirects_reads_until_it_has_the_keys_of_its_shard() {
     second.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     wait_until("the replica has the key", SOON, || reader.ask(&["GET", "a"]) == "2");
 }
+
+#[test]
+fn a_replica_without_a_dataset_replays_the_scripts_in_its_aof() {
+    let mut replica = Server::new(Kind::Balas, &["appendonly yes", "replicaof 127.0.0.1 0"]);
+    let script = "redis.call('set', 'k', '1')";
+    let command = format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len());
+    std::fs::write(replica.dir.join("appendonly.aof"), command).expect("an AOF");
+    replica.restart();
+    assert_eq!(replica.ask_line("GET k"), "1");
+}

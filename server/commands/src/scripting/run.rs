@@ -332,7 +332,7 @@ impl<'r, 'c> ScriptRun<'r, 'c> {
                 },
             )?;
         }
-        if batch.is(ServerConditions::NO_DATASET) {
+        if batch.is(ServerConditions::NO_DATASET) && !self.cx.session.must_obey() {
             check_without_dataset(command.spec.flags).map_err(|error| {
                 self.cx.stats.commands[command.id].rejected.add(1);
                 RedisCallOutcome::RefusedBy([b"-", error.as_bytes()].concat())
