@@ -16,9 +16,9 @@ pub(super) struct InfoWriter {
 
 impl InfoWriter {
     pub(super) fn new() -> InfoWriter {
-        /// Room for the default sections.
-        const USUAL_BYTES: usize = 8 << 10;
-        InfoWriter { text: String::with_capacity(USUAL_BYTES), separator: None }
+        /// Room for the sections before `memory`, and no more, because `used_memory` counts this buffer.
+        const FIRST_BYTES: usize = 2 << 10;
+        InfoWriter { text: String::with_capacity(FIRST_BYTES), separator: None }
     }
 
     pub(super) fn title(&mut self, title: &str) {
