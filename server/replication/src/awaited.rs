@@ -172,6 +172,7 @@ impl Replication {
         }
     }
 
+    /// Remembers the acknowledged offset of a replica that disconnects during a handover.
     pub(crate) fn note_departure(&self, replica: ConnectedReplica) {
         if self.data.holds().has(PauseOwner::Failover)
             && let Some(awaited) = &mut *self.awaited.lock()

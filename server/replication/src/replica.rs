@@ -77,8 +77,8 @@ impl ConnectedReplica {
 }
 
 /// Returns the name of a new connection outside a cluster. Replicas behind NAT or a proxy can have the same address, so
-/// further processes get a number, as in `10.0.0.1:6379#2`. A replica gets its former name back once its old
-/// connection has closed, or immediately if it has the same run ID.
+/// further processes get a number, as in `10.0.0.1:6379#2`. A connection with the same run ID shares its name.
+/// Otherwise, the first unused name is taken.
 pub(crate) fn unique_name<'a>(
     address: &str,
     run_id: Option<&[u8]>,

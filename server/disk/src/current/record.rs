@@ -62,7 +62,8 @@ pub(crate) struct FileRecord {
     pub seed: Option<String>,
     /// The Unix time by which the data had last changed. Starts, saves and rewrites without new writes keep it.
     pub changed_ms: Option<i64>,
-    /// The server shares the directory, and no client has changed its data. Its AOF may grow nevertheless, as keys expire.
+    /// The directory has another server's record, and no client has written since startup. Growth of the AOF, as when
+    /// keys expire, then does not count as a change.
     pub is_idle: bool,
     /// The modification time of the record's file.
     pub written: Option<SystemTime>,

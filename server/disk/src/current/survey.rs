@@ -91,6 +91,7 @@ pub(crate) fn written(path: &str) -> Option<SystemTime> {
     file.modified().ok().max(file.created().ok())
 }
 
+/// Returns 0 for `None`, so that an unknown time is the oldest.
 pub(crate) fn unix_ms(time: Option<SystemTime>) -> i64 {
     time.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).map_or(0, |since| since.as_millis() as i64)
 }
