@@ -47,6 +47,10 @@ pub fn refusal(user: &[u8], command: &Command, denied: DenialReason) -> Vec<u8> 
         }
         DenialReason::AllKeys | DenialReason::Key(_) => b"No permissions to access a key".to_vec(),
         DenialReason::Channel(_) => b"No permissions to access a channel".to_vec(),
+        DenialReason::SentinelHello => {
+            b"No permissions to access a channel. Only users with a Sentinel's permissions may publish hello messages"
+                .to_vec()
+        }
     }
 }
 
@@ -57,7 +61,7 @@ pub fn explain(user: &[u8], command: &Command, argv: Argv<'_>, denied: DenialRea
             return [b"User ", user, b" has no permissions to access database ", argv.get(at.unwrap_or(0))]
                 .concat();
         }
-        DenialReason::Command => return refusal(user, command, denied),
+        DenialReason::Command | DenialReason::SentinelHello => return refusal(user, command, denied),
         DenialReason::AllKeys => return [b"User ", user, b" has no permissions to access all keys"].concat(),
         DenialReason::Key(at) => (at, b"key".as_slice()),
         DenialReason::Channel(at) => (at, b"channel".as_slice()),
@@ -75,7 +79,9 @@ pub fn no_longer_permitted(denied: DenialReason) -> ReplyError {
         DenialReason::Database(_) => "no permission",
         DenialReason::Command => "no permission to execute the command or subcommand",
         DenialReason::AllKeys | DenialReason::Key(_) => "no permission to touch the specified keys",
-        DenialReason::Channel(_) => "no permission to access one of the channels used as arguments",
+        DenialReason::Channel(_) | DenialReason::SentinelHello => {
+            "no permission to access one of the channels used as arguments"
+        }
     };
     ReplyError::new(format!(
         "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. A \

@@ -27,7 +27,7 @@ impl From<DenialReason> for AclLogReason {
             DenialReason::Database(_) => AclLogReason::Database,
             DenialReason::Command => AclLogReason::Command,
             DenialReason::AllKeys | DenialReason::Key(_) => AclLogReason::Key,
-            DenialReason::Channel(_) => AclLogReason::Channel,
+            DenialReason::Channel(_) | DenialReason::SentinelHello => AclLogReason::Channel,
         }
     }
 }

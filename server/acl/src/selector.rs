@@ -53,6 +53,8 @@ pub enum DenialReason {
     AllKeys,
     Key(usize),
     Channel(usize),
+    /// The command publishes on the Sentinels' hello channel, and the user lacks the permissions of a Sentinel.
+    SentinelHello,
 }
 
 #[derive(Clone, Debug)]

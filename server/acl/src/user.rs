@@ -3,6 +3,7 @@
 use crate::CommandToCheck;
 use crate::databases::DatabaseContext;
 use crate::error::RuleError;
+use crate::hello;
 use crate::limits::UserLimits;
 use crate::role::{self, PrincipalKind, RulesByRole};
 use crate::selector::{DenialReason, Selector, find};
@@ -64,8 +65,7 @@ impl User {
     }
 
     pub(crate) fn may_run(&self, name: &[u8], words: &[&str]) -> bool {
-        let argv: ArgVec = words.iter().map(|word| word.as_bytes()).collect();
-        find(name).is_some_and(|command| self.check(command, argv.as_argv(), DatabaseContext::FIRST).is_ok())
+        self.rules.load().may_run(name, words)
     }
 }
 
@@ -282,11 +282,20 @@ impl AclRules {
         let mut denied = DenialReason::Database(None);
         for selector in self.selectors() {
             match selector.check(&call) {
+                Ok(()) if hello::is_published_by(command, argv) && !self.may_publish_hello() => {
+                    return Err(DenialReason::SentinelHello);
+                }
                 Ok(()) => return Ok(()),
                 Err(this) => denied = denied.max(this),
             }
         }
         Err(denied)
+    }
+
+    /// Whether the command with this original name exists, and may be run as `words`.
+    pub(crate) fn may_run(&self, name: &[u8], words: &[&str]) -> bool {
+        let argv: ArgVec = words.iter().map(|word| word.as_bytes()).collect();
+        find(name).is_some_and(|command| self.check(command, argv.as_argv(), DatabaseContext::FIRST).is_ok())
     }
 
     /// Whether any selector allows reading `key`, regardless of the command.

@@ -135,7 +135,7 @@ fn spublish(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 /// cluster mode, and the replication stream otherwise.
 fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerResult {
     let (channel, message) = (args.bytes()?, args.bytes()?);
-    if is_from_before_start(cx) {
+    if is_from_before_start(cx) || !is_shard && is_relayed_hello(cx, channel) {
         cx.reply.integer(0);
         return Ok(());
     }
@@ -167,6 +167,12 @@ fn publish_to(cx: &mut Cx<'_>, args: &mut Args<'_>, is_shard: bool) -> HandlerRe
 fn is_from_before_start(cx: &Cx<'_>) -> bool {
     cx.session.is(SessionFlags::AOF_REPLAY)
         || cx.session.is(SessionFlags::MASTER) && cx.server.replication.is_catching_up_after_start()
+}
+
+/// Whether this is a Sentinel hello message from the master, which may not have checked the publisher's permissions.
+/// Dropping it loses nothing, because Sentinels publish on each replica themselves.
+fn is_relayed_hello(cx: &Cx<'_>, channel: &[u8]) -> bool {
+    cx.session.is(SessionFlags::MASTER) && channel == acl::SENTINEL_HELLO_CHANNEL
 }
 
 /// Whether to add a published message to the replication stream. A backlog is reason enough, even with no replica

@@ -104,6 +104,7 @@ fn check_and_log(
             command.full_name.as_bytes()
         }
         DenialReason::Key(at) | DenialReason::Channel(at) | DenialReason::Database(Some(at)) => argv.get(at),
+        DenialReason::SentinelHello => acl::SENTINEL_HELLO_CHANNEL,
     };
     Err((denied, deny(server, session, (command, argv), context, (denied, object))))
 }
