@@ -242,7 +242,10 @@ impl<'s> BusEventLoop<'s> {
             cx.out.extract_if(.., |action| matches!(action, BusAction::DeliverPublish { .. })).collect()
         });
         for action in published {
-            if let BusAction::DeliverPublish { channel, message, sharded } = action {
+            // Drop Sentinel hello messages, because the other node may not have checked the publisher's permissions.
+            if let BusAction::DeliverPublish { channel, message, sharded } = action
+                && (sharded || channel != acl::SENTINEL_HELLO_CHANNEL)
+            {
                 self.cluster.data.publish(sharded, &channel, &message);
             }
         }
