@@ -9,14 +9,23 @@ use crate::hello::HelloMessage;
 use crate::info::ReportedRole;
 use recovery::Address;
 
-/// The maximum number of other Sentinels per master. A limit is needed because any client that can publish on the
-/// master could announce fake Sentinels.
+/// The maximum number of other Sentinels per master. A limit is needed because any client that can publish on a
+/// Redis or Valkey server could announce fake Sentinels.
 const MAX_SENTINELS: usize = 100;
 /// A peer with the same address as this Sentinel is considered gone after missing this many hello messages.
 const SILENT_HELLOS: i64 = 3;
 
+/// How a hello message has reached this Sentinel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum HelloRoute {
+    /// From a client of this Sentinel that may request votes.
+    Direct,
+    /// Through a server's Pub/Sub channel. On Redis and Valkey, any application may be the publisher.
+    Relayed,
+}
+
 impl SentinelMachine {
-    pub(super) fn process_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage) {
+    pub(super) fn process_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage, route: HelloRoute) {
         if !self.masters.contains_key(&hello.master_name) {
             return;
         }
@@ -31,19 +40,25 @@ impl SentinelMachine {
         let is_news = self.masters[&hello.master_name].config_epoch < hello.config_epoch;
         let is_peer = self.shared.peers.get(&hello.id).is_some_and(|peer| peer.address == hello.sentinel);
         if !knows_sentinel && !is_peer || is_news && !knows_master {
-            return self.postpone(hello);
+            return self.postpone(hello, route);
         }
         if !self.meet(cx, hello) {
             return;
         }
-        self.shared
-            .unresolved_hellos
-            .retain(|other| other.id != hello.id || other.master_name != hello.master_name);
+        self.discard_postponed(hello, route);
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return };
-        self.shared.adopt_epoch(cx, &master.profile, hello.current_epoch.max(hello.config_epoch));
         if let Some(watcher) = master.sentinels.get_mut(&hello.id) {
             watcher.hello_ms = cx.steady_ms;
         }
+        // A new master is sent the servers' password. If it is genuine, the sender also announces it directly.
+        if is_news && route == HelloRoute::Relayed && !master.knows_server(cx, &hello.master) {
+            let text = format!(
+                "Ignoring a hello message from a server's channel that names the unknown master {} for {}",
+                hello.master, hello.master_name
+            );
+            return cx.out.push(SentinelAction::Log { level: LogLevel::Verbose, text });
+        }
+        self.shared.adopt_epoch(cx, &master.profile, hello.current_epoch.max(hello.config_epoch));
         if hello.config_epoch > master.config_epoch {
             master.config_epoch = hello.config_epoch;
             self.shared.save = true;
@@ -64,13 +79,20 @@ impl SentinelMachine {
     }
 
     /// Queues a hello message until its host names are resolved.
-    fn postpone(&mut self, hello: &HelloMessage) {
+    fn postpone(&mut self, hello: &HelloMessage, route: HelloRoute) {
+        self.discard_postponed(hello, route);
         let waiting = &mut self.shared.unresolved_hellos;
-        waiting.retain(|other| other.id != hello.id || other.master_name != hello.master_name);
         if waiting.len() == MAX_SENTINELS {
             waiting.remove(0);
         }
-        waiting.push(hello.clone());
+        waiting.push((hello.clone(), route));
+    }
+
+    /// Discards the queued message that `hello` supersedes.
+    fn discard_postponed(&mut self, hello: &HelloMessage, route: HelloRoute) {
+        self.shared.unresolved_hellos.retain(|(other, other_route)| {
+            other.id != hello.id || other.master_name != hello.master_name || *other_route != route
+        });
     }
 
     /// Adds the sender of a hello message, or updates its address. Returns false if there are too many Sentinels.
@@ -163,6 +185,11 @@ impl SentinelMachine {
 }
 
 impl MonitoredMaster {
+    /// Returns whether an address belongs to the master, a replica, or a server that one of them replicates from.
+    fn knows_server(&self, cx: &Cx<'_>, address: &Address) -> bool {
+        self.addresses().chain(&self.server.info.master).any(|known| cx.hosts.are_same(known, address))
+    }
+
     /// Switches to a new master address, and returns the address previously given to clients. The old master becomes a
     /// replica.
     ///

@@ -54,6 +54,7 @@ pub use views::{CachedInfo, InstanceFields, QuorumCheck};
 use crate::hello::HelloMessage;
 use crate::notice::MonitoredServerStatus;
 use crate::settings::{Epoch, GlobalOptions, MasterConf, SentinelConf, SentinelId};
+use gossip::HelloRoute;
 use instance::{LeaderVote, MonitoredMaster, MonitoredReplica, MonitoredServer, PeerMasterView};
 use link::InstanceLink;
 use profile::{EventSubject, MasterProfile};
@@ -80,7 +81,7 @@ struct SentinelGlobals {
     peers: BTreeMap<SentinelId, PeerSentinel>,
     links: LinkTable,
     /// Hello messages waiting for a host name to be resolved.
-    unresolved_hellos: Vec<HelloMessage>,
+    unresolved_hellos: Vec<(HelloMessage, HelloRoute)>,
     tilt: TiltState,
     simulated: SimulatedFailures,
     /// The current call must return [`SentinelAction::SaveConfig`].
@@ -219,7 +220,8 @@ impl SentinelMachine {
                     instance.message_arrived(cx.steady_ms);
                 }
                 if let Some(hello) = HelloMessage::parse(&message) {
-                    self.process_hello(cx, &hello);
+                    let route = if link.is_some() { HelloRoute::Relayed } else { HelloRoute::Direct };
+                    self.process_hello(cx, &hello, route);
                 } else if let (Some(link), Some(_)) = (link, MonitoredServerStatus::parse(&message)) {
                     self.refresh_master(cx, link);
                 }

@@ -29,8 +29,8 @@ impl SentinelMachine {
         for master in self.masters.values_mut() {
             master.add_replicas(cx, &mut self.shared);
         }
-        for hello in std::mem::take(&mut self.shared.unresolved_hellos) {
-            self.process_hello(cx, &hello);
+        for (hello, route) in std::mem::take(&mut self.shared.unresolved_hellos) {
+            self.process_hello(cx, &hello, route);
         }
     }
 
@@ -73,7 +73,7 @@ impl SentinelMachine {
 }
 
 impl MonitoredMaster {
-    fn addresses(&self) -> impl Iterator<Item = &Address> {
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &Address> {
         let reported = self.replicas.values().filter_map(|replica| replica.reported_master.as_ref());
         std::iter::once(&self.profile.address).chain(self.replicas.keys()).chain(reported)
     }

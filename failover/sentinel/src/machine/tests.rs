@@ -4,6 +4,7 @@ mod conf_file;
 mod confirmation;
 mod fast_failover;
 mod handover;
+mod hellos;
 mod histories;
 mod names;
 
