@@ -2,6 +2,7 @@
 
 mod evidence;
 mod handover;
+mod hellos;
 mod one_address;
 mod planned;
 mod restarts;

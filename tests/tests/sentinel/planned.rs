@@ -13,15 +13,16 @@ fn tool(verb: &str, group: &Group) -> Command {
     command
 }
 
-/// Waits until `sentinel check` has this exit code and text.
+/// Waits until `sentinel check` has this exit code and text. Returns its output.
 #[track_caller]
-fn wait_for_check(group: &Group, code: i32, expected: &str) {
+pub(super) fn wait_for_check(group: &Group, code: i32, expected: &str) -> String {
     let mut last = (None, String::new());
     let began = balas_tests::wait::now();
     while (last.0 != Some(code) || !last.1.contains(expected)) && began.elapsed() < SOON {
         last = text(tool("check", group).output().unwrap());
     }
-    assert_output(last, code, expected);
+    assert_output(last.clone(), code, expected);
+    last.1
 }
 
 fn wait_for_log(sentinel: &Server, line: &str) {

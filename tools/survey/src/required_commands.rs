@@ -1,4 +1,5 @@
-//! Verifies that a node lets the Sentinels run each command that a failover needs, without running any of them.
+//! Verifies that a node lets the Sentinels run each command that a failover needs, without running any of them. Also finds
+//! the users that could pose as a Sentinel.
 
 use super::link::NodeConnection;
 use client::{ClientError, InfoReply, Value, attribute, printable};
@@ -18,14 +19,17 @@ const fn need(name: &'static str, arguments: &'static [&'static str]) -> Require
 }
 
 const HELLO_CHANNEL: &str = "__sentinel__:hello";
+const PUBLISH_HELLO: RequiredCommand = need("PUBLISH", &[HELLO_CHANNEL, "hello"]);
+const SET_ROLE: RequiredCommand = need("SLAVEOF", &["NO", "ONE"]);
+const REQUEST_VOTE: RequiredCommand = need("SENTINEL IS-MASTER-DOWN-BY-ADDR", &["host", "1", "1", "*"]);
 
 const SERVER_COMMANDS: &[RequiredCommand] = &[
     need("PING", &[]),
     need("INFO", &[]),
     need("SUBSCRIBE", &[HELLO_CHANNEL]),
-    need("PUBLISH", &[HELLO_CHANNEL, "hello"]),
+    PUBLISH_HELLO,
     need("MULTI", &[]),
-    need("SLAVEOF", &["NO", "ONE"]),
+    SET_ROLE,
     need("CONFIG REWRITE", &[]),
     need("CLIENT KILL", &["TYPE", "normal"]),
     need("EXEC", &[]),
@@ -34,15 +38,20 @@ const SERVER_COMMANDS: &[RequiredCommand] = &[
     RequiredCommand { is_for_handover: true, ..need("CLIENT UNPAUSE", &[]) },
 ];
 
-const SENTINEL_COMMANDS: &[RequiredCommand] = &[
-    need("PUBLISH", &[HELLO_CHANNEL, "hello"]),
-    need("SENTINEL IS-MASTER-DOWN-BY-ADDR", &["host", "1", "1", "*"]),
-];
+const SENTINEL_COMMANDS: &[RequiredCommand] = &[PUBLISH_HELLO, REQUEST_VOTE];
 
 impl RequiredCommand {
     /// Returns the command name without its subcommand, as used by `rename-command`.
     pub fn command(&self) -> &'static str {
         self.name.split(' ').next().unwrap_or(self.name)
+    }
+
+    /// Returns the command that asks whether `user` may run this one.
+    fn dry_run<'a>(&self, user: &'a str) -> Vec<&'a str> {
+        let mut words = vec!["ACL", "DRYRUN", user];
+        words.extend(self.name.split(' '));
+        words.extend(self.arguments);
+        words
     }
 }
 
@@ -62,6 +71,8 @@ pub struct RequiredCommandReport {
     pub unmet: Vec<(&'static RequiredCommand, RejectionReason)>,
     /// Why the result is incomplete.
     pub doubt: Option<String>,
+    /// The users that may publish hello messages, although they lack a Sentinel's permissions. `None` if unknown.
+    pub hello_publishers: Option<Vec<String>>,
 }
 
 impl RequiredCommandReport {
@@ -71,6 +82,7 @@ impl RequiredCommandReport {
     ) -> Result<RequiredCommandReport, ClientError> {
         let mut needs = RequiredCommandReport::default();
         needs.find_unknown_commands(link, info)?;
+        needs.hello_publishers = hello_publishers(link, &[SET_ROLE, need("REPLICAOF", &["NO", "ONE"])])?;
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST", "TYPE", "pubsub"])? else { return Ok(needs) };
         let clients = clients.text();
         let mut users = users_of(&clients, |name| name.starts_with("sentinel-") && name.ends_with("-pubsub"));
@@ -81,7 +93,7 @@ impl RequiredCommandReport {
             for user in users_of(&clients, str::is_empty) {
                 let mut may_run = |need| needs.may_run(link, &user, &need);
                 if may_run(need("CLIENT SETNAME", &["name"]))? == Some(false)
-                    && may_run(need("PUBLISH", &[HELLO_CHANNEL, "hello"]))? == Some(true)
+                    && may_run(PUBLISH_HELLO)? == Some(true)
                 {
                     users.insert(user);
                 }
@@ -95,7 +107,8 @@ impl RequiredCommandReport {
 
     /// Checks that a Sentinel accepts the commands that other Sentinels send to it.
     pub(crate) fn of_sentinel(link: &mut NodeConnection) -> Result<RequiredCommandReport, ClientError> {
-        let mut needs = RequiredCommandReport::default();
+        let hello_publishers = hello_publishers(link, &[REQUEST_VOTE])?;
+        let mut needs = RequiredCommandReport { hello_publishers, ..RequiredCommandReport::default() };
         let Some(clients) = needs.ask(link, &["CLIENT", "LIST"])? else { return Ok(needs) };
         let users = users_of(&clients.text(), |name| name.starts_with("sentinel-") && name.ends_with("-cmd"));
         needs.find_denials(link, &users, SENTINEL_COMMANDS).map(|()| needs)
@@ -160,6 +173,14 @@ impl RequiredCommandReport {
                 None => break,
             }
         }
+        // Without one of these commands, Balas denies PUBLISH too, so advice to allow PUBLISH would be misleading.
+        let is_cause = |(need, reason): &(&RequiredCommand, RejectionReason)| {
+            [SET_ROLE.name, REQUEST_VOTE.name].contains(&need.name)
+                && matches!(reason, RejectionReason::Denied(_))
+        };
+        if self.unmet.iter().any(is_cause) {
+            self.unmet.retain(|(need, _)| need.name != PUBLISH_HELLO.name);
+        }
         Ok(())
     }
 
@@ -169,12 +190,36 @@ impl RequiredCommandReport {
         user: &str,
         need: &RequiredCommand,
     ) -> Result<Option<bool>, ClientError> {
-        let words = ["ACL", "DRYRUN", user]
-            .into_iter()
-            .chain(need.name.split(' '))
-            .chain(need.arguments.iter().copied());
-        Ok(self.ask(link, &Vec::from_iter(words))?.map(|verdict| verdict.text() == "OK"))
+        Ok(self.ask(link, &need.dry_run(user))?.map(|verdict| verdict.text() == "OK"))
     }
+}
+
+/// Returns the users that may publish hello messages, but may run none of the `privileged` commands. Returns `None` if
+/// the node refuses to tell.
+fn hello_publishers(
+    link: &mut NodeConnection,
+    privileged: &[RequiredCommand],
+) -> Result<Option<Vec<String>>, ClientError> {
+    let mut ask = |question: &[&str]| match link.optional(question) {
+        Ok(reply) => Ok(reply.ok()),
+        Err(ClientError::Reply(_)) => Ok(None),
+        Err(error) => Err(error),
+    };
+    let Some(users) = ask(&["ACL", "USERS"])? else { return Ok(None) };
+    let mut publishers = Vec::new();
+    for user in users.items().iter().map(Value::text) {
+        let Some(verdict) = ask(&PUBLISH_HELLO.dry_run(&user))? else { return Ok(None) };
+        let mut is_exposed = verdict.text() == "OK";
+        for command in privileged {
+            if is_exposed {
+                // A renamed command is unknown to ACL DRYRUN.
+                let Some(verdict) = ask(&command.dry_run(&user))? else { return Ok(None) };
+                is_exposed = verdict.text() != "OK";
+            }
+        }
+        publishers.extend(is_exposed.then(|| printable(&user)));
+    }
+    Ok(Some(publishers))
 }
 
 /// Returns the usernames of the clients in CLIENT LIST whose names satisfy `has_name`.

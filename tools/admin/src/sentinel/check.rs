@@ -5,6 +5,7 @@ use super::report;
 use client::Address;
 use common::table::plural;
 use common::{DeploymentCredentials, Error, print_line, problems};
+use survey::rules::hellos::ForgedHelloFindings;
 use survey::rules::refusals::RejectedCommandFindings;
 use survey::rules::sentinel::SentinelFindings;
 use survey::rules::{node, protection};
@@ -26,6 +27,9 @@ pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool)
     warnings.extend(of_handover.into_iter().filter(|_| can_coordinate).chain(doubts));
     let mut findings = SentinelFindings::of(&group);
     warnings.append(&mut findings.warnings);
+    let hellos = ForgedHelloFindings::of(&group);
+    warnings.extend(hellos.warnings);
+    findings.notes.extend(hellos.notes);
     for problem in node::of_sentinels(&group) {
         let list =
             if problem.severity == Severity::Critical { &mut findings.problems } else { &mut findings.notes };

@@ -5,6 +5,7 @@
 
 mod slots;
 mod bus_links;
+pub mod hellos;
 pub mod in_sync;
 pub mod protection;
 mod redirects;
