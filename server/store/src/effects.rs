@@ -59,7 +59,7 @@ pub struct CommandEffects {
     slot: Option<Slot>,
     /// Whether the last transaction's reply may depend on data in the keyspace.
     queue_shows_data: bool,
-    /// Whether the running transaction or script has called a write command, with or without effect.
+    /// Whether the running command includes a queued write or a script that may write, with or without effect.
     has_nested_write: bool,
     /// The commands to be logged, in RESP.
     stream: Vec<u8>,

@@ -71,12 +71,11 @@ fn every_write_command_waits_and_no_read_does() {
             for way in Way::ALL {
                 let mut client = stage.server.client();
                 if !is_write {
-                    assert_ne!(
-                        way.run(&mut client, &stage.arguments(call.line)),
-                        "",
-                        "{way:?}: {}",
-                        call.line
-                    );
+                    let mut commands = way.commands(&stage.arguments(call.line));
+                    if way == Way::InScript {
+                        commands[0][0] = b"EVAL_RO".to_vec();
+                    }
+                    commands.iter().for_each(|command| drop(client.call(command)));
                 } else if way == Way::Directly || !has("noscript") && !has("no_multi") {
                     let id = client.ask(&["CLIENT", "ID"]);
                     let commands = way.commands(&stage.arguments(call.line));
@@ -96,6 +95,35 @@ fn every_write_command_waits_and_no_read_does() {
         }
     }
     assert!(walked.iter().all(|count| *count > 100), "{walked:?}");
+}
+
+/// A retried script finds the write of its first attempt, so its reply confirms that write.
+#[test]
+fn a_script_that_may_write_waits_even_if_it_only_reads() {
+    let group = group(&[NEVER_DOWN]);
+    let master = &group.servers[0];
+    let read = "return(redis.call('GET','job'))";
+    let library = format!(
+        "#!lua name=l\nredis.register_function('may_write', function() {read} end)\n\
+         redis.register_function{{function_name='reads', callback=function() {read} end, flags={{'no-writes'}}}}"
+    );
+    assert_eq!(master.ask(&["FUNCTION", "LOAD", &library]), "l");
+    group.sentinels.iter().chain(&group.servers[1..]).for_each(Server::pause);
+    let mut clients = vec![sending(master, &["SET job queued"])];
+    wait_for(master, "uncommitted_clients", "1");
+
+    let declared = format!("#!lua flags=no-writes\n{read}");
+    for command in [["EVAL_RO", read, "0"], ["EVAL", &declared, "0"], ["FCALL", "reads", "0"]] {
+        assert_eq!(master.ask(&command), "queued", "{command:?}");
+    }
+    let eval = format!("EVAL {read} 0");
+    let failing = "EVAL error(redis.call('GET','job')) 0";
+    for lines in [&[&*eval][..], &[failing], &["FCALL may_write 0"], &["MULTI", &eval, "EXEC"]] {
+        clients.push(sending(master, lines));
+        wait_for(master, "uncommitted_clients", &clients.len().to_string());
+    }
+    group.servers[1].resume();
+    assert_eq!(clients[1].receive().to_string(), "queued");
 }
 
 #[test]

@@ -31,6 +31,7 @@ pub(super) fn add_awaited(
         return add_shown(ticket, data, keys, command, term, end);
     }
     // A write without effect waits too, because its reply can confirm another client's write, or an earlier attempt.
+    // So does a script that may write, even if it has only read or failed.
     if command.has(Flags::WRITE) || keys.effects().has_nested_write() {
         ticket.add(commits.ticket(term, end.unwrap_or_else(|| data.log().end()), true));
     }

@@ -66,6 +66,9 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     cx.in_transaction = true;
     cx.in_script = true;
     let mut run = ScriptRun::new(cx, task);
+    if run.may_write {
+        run.cx.keys.effects().note_nested_write();
+    }
     if let ScriptOrFunction::Script(script) = task.code {
         run.debugger = run.cx.session.take_debugger();
         if let Some(debugger) = &mut run.debugger {
@@ -510,7 +513,6 @@ impl ScriptHost for ScriptRun<'_, '_> {
         self.cx.is_out_of_memory &= !self.wrote && !self.may_oom;
         if command.has(Flags::WRITE) && !self.wrote {
             self.wrote = true;
-            self.cx.keys.effects().note_nested_write();
             if let Some(slow) = &self.slow {
                 slow.note_write();
             }
