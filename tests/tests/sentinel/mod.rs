@@ -1,5 +1,6 @@
 //! Sentinels and the servers that they watch.
 
+mod empty_servers;
 mod evidence;
 mod handover;
 mod hellos;

@@ -344,17 +344,25 @@ impl MonitoredMaster {
         let link = &self.server.link;
         let answers =
             link.is_connected() && link.silence_ms(cx.steady_ms) <= self.profile.options.down_after_ms;
-        if self.server.role == Some(ReportedRole::Replica) && answers {
-            let text =
-                format!("No replica has newer data than {}, so it becomes a master again", self.profile.name);
-            cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
-            self.server.send_replicaof(cx, &self.profile, None);
-            // A master that reports itself as a replica for too long is marked down. Restart that timer, so that it
-            // cannot expire and trigger another failover before INFO shows the new role.
-            self.server.role_since_ms = cx.steady_ms;
-            self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
-            self.server.request_info(cx, self.profile.options.command("INFO"));
+        if self.server.role != Some(ReportedRole::Replica) || !answers {
+            return;
         }
+        let MasterProfile { name, address, .. } = &self.profile;
+        if self.would_erase_data(cx, &self.server) {
+            let text = format!(
+                "The master {address} of {name} runs as a replica and is empty, so it is not promoted while another \
+                 server may have the data. Start the other servers, or choose one with 'balas sentinel recover'"
+            );
+            return cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
+        }
+        let text = format!("No replica has newer data than {name}, so it becomes a master again");
+        cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
+        self.server.send_replicaof(cx, &self.profile, None);
+        // A master that reports itself as a replica for too long is marked down. Restart that timer, so that it cannot
+        // expire and trigger another failover before INFO shows the new role.
+        self.server.role_since_ms = cx.steady_ms;
+        self.next_election_ms = Some(cx.steady_ms + MAX_RETRY_DELAY_MS);
+        self.server.request_info(cx, self.profile.options.command("INFO"));
     }
 
     /// Returns whether a reachable replica has not sent INFO since the master failed. Its stale offset could cause the

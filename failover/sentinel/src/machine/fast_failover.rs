@@ -125,7 +125,9 @@ impl MonitoredMaster {
             return None;
         }
         if let Some(address) = self.newest_after_wrong_role(cx) {
-            return Some((FastFailoverReason::RestartedAsReplica, address));
+            let server = self.replicas.get(address).map_or(&self.server, |replica| &replica.server);
+            return (!self.would_erase_data(cx, server))
+                .then_some((FastFailoverReason::RestartedAsReplica, address));
         }
         let run = self.run.as_ref().filter(|_| self.unannounced_master(cx).is_none())?;
         let lost_ms = self.server.link.ended_ms().filter(|at_ms| cx.steady_ms - at_ms >= RESTART_MS)?;

@@ -24,6 +24,7 @@ mod newest_data;
 mod fast_failover;
 mod confirmation;
 mod election;
+mod empty_servers;
 mod event;
 mod failover;
 mod global;

@@ -193,7 +193,9 @@ impl MonitoredMaster {
         if self.has_data_of(replica) || self.has_missed_writes(cx, replica) {
             return false;
         }
-        if self.histories.contains(info.replid.as_ref()) || self.was_replaced_early(replica) {
+        if self.histories.contains(info.replid.as_ref())
+            || self.was_replaced_early(replica) && !self.would_erase_data(cx, &replica.server)
+        {
             return true;
         }
         // Fall back to when the replica was last seen in sync. An unknown replication ID is not conclusive: some

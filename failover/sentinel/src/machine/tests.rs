@@ -2,6 +2,7 @@
 
 mod conf_file;
 mod confirmation;
+mod empty_servers;
 mod fast_failover;
 mod handover;
 mod hellos;
