@@ -68,11 +68,15 @@ class Sentinels(GroupRecipe):
         for sentinel in sentinels:
             self.wait_for(sentinel, master0="name=mymaster,status=ok,address=10.0.0.1:6379,slaves=1,sentinels=4")
 
-        stop, reset, check = section("docs/tasks/sentinel.md", "Remove or replace a Sentinel")
+        stop, check = section("docs/tasks/sentinel.md", "Remove or replace a Sentinel")
         remaining = sentinels[:3]
-        self.follow(stop, *(reset.replaced("10.0.0.1", sentinel.host) for sentinel in remaining), check)
+        self.follow(stop)
+        for sentinel in remaining:
+            self.wait_for(sentinel, master0="name=mymaster,status=ok,address=10.0.0.1:6379,slaves=1,sentinels=3")
+        self.follow(check)
         for sentinel in remaining:
             self.assertNotIn("10.0.0.4", (sentinel.directory / "sentinel.conf").read_text())
+        self.follow(*section("docs/tasks/sentinel.md", "Reset a Sentinel"))
 
 
 class OneServer(Recipe):

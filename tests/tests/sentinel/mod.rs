@@ -6,6 +6,7 @@ mod handover;
 mod hellos;
 mod one_address;
 mod planned;
+mod replaced;
 mod restarts;
 mod whole_group;
 mod with_stock;

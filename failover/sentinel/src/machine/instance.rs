@@ -6,6 +6,7 @@ use super::fast_failover::{FastFailoverReason, MasterPosition};
 use super::link::InstanceLink;
 use super::profile::{EventSubject, MasterProfile};
 use super::selection::RecentReplIds;
+use super::silent_peers::HeardPeers;
 use crate::info::{InfoReply, ReportedRole};
 use crate::notice::{MasterConfirmation, SentinelNotice};
 use crate::settings::{Epoch, SentinelId};
@@ -220,6 +221,7 @@ pub(super) struct PeerMasterView {
     /// When this Sentinel sent the latest vote request that was answered with "down". The answer binds the voter.
     pub agreed_ms: Option<i64>,
     pub vote: LeaderVote,
+    pub heard_peers: Option<HeardPeers>,
 }
 
 impl PeerMasterView {
@@ -233,6 +235,7 @@ impl PeerMasterView {
             says_down: false,
             agreed_ms: None,
             vote: LeaderVote::default(),
+            heard_peers: None,
         }
     }
 
@@ -279,6 +282,8 @@ pub(super) struct MonitoredMaster {
     pub sentinels: BTreeMap<SentinelId, PeerMasterView>,
     /// The warning about too many Sentinels has been logged.
     pub is_full: bool,
+    /// When the other Sentinels were last asked which peers they hear.
+    pub asked_about_peers_ms: Option<i64>,
     pub failover: Option<FailoverAttempt>,
     pub failovers: super::FailoverStats,
     /// When the last failover was started, either by this Sentinel or by a candidate that it voted for.

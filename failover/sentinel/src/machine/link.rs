@@ -36,6 +36,11 @@ pub(super) enum ExpectedReply {
         master: String,
         asked_ms: i64,
     },
+    /// The reply to SENTINEL SENTINELS about the master with this name.
+    Peers {
+        master: String,
+        asked_ms: i64,
+    },
 }
 
 impl ExpectedReply {
@@ -50,6 +55,7 @@ impl ExpectedReply {
             ExpectedReply::Handover => "the transaction with FAILOVER",
             ExpectedReply::Abort => "FAILOVER ABORT",
             ExpectedReply::Opinion { .. } => "SENTINEL IS-MASTER-DOWN-BY-ADDR",
+            ExpectedReply::Peers { .. } => "SENTINEL SENTINELS",
         }
     }
 }

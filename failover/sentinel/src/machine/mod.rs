@@ -40,6 +40,7 @@ mod error_log;
 mod report;
 mod selection;
 mod set;
+mod silent_peers;
 #[cfg(test)]
 mod tests;
 mod summary;
@@ -185,6 +186,7 @@ impl SentinelMachine {
                 .collect(),
             sentinels: conf.sentinels.into_keys().map(|id| (id, PeerMasterView::new(now_ms))).collect(),
             is_full: false,
+            asked_about_peers_ms: None,
             most_replicas: 0,
             appointed_ms: None,
             awaits_start: false,

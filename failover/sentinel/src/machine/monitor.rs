@@ -28,13 +28,18 @@ const QUICK_INFO_MS: i64 = 50;
 impl SentinelMachine {
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.shared.check_clock(cx);
+        let mut has_forgotten = false;
         for master in self.masters.values_mut() {
             master.contact_instances(cx, &mut self.shared);
             master.send_notices(cx, &self.shared);
             if !self.shared.is_tilted() {
                 master.check_instances(cx, &self.shared);
                 master.act(cx, &mut self.shared);
+                has_forgotten |= master.forget_silent_peers(cx, &mut self.shared);
             }
+        }
+        if has_forgotten {
+            self.forget_unused_peers(cx);
         }
     }
 

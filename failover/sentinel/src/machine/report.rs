@@ -1,4 +1,4 @@
-//! Handles replies to PING, INFO and SENTINEL IS-MASTER-DOWN-BY-ADDR.
+//! Handles replies to PING, INFO and the SENTINEL subcommands.
 
 use super::error_log::first_error;
 use super::event::{Cx, InstanceReply, LinkId, LogLevel};
@@ -70,6 +70,11 @@ impl SentinelMachine {
                 let Some(master) = self.masters.get_mut(name) else { return };
                 if is_refused {
                     master.failover_refused(cx);
+                }
+            }
+            ExpectedReply::Peers { master: name, asked_ms } => {
+                if let (LinkOwner::Sentinel(id), Some(master)) = (&owner, self.masters.get_mut(&name)) {
+                    master.peers_reported(cx, id, asked_ms, &reply);
                 }
             }
             ExpectedReply::Opinion { master: name, asked_ms } => {

@@ -8,6 +8,7 @@ mod handover;
 mod hellos;
 mod histories;
 mod names;
+mod silent_peers;
 
 use super::*;
 use crate::hosts::HostCache;
@@ -50,6 +51,8 @@ struct Bench {
     infos: BTreeMap<String, String>,
     /// The replies of other Sentinels to SENTINEL IS-MASTER-DOWN-BY-ADDR, if they agree and vote for this one.
     votes: Votes,
+    /// The reply to SENTINEL SENTINELS of each host. The default is an empty list.
+    peer_lists: BTreeMap<String, InstanceReply>,
     /// Whether the master refuses FAILOVER, as Redis before 6.2 does.
     refuses_handover: bool,
     /// All events as `channel text`.
@@ -110,6 +113,7 @@ impl Bench {
             has_proxy: false,
             infos: infos.map(|(host, info)| (host.to_owned(), info)).into(),
             votes: Votes::ForUs,
+            peer_lists: BTreeMap::new(),
             refuses_handover: false,
             events: Vec::new(),
             commands: Vec::new(),
@@ -181,6 +185,9 @@ impl Bench {
                 info.map_or(InstanceReply::Integer(1), |watch_state| {
                     InstanceReply::Text(watch_state.for_sentinel(link).to_string())
                 })
+            }
+            "SENTINEL" if command[1] == "SENTINELS" => {
+                self.peer_lists.get(&host).cloned().unwrap_or(InstanceReply::Array(Vec::new()))
             }
             "SENTINEL" => {
                 let leader = match self.votes {

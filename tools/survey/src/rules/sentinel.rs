@@ -67,7 +67,7 @@ impl SentinelFindings {
     /// Reports Sentinels that count toward the majority but are unreachable, have a new ID, or are in TILT mode.
     fn check_sentinels(&mut self, group: &SentinelGroup) {
         let forget = if may_reset(group) {
-            "if it no longer exists, send SENTINEL RESET to the others, one at a time"
+            "restart or replace it. If the others still list it after that, send them SENTINEL RESET, one at a time"
         } else {
             "restart it with its sentinel.conf if you can"
         };
