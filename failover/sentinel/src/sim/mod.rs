@@ -15,6 +15,7 @@ mod check;
 mod data;
 mod drill;
 mod network;
+mod replaced_sentinels;
 mod replication;
 mod server;
 mod world;
@@ -23,6 +24,7 @@ mod single_failure;
 mod whole_restart;
 
 pub use check::{Checker, Violation};
+pub use replaced_sentinels::{partition_sentinels, replace_sentinels};
 pub use scenario::{Outcome, Plan, run, run_many};
 pub use single_failure::fail_once;
 pub use whole_restart::restart_whole_group;

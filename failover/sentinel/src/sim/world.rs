@@ -547,6 +547,7 @@ impl World {
                 }
                 ok()
             }
+            ["SENTINEL", "SENTINELS", _] => self.list_sentinels(host),
             ["SENTINEL", "is-master-down-by-addr", ip, port, epoch, candidate] => {
                 let address = Address::new(ip, port.parse().expect("a port"));
                 let epoch = epoch.parse().expect("an epoch");
