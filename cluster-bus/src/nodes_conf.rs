@@ -5,7 +5,7 @@
 //!      <config-epoch> <connected|disconnected> [<slot>|<first>-<last>|[<slot>->-<id>]|[<slot>-<-<id>]]…
 //! vars currentEpoch <n> lastVoteEpoch <n> [openVote <id>]… [inSyncSet <set>]… [pledge <pledge>]… [leavingMember <id>]…
 //!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…] [masterImport <slot>:<id>]…
-//!      [knowsImports 1]
+//!      [knowsImports 1] [formerMaster 1]
 //! ```
 //!
 //! Redis 7.2 added the aux fields. This module reads lines with or without them, and writes the 7.2 format. Redis 7.0
@@ -57,6 +57,8 @@ pub struct NodesConf {
     pub master_imports: Vec<(Slot, NodeId)>,
     /// Whether the dataset contains no keys from a migration that this node does not know about.
     pub knows_imports: bool,
+    /// Whether this node lost its master role in a restart, and may take it back.
+    pub is_former_master: bool,
     /// Whether the file contains the `vars` line, which Redis always writes last. Without that line, the file is
     /// damaged or was edited, and this node may have forgotten a vote.
     pub saw_vars: bool,
@@ -214,6 +216,8 @@ impl NodesConf {
                 self.master_imports.push(import.ok_or(NodesConfErrorKind::Value("masterImport"))?);
             } else if pair[0].eq_ignore_ascii_case("knowsImports") {
                 self.knows_imports = pair[1] == "1";
+            } else if pair[0].eq_ignore_ascii_case("formerMaster") {
+                self.is_former_master = pair[1] == "1";
             }
         }
         Ok(())
@@ -251,6 +255,7 @@ impl NodesConf {
             self.master_imports.iter().map(|(slot, source)| format!(" masterImport {slot}:{source}")),
         );
         text.extend(self.knows_imports.then_some(" knowsImports 1"));
+        text.extend(self.is_former_master.then_some(" formerMaster 1"));
         text.push('\n');
         text
     }

@@ -110,6 +110,8 @@ pub struct ReplicationStatus {
     pub is_stopped_cache: bool,
     /// `appendfsync always`.
     pub syncs_each_write: bool,
+    /// As a master, the server would refuse writes, because it cannot save them.
+    pub has_failed_disk: bool,
     pub provenance: DatasetOrigin,
     /// On a replica: some received writes were still unapplied when the replication link broke.
     pub has_unapplied_writes: bool,

@@ -33,6 +33,7 @@ mod election;
 mod epochs;
 mod error;
 mod event;
+mod failback;
 mod failure;
 mod for_clients;
 mod foreign_keys;
@@ -121,6 +122,8 @@ pub struct BusStateMachine {
     obligations: VoterObligations,
     manual: ManualFailover,
     handover: ShutdownHandover,
+    /// This node lost its master role in a restart, and has yet to decide on a [failback].
+    is_former_master: bool,
     discovery: AddressDiscovery,
     challenges: Vec<duplicates::DuplicateIdCheck>,
     /// Another process is running with this node's ID, so the local process stays out of the cluster.

@@ -150,6 +150,11 @@ impl BusStateMachine {
         }
     }
 
+    /// Returns the latest offset that this replica's master has announced.
+    pub(super) fn announced_offset(&self) -> u64 {
+        self.sync.announced_offset
+    }
+
     /// Records when the replication link breaks. Requires: `facts` has not yet been stored in `self.replication`.
     pub(super) fn watch_replication_link(&mut self, cx: &Cx<'_>, facts: &ReplicationStatus) {
         match (self.replication.master_link, facts.master_link) {

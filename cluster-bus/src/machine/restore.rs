@@ -63,6 +63,7 @@ impl BusStateMachine {
         machine.knows_imports = conf.knows_imports || conf.nodes.len() == 1;
         machine.restore_successions(&conf.transfers);
         machine.restore_transfers(cx, &conf.transfers);
+        machine.is_former_master = conf.is_former_master;
         machine.state.was_restored = true;
         machine.state.is_restarted_master = machine.me().is_voter();
         machine.state.size = machine.count_masters().0;
@@ -90,6 +91,7 @@ impl BusStateMachine {
             obligations: VoterObligations::default(),
             manual: ManualFailover::default(),
             handover: Default::default(),
+            is_former_master: false,
             discovery: Default::default(),
             challenges: Vec::new(),
             is_duplicate: false,
@@ -245,6 +247,7 @@ impl BusStateMachine {
             master_imports: self.master_imports(),
             // A node that is alone has no imports, so its file needs no mark.
             knows_imports: self.knows_imports && self.nodes.len() > 1,
+            is_former_master: self.is_former_master,
             saw_vars: true,
         }
     }

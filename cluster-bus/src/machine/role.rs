@@ -62,6 +62,7 @@ impl BusStateMachine {
         let me = self.me;
         if self.me().master != Some(master) {
             self.forget_master(cx, master);
+            self.note_demotion();
         }
         if self.me().is_master() {
             let node = self.me_mut();

@@ -35,6 +35,7 @@ impl BusStateMachine {
         self.announce_offset(cx);
         self.complete_inherited_imports(cx);
         self.expire_manual_failover(cx);
+        self.advance_failback(cx);
         if self.me().is_replica() {
             self.advance_handover(cx);
             self.advance_manual_failover(cx);

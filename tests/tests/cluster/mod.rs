@@ -2,6 +2,7 @@
 
 mod commands;
 mod end_to_end;
+mod failback;
 mod full_cache;
 mod leases;
 mod links;
