@@ -23,6 +23,7 @@ impl Cluster {
             connected_replicas: replication.replica_count(),
             is_starting,
             syncs_each_write: self.config.settings_shared().syncs_each_write(),
+            has_failed_disk: self.disk.saves().refuses_writes(&self.config.settings_shared()),
             has_unapplied_writes: !eligibility.was_in_sync,
             master_has_shut_down: eligibility.master_has_shut_down,
             is_applying: replication.is_applying(),
