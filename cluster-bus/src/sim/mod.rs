@@ -19,6 +19,7 @@ mod middle;
 mod moving;
 mod net;
 mod parcels;
+mod placement;
 mod restarts;
 mod scenario;
 mod second_faults;
@@ -30,5 +31,6 @@ mod writes;
 
 pub use check::{Checker, Violation};
 pub use net::{Delays, Network, Proxy};
+pub use placement::{Placement, restart_in_order};
 pub use scenario::{Outcome, Plan, run, run_many};
 pub use world::{World, WorldConfig};

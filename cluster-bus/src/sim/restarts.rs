@@ -299,6 +299,11 @@ impl Run<'_> {
     }
 
     fn shut_down_with_handover(&mut self, master: Host) -> Result<(), Violation> {
+        self.hand_over_at_shutdown(master)?;
+        self.restart_briefly(&[master], |_| {})
+    }
+
+    pub(super) fn hand_over_at_shutdown(&mut self, master: Host) -> Result<(), Violation> {
         self.world.call(master, |machine, _| machine.set_leaving(true));
         self.world.nodes[master].server.is_paused = true;
         let (offset, deadline_ms) =
@@ -311,7 +316,7 @@ impl Run<'_> {
             }
             self.world.run_for(5)?;
         }
-        self.restart_briefly(&[master], |_| {})
+        Ok(())
     }
 
     /// Waits until one of these hosts accepts writes, and returns it.

@@ -188,7 +188,7 @@ pub(super) struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn new(seed: u64, plan: &'a Plan) -> Run<'a> {
+    pub(super) fn new(seed: u64, plan: &'a Plan) -> Run<'a> {
         let mut rng = fastrand::Rng::with_seed(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let min_ms = rng.i64(0..3);
         let hosts = plan.masters * (1 + plan.replicas_per_master);
@@ -315,7 +315,7 @@ impl<'a> Run<'a> {
         Err(self.violation("meet", format!("node {host} does not know {id}")))
     }
 
-    fn create_from_files(&mut self) {
+    pub(super) fn create_from_files(&mut self) {
         let ids: Vec<NodeId> = self.world.nodes.iter().map(|node| node.id).collect();
         let shards: Vec<ShardId> =
             (0..self.plan.masters).map(|_| ShardId::random(&mut self.world.rng)).collect();
