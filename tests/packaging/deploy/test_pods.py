@@ -279,9 +279,13 @@ class Pods(unittest.TestCase):
         self.assertTrue(master.process.stop())
         self.assertEqual(replica.cli("role").split()[0], "master")
         self.assertEqual(self.ask_for_each_key([replica, second, third], "get {0}"), increased)
-        master, replica = replica, master
-        replica.start()
-        wait_until("the former master is ready", replica.is_ready)
+
+        # The successor's machine has two masters, so the role returns.
+        def is_restored() -> bool:
+            return replica.cli("role").startswith("slave") and master.is_ready() and replica.is_ready()
+
+        master.start()
+        wait_until("the former master has its role back", is_restored)
 
         # Of two pods that are deleted together, one stays until the other is back.
         hooks = {pod: pod.start_stop_hook() for pod in [master, replica]}
@@ -294,8 +298,7 @@ class Pods(unittest.TestCase):
         self.assertEqual(hooks[last].wait(PATIENCE_SECONDS), 0)
         self.assertTrue(last.process.stop())
         last.start()
-        wait_until("both are ready", lambda: first.is_ready() and last.is_ready())
-        master, replica = first, last
+        wait_until("both are ready in their first roles", is_restored)
 
         # A replica waits while it has the only copy.
         second.process.kill()
