@@ -80,6 +80,8 @@ fn a_renamed_command_needs_its_new_name_in_each_sentinel() {
             sentinel.ok(&["SENTINEL", "SET", MASTER, "rename-command", "CONFIG", "wrong-name"]);
         }
         wait_for_check(&group, 0, "some failover commands could not be verified");
+        // After a handover, the Sentinel may close its connections before it has read the error.
+        group.servers[0].ok(&["ACL", "SETUSER", "default", "-failover"]);
         group.sentinels[0].ok(&["SENTINEL", "FAILOVER", MASTER]);
         wait_for_log(&group.sentinels[0], "has refused CONFIG REWRITE: ERR unknown command\n");
     }
