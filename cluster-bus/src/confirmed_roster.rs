@@ -2,8 +2,8 @@
 //! `sync` outside a cluster. Any replica can then be elected, including one that the master has dropped.
 //!
 //! ```text
-//!  awaited ── disconnected or stuck ──▶ dropped, still awaited ── the voters confirm the master ──▶ outside
-//!     ╰── announces that it cannot be promoted ───────────────────────────────────────────────────────╯
+//!  awaited ── absent, stuck or distant ─▶ dropped, still awaited ── the voters confirm the master ──▶ outside
+//!     ╰── announces that it cannot be promoted ─────────────────────────────────────────────────────────╯
 //! ```
 //!
 //! **Invariant:** the master keeps waiting for a dropped replica until the voters have answered a request that was made
@@ -31,6 +31,8 @@ pub struct ReplicaProgress<Id> {
     pub is_receiving: bool,
     /// Whether the master may start waiting for the replica.
     pub is_suitable: bool,
+    /// Whether the master must stop waiting for the replica, because it makes progress but delays every write.
+    pub is_distant: bool,
 }
 
 /// The recent stalls of one replica.
@@ -91,6 +93,11 @@ impl<Id: Clone + PartialEq> ConfirmedRoster<Id> {
         self.roster.has_dropped().then_some(self.unconfirmed_ms)
     }
 
+    /// Returns the time since the last round that counts toward timeouts.
+    pub fn step_ms(&self, round: &RosterReviewContext) -> i64 {
+        self.roster.step_ms(round)
+    }
+
     /// Returns whether the caller must request a confirmation. It must do so before it reads the next one.
     pub fn take_request(&mut self) -> bool {
         let Request::Due { is_repeated } = self.request else { return false };
@@ -124,17 +131,20 @@ impl<Id: Clone + PartialEq> ConfirmedRoster<Id> {
                     acked_offset: Some(replica.acked_offset),
                     has_answered: true,
                     is_applying: replica.is_receiving,
-                    is_eligible: true,
+                    is_eligible: !replica.is_distant,
                     is_ready: true,
                     must_stay: false,
                 },
             ));
-        let changes = self.roster.review(round, &peers);
-        for (id, change) in &changes {
+        let mut changes = self.roster.review(round, &peers);
+        for (id, change) in &mut changes {
+            if let RosterChange::Dropped(reason @ DropReason::Ineligible) = change {
+                *reason = DropReason::Distant;
+            }
             if *change != RosterChange::Listed {
                 self.request = Request::Due { is_repeated: false };
             }
-            if *change == RosterChange::Dropped(DropReason::Behind) {
+            if matches!(change, RosterChange::Dropped(DropReason::Behind | DropReason::Distant)) {
                 self.note_stall(round.now_ms, id);
             }
         }
@@ -189,6 +199,7 @@ mod tests {
     enum Replica {
         Healthy,
         Unsuitable,
+        Distant,
         Frozen,
         Receiving,
         Gone,
@@ -225,6 +236,7 @@ mod tests {
                         acked_offset: self.acked[id],
                         is_receiving: matches!(replica, Receiving),
                         is_suitable,
+                        is_distant: matches!(replica, Distant),
                     });
                 }
                 let RosterReviewContext { now_ms, log_end, asked_offset, .. } = &mut self.round;
@@ -291,6 +303,16 @@ mod tests {
             master.run(300, &[Healthy], Pending);
             assert_eq!((master.roster.unconfirmed_ms(), master.roster.listed().count()), (None, 1));
         }
+    }
+
+    #[test]
+    fn a_distant_replica_is_awaited_until_the_voters_confirm_its_drop() {
+        let mut master = Master::with_replicas(2);
+        assert_eq!(master.run(500, &[Distant, Healthy], Pending), [0, 1]);
+        assert_eq!(Vec::from_iter(master.roster.listed()), [&1]);
+        assert!(master.roster.take_request());
+        assert_eq!(master.run(5000, &[Distant, Healthy], Confirmed), [1]);
+        assert_eq!(master.run(100, &[Healthy, Healthy], Pending), [1, 0]);
     }
 
     #[test]

@@ -67,6 +67,7 @@ pub enum DropReason {
     Disconnected,
     Silent,
     Behind,
+    Distant,
     Ineligible,
 }
 
@@ -84,6 +85,7 @@ impl DropReason {
             DropReason::Disconnected => "is not connected",
             DropReason::Silent => "does not answer",
             DropReason::Behind => "does not acknowledge the writes in time",
+            DropReason::Distant => "keeps delaying the writes",
             DropReason::Ineligible => "is not available for a failover",
         }
     }

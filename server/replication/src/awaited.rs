@@ -4,7 +4,7 @@
 use crate::in_sync::{CommitRule, GETACK};
 use crate::replica::address_in;
 use crate::{ConnectedReplica, Replication};
-use cluster_bus::{ConfirmedRoster, DropReason, ReplicaProgress, RosterChange};
+use cluster_bus::{ConfirmedRoster, DropReason, ReplicaProgress, RosterChange, RosterReviewContext};
 use config::ReplicationMode;
 use os::{clock, log};
 use recovery::DropConfirmation;
@@ -134,7 +134,13 @@ impl Replication {
         if awaited.mode != ReplicationMode::Sync {
             round.min_replicas = 0;
         }
-        let replicas = self.replicas.lock();
+        let mut replicas = self.replicas.lock();
+        let is_auto = awaited.mode == ReplicationMode::Auto;
+        if is_auto && self.is_idle_until_commit() {
+            for replica in replicas.values_mut().filter(|replica| awaited.waits_for(replica, &round)) {
+                replica.round_trips.note_wait(awaited.roster.step_ms(&round));
+            }
+        }
         // Put newer connections first, because an older one of the same replica may still be listed.
         let progress = Vec::from_iter(self.feeds.load().iter().rev().filter_map(|feed| {
             let replica = replicas.get(&feed.client()).filter(|replica| replica.is_online())?;
@@ -143,12 +149,20 @@ impl Replication {
                 acked_offset: replica.safe_offset?,
                 is_receiving: feed.take_has_read(),
                 is_suitable: replica.is_suitable(awaited.mode),
+                is_distant: is_auto && replica.round_trips.has_expired(),
             })
         }));
         drop(replicas);
         for (name, change) in awaited.roster.review(round, &progress, confirmation) {
             awaited.log(&name, change);
         }
+    }
+
+    /// Whether clients are waiting for replicas, and no command is running. A running command keeps its thread from
+    /// reading acknowledgments, which must not count against a replica.
+    fn is_idle_until_commit(&self) -> bool {
+        self.data.commits().waiting_clients() > 0
+            && !(0..self.gate.threads()).any(|thread| self.gate.is_in_batch(thread))
     }
 
     fn follow_roster(&self, awaited: &AwaitedReplicas) {
@@ -241,6 +255,12 @@ impl Replication {
 }
 
 impl AwaitedReplicas {
+    /// Whether a commit depends on an acknowledgment that this replica has not sent yet.
+    fn waits_for(&self, replica: &ConnectedReplica, round: &RosterReviewContext) -> bool {
+        replica.safe_offset.is_some_and(|offset| offset < round.asked_offset)
+            && self.roster.awaited().any(|name| *name == replica.name)
+    }
+
     fn log(&self, name: &str, change: RosterChange) {
         let text = match change {
             _ if self.mode == ReplicationMode::Sync => change.describe(name),

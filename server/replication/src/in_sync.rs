@@ -10,6 +10,7 @@
 //! [decide by themselves](crate::awaited).
 
 use crate::Replication;
+use crate::round_trips::AckRequest;
 use cluster_bus::RosterReviewContext;
 use config::NoFailoverMode;
 use os::clock;
@@ -52,6 +53,8 @@ pub(crate) struct InSyncState {
     awaits_replicas: AtomicBool,
     /// The log offset just past the last GETACK.
     asked_offset: AtomicU64,
+    /// When that GETACK was appended, as a [`clock::steady_ms`] timestamp.
+    asked_ms: AtomicI64,
     /// On a replica: an offset that was not yet on disk when GETACK arrived, and must be acknowledged again after the
     /// fsync. 0 if there is none.
     owed_offset: AtomicU64,
@@ -86,8 +89,14 @@ impl Replication {
     pub(crate) fn append_requests(&self, commands: &[u8]) -> u64 {
         debug_assert!(!self.is_replica(), "a replica appends to the stream of its master");
         let end = self.data.log().append_transient(commands);
+        self.in_sync.asked_ms.store(clock::steady_ms(), Relaxed);
         self.in_sync.asked_offset.fetch_max(end, Relaxed);
         end
+    }
+
+    pub(crate) fn latest_request(&self) -> AckRequest {
+        let InSyncState { asked_offset, asked_ms, .. } = &self.in_sync;
+        AckRequest { offset: asked_offset.load(Relaxed), sent_ms: asked_ms.load(Relaxed) }
     }
 
     /// Asks the replicas to acknowledge their offsets immediately, from a background thread. Does nothing on a replica,

@@ -211,8 +211,10 @@ impl Replication {
         replica.on_disk_offset = ack.on_disk;
         replica.persists = replica.persists && ack.persists || ack.on_disk.is_some();
         replica.is_writable = ack.is_writable;
-        replica.safe_offset = replica.safe_offset.max(Some(self.confirmed_by(safe)));
         replica.acked_ms = clock::steady_ms();
+        let confirmed = replica.safe_offset.unwrap_or(0)..self.confirmed_by(safe);
+        replica.safe_offset = replica.safe_offset.max(Some(confirmed.end));
+        replica.round_trips.note_progress(confirmed, self.latest_request(), replica.acked_ms);
         let has_changed = replica.is_balas
             && std::mem::replace(&mut replica.is_promotable, ack.is_promotable) != ack.is_promotable;
         let withdrawn = (has_changed && !ack.is_promotable).then(|| replica.name.clone());
