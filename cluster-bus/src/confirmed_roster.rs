@@ -27,8 +27,8 @@ const PROBATION_MAX_MS: i64 = 9000;
 pub struct ReplicaProgress<Id> {
     pub id: Id,
     pub acked_offset: u64,
-    /// Whether the replica is receiving a write that it cannot acknowledge yet. This time does not count as lag.
-    pub is_receiving: bool,
+    /// Whether the replica is receiving or running one of the master's writes. This time does not count as lag.
+    pub is_applying: bool,
     /// Whether the master may start waiting for the replica.
     pub is_suitable: bool,
     /// Whether the master must stop waiting for the replica, because it makes progress but delays every write.
@@ -130,7 +130,7 @@ impl<Id: Clone + PartialEq> ConfirmedRoster<Id> {
                     id: replica.id.clone(),
                     acked_offset: Some(replica.acked_offset),
                     has_answered: true,
-                    is_applying: replica.is_receiving,
+                    is_applying: replica.is_applying,
                     is_eligible: !replica.is_distant,
                     is_ready: true,
                     must_stay: false,
@@ -201,7 +201,7 @@ mod tests {
         Unsuitable,
         Distant,
         Frozen,
-        Receiving,
+        Applying,
         Gone,
     }
     use Replica::*;
@@ -227,14 +227,14 @@ mod tests {
             for _ in 0..ms / 100 {
                 let mut progress = Vec::new();
                 for (id, replica) in replicas.iter().enumerate().filter(|(_, one)| !matches!(one, Gone)) {
-                    if !matches!(replica, Frozen | Receiving) {
+                    if !matches!(replica, Frozen | Applying) {
                         self.acked[id] = self.round.log_end;
                     }
                     let is_suitable = !matches!(replica, Unsuitable);
                     progress.push(ReplicaProgress {
                         id,
                         acked_offset: self.acked[id],
-                        is_receiving: matches!(replica, Receiving),
+                        is_applying: matches!(replica, Applying),
                         is_suitable,
                         is_distant: matches!(replica, Distant),
                     });
@@ -289,7 +289,7 @@ mod tests {
     #[test]
     fn a_master_without_voters_drops_by_itself() {
         let mut master = Master::with_replicas(1);
-        assert_eq!(master.run(5000, &[Receiving], NotNeeded), [0]);
+        assert_eq!(master.run(5000, &[Applying], NotNeeded), [0]);
         assert_eq!(master.run(500, &[Frozen], NotNeeded), [0]);
         assert_eq!(master.run(100, &[Frozen], NotNeeded), []);
     }

@@ -7,7 +7,7 @@ use crate::{Cluster, Routing, endpoint};
 use cluster_bus::{BusAction, BusEvent};
 use parking_lot::{Condvar, Mutex};
 use protocol::Slot;
-use replication::MasterEndpoint;
+use replication::{MasterEndpoint, Replication};
 use session::{ExclusiveAccess, IoThreadMessage, PauseOwner, PauseScope};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -26,6 +26,15 @@ pub(crate) enum DeferredAction {
 }
 
 impl DeferredAction {
+    fn changes_role(&self) -> bool {
+        matches!(
+            self,
+            DeferredAction::Action(
+                BusAction::ReplicateFrom { .. } | BusAction::BecomeMaster | BusAction::ResumeAsMaster
+            )
+        )
+    }
+
     /// Whether clients can run commands while this decision is applied.
     fn is_in_background(&self) -> bool {
         matches!(
@@ -94,6 +103,26 @@ impl DeferredActionQueue {
         let mut queue = self.queue.lock();
         if queue.front().is_some_and(wanted) { queue.pop_front() } else { None }
     }
+
+    /// Like [`DeferredActionQueue::take_if`], but takes nothing while a queued role change waits for reported writes.
+    /// Earlier decisions wait too, because they would publish the routing of the new role.
+    fn take_exclusively(
+        &self,
+        proof: ExclusiveProof<'_>,
+        replication: &Replication,
+        wanted: impl FnOnce(&DeferredAction) -> bool,
+    ) -> Option<DeferredAction> {
+        let mut queue = self.queue.lock();
+        if queue.iter().any(DeferredAction::changes_role) && !replication.may_change_role(proof) {
+            self.arrived.notify_one();
+            return None;
+        }
+        queue.pop_front_if(|next| wanted(next))
+    }
+
+    fn has_role_change(&self) -> bool {
+        self.queue.lock().iter().any(DeferredAction::changes_role)
+    }
 }
 
 /// Runs the `cluster` thread.
@@ -105,8 +134,15 @@ pub fn run(cluster: &Cluster) {
                 execute_in_background(cluster, decision);
             }
         } else {
+            if cluster.decisions.has_role_change() {
+                cluster.replication.wait_for_reported();
+            }
             let mut exclusive = cluster.gate.enter_exclusive();
-            while let Some(decision) = cluster.decisions.take_if(|next| !next.is_in_background()) {
+            while let Some(decision) =
+                cluster.decisions.take_exclusively(exclusive.proof(), &cluster.replication, |next| {
+                    !next.is_in_background()
+                })
+            {
                 execute(cluster, &mut exclusive, decision);
             }
         }
@@ -125,12 +161,14 @@ pub fn promise_to_settle(cluster: &Cluster) {
 ///
 /// In a transaction or script (`in_transaction`), earlier writes are not in the replication log yet. Decisions that
 /// must come after those writes, such as reporting the pause offset or deleting slots, are therefore left to the
-/// `cluster` thread.
+/// `cluster` thread. So is a role change that has to wait for reported writes.
 pub fn settle(cluster: &Cluster, exclusive: &mut dyn ExclusiveAccess, in_transaction: bool) {
     cluster.finish_saves();
     cluster.decisions.will_be_settled.store(false, Relaxed);
     let mut deferred = Vec::new();
-    while let Some(decision) = cluster.decisions.take_if(|_| true) {
+    while let Some(decision) =
+        cluster.decisions.take_exclusively(exclusive.proof(), &cluster.replication, |_| true)
+    {
         let is_deferred =
             in_transaction && (matches!(decision, DeferredAction::TellPaused) || decision.is_in_background());
         if is_deferred { deferred.push(decision) } else { execute(cluster, exclusive, decision) }

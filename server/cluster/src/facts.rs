@@ -16,8 +16,11 @@ impl Cluster {
         // Report offset 0 during a full sync. As in Redis, CLUSTER SLOTS omits a replica with that offset, which keeps
         // clients away while its data is being replaced.
         let is_syncing = replication.is_replica() && replication.link_state() == LinkState::Sync;
+        // A synchronous shard counts only applied writes, because its members must also keep them in a restart.
+        let offset =
+            if self.is_synchronous() { self.data.log().end() } else { replication.reported_offset() };
         ReplicationStatus {
-            repl_offset: if is_syncing { 0 } else { self.data.log().end() },
+            repl_offset: if is_syncing { 0 } else { offset },
             acknowledged_offset: replication.sent_offset(),
             master_link: replication.master_link(),
             connected_replicas: replication.replica_count(),

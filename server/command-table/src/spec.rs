@@ -82,6 +82,9 @@ bitflags::bitflags! {
         /// Is not denied by `-@blocking`, for compatibility with Redis 7, where the command is not in
         /// that category.
         const ALLOWED_WITHOUT_BLOCKING = 1 << 50;
+        /// May promote a replica or change its master, so it waits until the replica has applied the writes that it has
+        /// reported as received. Requires `EXCLUSIVE`.
+        const CHANGES_ROLE = 1 << 57;
         /// Can appear in the replication stream, but is not written to the AOF.
         const NOT_STORED = 1 << 63;
         /// Can appear in the AOF or the replication stream, but changes no data when replayed, like SELECT or PING.

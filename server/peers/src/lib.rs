@@ -16,4 +16,4 @@ pub use idle::IdleConnections;
 pub use peer::{PeerConnection, command};
 pub use route::ConnectOptions;
 pub use source::SourceAddresses;
-pub use wait::{TICK, TimeoutPolicy, is_temporary, wait_for};
+pub use wait::{TICK, TimeoutPolicy, is_readable, is_temporary, wait_for};

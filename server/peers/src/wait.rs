@@ -28,8 +28,17 @@ impl TimeoutPolicy for Duration {
 
 /// Waits up to `timeout` for a socket to become ready. Errors are left for the next read or write to report.
 pub fn wait_for(socket: &Socket, event: PollFlags, timeout: Duration) {
+    is_ready(socket, event, timeout);
+}
+
+/// Waits up to `timeout` for a socket to have data or end. Returns whether it does.
+pub fn is_readable(socket: &Socket, timeout: Duration) -> bool {
+    is_ready(socket, PollFlags::POLLIN, timeout)
+}
+
+fn is_ready(socket: &Socket, event: PollFlags, timeout: Duration) -> bool {
     let timeout_ms = u16::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
-    let _ = poll(&mut [PollFd::new(socket.as_fd(), event)], timeout_ms);
+    poll(&mut [PollFd::new(socket.as_fd(), event)], timeout_ms).is_ok_and(|ready| ready > 0)
 }
 
 /// Whether a read or write can be retried after this error.

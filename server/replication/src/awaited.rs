@@ -10,6 +10,7 @@ use os::{clock, log};
 use recovery::DropConfirmation;
 use session::{IoThreadMessage, PauseOwner};
 use std::collections::HashMap;
+use std::sync::atomic::Ordering::Relaxed;
 use threads::ExclusiveProof;
 
 pub(crate) const UNCONFIRMED: &str = "This master has lost a replica, and too few of the other masters or Sentinels have \
@@ -108,6 +109,7 @@ impl Replication {
     /// Decides which replicas join or leave. Returns for how long a drop has been waiting for its confirmation.
     pub fn review_awaited(&self, is_busy: bool, voters: &dyn Voters) -> Option<i64> {
         let (confirmation, timeout_ms) = (voters.confirmation(), voters.timeout_ms());
+        self.in_sync.timeout_ms.store(timeout_ms, Relaxed);
         let no_exclusive = self.gate.enter_background();
         let mut state = self.awaited.lock();
         let awaited = state.as_mut()?;
@@ -146,8 +148,8 @@ impl Replication {
             let replica = replicas.get(&feed.client()).filter(|replica| replica.is_online())?;
             Some(ReplicaProgress {
                 id: replica.name.clone(),
-                acked_offset: replica.safe_offset?,
-                is_receiving: feed.take_has_read(),
+                acked_offset: replica.commit_offset(!is_auto)?,
+                is_applying: feed.take_has_read() || replica.reports.is_applying(round.now_ms),
                 is_suitable: replica.is_suitable(awaited.mode),
                 is_distant: is_auto && replica.round_trips.has_expired(),
             })
@@ -191,7 +193,7 @@ impl Replication {
         if self.data.holds().has(PauseOwner::Failover)
             && let Some(awaited) = &mut *self.awaited.lock()
         {
-            awaited.departed.extend(replica.safe_offset.map(|offset| (replica.name, offset)));
+            awaited.departed.extend(replica.commit_offset(false).map(|offset| (replica.name, offset)));
         }
     }
 
@@ -201,7 +203,7 @@ impl Replication {
         if self.data.holds().has(PauseOwner::Failover) && !self.data.commits().holds_reads() {
             let linked = self.replicas().into_iter().rfind(|replica| replica.name == successor);
             let departed = || self.awaited.lock().as_ref()?.departed.get(successor).copied();
-            let acked = linked.map_or_else(departed, |replica| replica.safe_offset);
+            let acked = linked.map_or_else(departed, |replica| replica.commit_offset(false));
             self.commit_for_successor(proof, acked.unwrap_or(0));
         }
     }
@@ -255,9 +257,10 @@ impl Replication {
 }
 
 impl AwaitedReplicas {
-    /// Whether a commit depends on an acknowledgment that this replica has not sent yet.
+    /// Whether a commit depends on this replica, for another reason than the time that the master's own write takes.
     fn waits_for(&self, replica: &ConnectedReplica, round: &RosterReviewContext) -> bool {
-        replica.safe_offset.is_some_and(|offset| offset < round.asked_offset)
+        replica.commit_offset(false).is_some_and(|offset| offset < round.asked_offset)
+            && !replica.reports.is_applying(round.now_ms)
             && self.roster.awaited().any(|name| *name == replica.name)
     }
 

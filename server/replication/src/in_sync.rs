@@ -4,6 +4,7 @@
 //! ```text
 //!  master: a batch of writes, REPLCONF GETACK ──▶ replica: applies them
 //!                      commits, sends replies ◀── REPLCONF ACK offset [SAFE offset], and again after its sync
+//!                                             ◀── REPLCONF RECEIVED offset, if that is delayed
 //! ```
 //!
 //! In a synchronous cluster shard, the bus state machine decides which replicas to wait for. Other masters
@@ -55,12 +56,16 @@ pub(crate) struct InSyncState {
     asked_offset: AtomicU64,
     /// When that GETACK was appended, as a [`clock::steady_ms`] timestamp.
     asked_ms: AtomicI64,
+    /// The [failover timeout](crate::Voters::timeout_ms) as of the last review.
+    pub(crate) timeout_ms: AtomicI64,
     /// On a replica: an offset that was not yet on disk when GETACK arrived, and must be acknowledged again after the
     /// fsync. 0 if there is none.
     owed_offset: AtomicU64,
     /// On a replica: the monotonic time until which it counts as busy applying a write from its master. A synchronous
     /// master keeps waiting for a busy replica instead of treating it as unresponsive.
     pub(crate) applies_until_ms: AtomicI64,
+    /// When the thread began to apply its current input.
+    pub(crate) applies_since_ms: AtomicI64,
     /// The thread that applies the master's writes.
     pub(crate) applying_thread: AtomicU32,
     /// On a replica: whether acknowledgments may include the fields that only a Balas master understands. SAFE is the
@@ -185,8 +190,9 @@ impl Replication {
             let replicas = self.replicas.lock();
             // Use each replica's newest connection, because an older one may still be listed.
             let newest = |name: &String| replicas.values().rfind(|replica| replica.name == *name);
-            let reached =
-                awaited.iter().map(|name| newest(name).and_then(|replica| replica.safe_offset).unwrap_or(0));
+            let reached = awaited.iter().map(|name| {
+                newest(name).and_then(|replica| replica.commit_offset(is_synchronous)).unwrap_or(0)
+            });
             let are_too_few = is_synchronous && awaited.len() < self.config.settings().min_sync_replicas;
             CommitProgress {
                 reached: if is_in_force { reached.min().unwrap_or(EVERYTHING) } else { 0 },

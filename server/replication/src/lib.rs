@@ -28,6 +28,8 @@ mod in_sync;
 mod log_entries;
 mod payload;
 mod round_trips;
+mod read_ahead;
+mod reports;
 mod record_file;
 mod recorder;
 mod recovery_events;
@@ -64,12 +66,13 @@ pub use log_entries::{LogEntry, LogEntryScope, all_entries};
 pub use master_check::{CAPABILITY, CAPABLE_REPLY, READS_RDB_17, RESTORES_PARTS, RUN_ID_PREFIX};
 pub use projection_mark::VADD_OF_REDIS;
 pub use protection::{ProtectionCause, ProtectionGap, ProtectionLevel};
+pub use read_ahead::{REPORTS_RECEIVED, REPORTS_REPLY};
 pub use recovery::PERSISTS_NOTHING;
 pub use replica::{ConnectedReplica, replica_label};
 pub use sentinel_monitoring::SentinelWatchHandle;
 pub use target::MasterEndpoint;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use config::{Config, Settings};
 use crossbeam_utils::atomic::AtomicCell;
 use disk::Disk;
@@ -77,7 +80,9 @@ use os::{ReloadableTlsContext, clock, log};
 use parking_lot::{Condvar, Mutex};
 use protocol::{ReplyError, ReplyWriter};
 use recovery::{Address, Recovery};
-use session::{Conn, IoThreadGate, IoThreadMessage, Mailboxes, ReplicaFeed, SharedHandles, reader};
+use session::{
+    Conn, IoThreadGate, IoThreadMessage, Mailboxes, ReplicaFeed, SharedHandles, SharedLink, reader,
+};
 use stats::{Stats, ThreadStats};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -114,8 +119,10 @@ pub struct Replication {
     link: AtomicU64,
     /// When data last arrived from the master, as a [`clock::steady_ms`] timestamp.
     master_io_ms: AtomicI64,
-    /// Bytes of the stream that were received, but not applied yet.
-    unapplied_bytes: AtomicU64,
+    /// Set and cleared together with `link`.
+    shared_link: ArcSwapOption<SharedLink>,
+    /// Bytes of the stream that IO thread 0 has read, but not applied yet.
+    input_bytes: AtomicU64,
     /// When the link to the master went down, as a [`clock::steady_ms`] timestamp. 0 if the link has never been up.
     link_down_since_ms: AtomicI64,
     /// While the log continues the loaded AOF: the range of offsets at that file's end that contains no writes.
@@ -182,7 +189,6 @@ impl Replication {
     reader!(atomic lacks_dataset: bool);
     reader!(atomic link: u64);
     reader!(atomic master_io_ms: i64);
-    reader!(atomic unapplied_bytes: u64);
     reader!(atomic link_down_since_ms: i64);
 
     pub fn new(
@@ -216,7 +222,8 @@ impl Replication {
             target_changed: Condvar::new(),
             link: AtomicU64::new(0),
             master_io_ms: AtomicI64::new(0),
-            unapplied_bytes: AtomicU64::new(0),
+            shared_link: ArcSwapOption::empty(),
+            input_bytes: AtomicU64::new(0),
             link_down_since_ms: AtomicI64::new(0),
             quiet: Mutex::default(),
             catches_up_at: AtomicU64::new(0),
@@ -322,7 +329,7 @@ impl Replication {
             self.end_wait_of(conn);
             self.replica_gone(conn.session().id());
         }
-        if conn.is_master() {
+        if conn.is_master() && conn.prepare_close() {
             conn.socket().shutdown();
             self.link_lost(conn);
         }
@@ -429,7 +436,7 @@ impl Replication {
         *self.last_backup_ms.lock()
     }
 
-    /// Closes a client connection, on whichever thread owns it.
+    /// Closes a client connection, on whichever thread owns it. The link to the master applies its reported writes first.
     fn kill(&self, client: u64) {
         self.mailboxes.post_all(|| IoThreadMessage::Kill { client });
     }

@@ -3,6 +3,7 @@
 use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::master_check::{CAPABILITY, CAPABLE_REPLY, FOR_LAST_RELEASE, MasterCheckResult, READS_RDB_17};
 use crate::payload::{MARK_LEN, SnapshotFileError};
+use crate::read_ahead::{LinkReader, REPORTS_RECEIVED, REPORTS_REPLY};
 use crate::target::MasterEndpoint;
 use crate::transfer::AnnouncedFullSync;
 use crate::wire::keeping_alive;
@@ -12,7 +13,7 @@ use os::{clock, log, supervised};
 use peers::PeerConnection;
 use protocol::json_rules::JsonWriteOrigin;
 use recovery::{Event, Lineage, PERSISTS_NOTHING};
-use session::{Conn, IoThreadMessage, Session};
+use session::{Conn, IoThreadMessage, Session, SharedLink};
 use socket2::SockRef;
 use std::io;
 use std::sync::Arc;
@@ -31,14 +32,15 @@ const RETRY_SNAPSHOT: Duration = Duration::from_secs(5);
 const VALKEY_VERSION: &[u8] = b"9.1.0";
 
 impl Replication {
-    /// Runs the `replication` thread, which connects to the configured master whenever the link is down.
+    /// Runs the `replication` thread, which connects to the configured master whenever the link is down, and
+    /// [reads ahead](crate::read_ahead) while it is up.
     pub fn run_link(self: &Arc<Self>) {
         let stats = self.stats.thread();
         loop {
             let (generation, master) = self.wait_for_work();
             let attempt = MasterLinkAttempt { replication: self, generation, master, stats: stats.clone() };
             self.link_state.store(LinkState::Connecting);
-            let Err(error) = attempt.sync() else { continue };
+            let Err(error) = attempt.sync().map(|reader| reader.run(self)) else { continue };
             let in_snapshot = self.link_state() == LinkState::Sync;
             self.link_state.store(LinkState::Down);
             attempt.log_error(&error, in_snapshot);
@@ -80,6 +82,14 @@ impl Replication {
             target.wait_for(&self.target_changed, at_most);
         }
     }
+}
+
+/// What the handshake reveals about the master.
+struct MasterTraits {
+    is_balas: bool,
+    is_valkey: bool,
+    /// Whether it accepts REPLCONF RECEIVED.
+    takes_reports: bool,
 }
 
 /// The master's reply to PSYNC.
@@ -138,7 +148,7 @@ impl MasterLinkAttempt<'_> {
         }
     }
 
-    fn sync(&self) -> io::Result<()> {
+    fn sync(&self) -> io::Result<LinkReader> {
         let replication = self.replication;
         let was_linked = replication.recovery().was_linked();
         let doing = if was_linked { "Reconnecting" } else { "Connecting" };
@@ -147,7 +157,7 @@ impl MasterLinkAttempt<'_> {
         let mut wire = self.connect()?;
         replication.link_state.store(LinkState::Handshake);
         self.log_step("Non blocking connect for SYNC fired the event.");
-        let (is_balas, is_valkey) = self.handshake(&mut wire)?;
+        let MasterTraits { is_balas, is_valkey, takes_reports } = self.handshake(&mut wire)?;
         let writer = || if is_balas { JsonWriteOrigin::Balas } else { replication.stock_writer(is_valkey) };
         let verdict = self.check_master(&mut wire, is_balas)?;
         let is_at_end_of_aof = !was_linked
@@ -162,7 +172,7 @@ impl MasterLinkAttempt<'_> {
             PsyncReply::Continue { replid } => {
                 let preserved = self.preserve_files(verdict.lineage(), None)?;
                 self.continue_history(replid, &verdict, &preserved)?;
-                return self.hand_over(wire, Vec::new(), writer());
+                return self.hand_over(wire, Vec::new(), writer(), takes_reports);
             }
             PsyncReply::Full { replid, offset } => {
                 let master = self.master.name();
@@ -198,7 +208,7 @@ impl MasterLinkAttempt<'_> {
         let leftover = self.transfer(&mut wire, &sync, &preserved);
         self.report_lost_indexes(&sync);
         let leftover = leftover?;
-        self.hand_over(wire, leftover, writer())
+        self.hand_over(wire, leftover, writer(), takes_reports)
     }
 
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
@@ -215,8 +225,8 @@ impl MasterLinkAttempt<'_> {
         if is_balas { self.check_balas(wire) } else { self.check_other(wire) }
     }
 
-    /// Performs the replication handshake. Returns whether the master is Balas, and whether it is Valkey.
-    fn handshake(&self, wire: &mut PeerConnection<'_>) -> io::Result<(bool, bool)> {
+    /// Performs the replication handshake.
+    fn handshake(&self, wire: &mut PeerConnection<'_>) -> io::Result<MasterTraits> {
         let settings = self.replication.settings();
         let pong = wire.ask(&[b"PING"])?;
         // Accept authentication errors, because AUTH has not been sent yet.
@@ -235,18 +245,20 @@ impl MasterLinkAttempt<'_> {
         }
         announce_address(wire, &settings)?;
         let run_id = format!("{}{}", crate::RUN_ID_PREFIX, self.replication.run_id);
-        let capabilities = ["eof", "psync2", CAPABILITY, READS_RDB_17, crate::RESTORES_PARTS]
-            .into_iter()
-            .chain(FOR_LAST_RELEASE)
-            .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
-            .chain(protocol::TypeSet::supported().capabilities());
+        let capabilities =
+            ["eof", "psync2", CAPABILITY, REPORTS_RECEIVED, READS_RDB_17, crate::RESTORES_PARTS]
+                .into_iter()
+                .chain(FOR_LAST_RELEASE)
+                .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
+                .chain(protocol::TypeSet::supported().capabilities());
         let mut words = vec!["REPLCONF"];
         words.extend(capabilities.flat_map(|name| ["capa", name]));
         if self.master.own_node_id.is_none() {
             words.extend(["capa", &run_id]);
         }
         let answer = wire.ask(&Vec::from_iter(words.into_iter().map(str::as_bytes)))?;
-        let is_balas = answer.strip_prefix('+') == Some(CAPABLE_REPLY);
+        let takes_reports = answer.strip_prefix('+') == Some(REPORTS_REPLY);
+        let is_balas = takes_reports || answer.strip_prefix('+') == Some(CAPABLE_REPLY);
         self.replication.in_sync.has_balas_master.store(is_balas, Ordering::Relaxed);
         // Report a recent version, which Valkey requires before it sends expiring hash fields. Redis rejects this
         // option, so the reply also tells the two apart.
@@ -256,7 +268,7 @@ impl MasterLinkAttempt<'_> {
             // shutdown.
             wire.ask(&[b"REPLCONF", b"set-cluster-node-id", id.as_bytes()])?;
         }
-        Ok((is_balas, is_valkey))
+        Ok(MasterTraits { is_balas, is_valkey, takes_reports })
     }
 
     fn psync(&self, wire: &mut PeerConnection<'_>) -> io::Result<PsyncReply> {
@@ -368,7 +380,8 @@ impl MasterLinkAttempt<'_> {
         wire: PeerConnection<'_>,
         mut leftover: Vec<u8>,
         writer: JsonWriteOrigin,
-    ) -> io::Result<()> {
+        takes_reports: bool,
+    ) -> io::Result<LinkReader> {
         let replication = self.replication;
         let MasterEndpoint { host, port, .. } = &self.master;
         let (socket, unread) = wire.into_parts();
@@ -379,7 +392,9 @@ impl MasterLinkAttempt<'_> {
         let mut session = Session::new(id, format!("{host}:{port}"), local, clock::now_ms());
         session.set_json_writer(writer);
         session.select(replication.data.history().stream_db());
-        let mut conn = Box::new(Conn::to_master(socket, session, leftover));
+        let link = Arc::new(SharedLink::new(replication.data.log().end(), leftover, takes_reports));
+        let reader = LinkReader { client: id, link: link.clone(), socket: socket.duplicate()? };
+        let mut conn = Box::new(Conn::to_master(socket, session, link.clone()));
         conn.output_mut().for_appending().extend_from_slice(&replication.acknowledgement());
         let mut target = self.lock_target()?;
         assert!(replication.is_replica(), "a master gets a link to a master");
@@ -387,11 +402,12 @@ impl MasterLinkAttempt<'_> {
         target.has_moved = false;
         replication.step(Event::Linked);
         replication.master_io_ms.store(clock::steady_ms(), Ordering::Relaxed);
+        replication.shared_link.store(Some(link));
         replication.link.store(id, Ordering::Relaxed);
         replication.link_state.store(LinkState::Up);
         replication.stats.connected.fetch_add(1, Ordering::Relaxed);
         replication.mailboxes.post(0, IoThreadMessage::Connection(conn));
         drop(target);
-        Ok(())
+        Ok(reader)
     }
 }

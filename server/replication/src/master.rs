@@ -2,9 +2,11 @@
 
 use crate::dialects::{exact_dialect, possible_types};
 use crate::full_sync::{SnapshotRequirements, WaitingReplica};
+use crate::in_sync::GETACK;
 use crate::replica::{
     ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip, replica_label, unique_name,
 };
+use crate::reports::ReceivedReports;
 use crate::round_trips::RoundTrips;
 use crate::{Replication, SentinelWatchHandle};
 use disk::SnapshotRecipient;
@@ -12,7 +14,8 @@ use os::{Socket, clock, log};
 use persistence::{Dialect, ServerFamily};
 use recovery::Event;
 use session::{
-    Conn, DeferredConnAction, IoThreadMessage, ReplicaAck, ReplicaFeed, ReplicaFeedState, ReplicaHandshake,
+    Conn, DeferredConnAction, IoThreadMessage, ReceivedReport, ReplicaAck, ReplicaFeed, ReplicaFeedState,
+    ReplicaHandshake,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,6 +36,7 @@ impl Replication {
                 }
                 self.acked(conn.session().id(), ack);
             }
+            DeferredConnAction::Received(report) => self.note_received(conn.session().id(), report),
             // Bypass the reply buffer, which is discarded after each command from the master.
             DeferredConnAction::AckMaster => conn.output_mut().extend_from_slice(&self.answer_getack()),
             // The caller handles these requests, which are unrelated to replication.
@@ -97,6 +101,7 @@ impl Replication {
             name: handshake.node_id.clone().unwrap_or_default(),
             run_id: handshake.run_id.clone(),
             safe_offset: None,
+            reports: ReceivedReports::default(),
             is_promotable: !handshake.snapshot_only && handshake.listening_port != 0,
             persists: !handshake.persists_nothing,
             is_writable: true,
@@ -208,11 +213,12 @@ impl Replication {
         // Only synchronous replication relies on the replica's disk.
         let safe = if commits.holds_reads() { ack.safe } else { ack.offset };
         replica.acked_offset = replica.acked_offset.max(ack.offset);
+        replica.reports.note_applied(ack.offset);
         replica.on_disk_offset = ack.on_disk;
         replica.persists = replica.persists && ack.persists || ack.on_disk.is_some();
         replica.is_writable = ack.is_writable;
         replica.acked_ms = clock::steady_ms();
-        let confirmed = replica.safe_offset.unwrap_or(0)..self.confirmed_by(safe);
+        let confirmed = replica.commit_offset(false).unwrap_or(0)..self.confirmed_by(safe);
         replica.safe_offset = replica.safe_offset.max(Some(confirmed.end));
         replica.round_trips.note_progress(confirmed, self.latest_request(), replica.acked_ms);
         let has_changed = replica.is_balas
@@ -235,6 +241,31 @@ impl Replication {
         // the stream, and a commit can release Pub/Sub messages.
         if self.gate.threads() > 1 || is_first || commits.holds_reads() {
             self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
+        }
+    }
+
+    fn note_received(&self, client: u64, mut report: ReceivedReport) {
+        let mut replicas = self.replicas.lock();
+        let Some(replica) = replicas.get_mut(&client) else { return };
+        let Some(before) = replica.commit_offset(false) else { return };
+        let (now_ms, end) = (clock::steady_ms(), self.data.log().end());
+        report.offset = report.offset.min(replica.doubted_from.unwrap_or(end)).min(end);
+        // The acknowledgment that answers a GETACK excludes that command.
+        let acked_as = |offset: u64| offset.saturating_sub(GETACK.len() as u64);
+        let running = if report.is_applying { acked_as(end).min(replica.acked_offset + 1) } else { 0 };
+        let due = Some(acked_as(report.offset).max(running)).filter(|due| *due > replica.acked_offset);
+        replica.reports.note(report, due, now_ms, self.in_sync.timeout_ms.load(Ordering::Relaxed));
+        replica.round_trips.note_progress(before..replica.reports.offset, self.latest_request(), now_ms);
+        if replica.round_trips.note_received(replica.reports.offset) {
+            self.request_review();
+        }
+        drop(replicas);
+        let commits = self.data.commits();
+        if commits.term().is_some() && !commits.holds_reads() {
+            self.commit();
+            if self.gate.threads() > 1 {
+                self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
+            }
         }
     }
 

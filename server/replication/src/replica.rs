@@ -1,5 +1,6 @@
 //! A master's view of one of its replicas.
 
+use crate::reports::ReceivedReports;
 use crate::round_trips::RoundTrips;
 use persistence::Dialect;
 use session::ReplicaHandshake;
@@ -29,9 +30,9 @@ pub struct ConnectedReplica {
     /// The replica's node ID in a cluster, and otherwise its [numbered address](unique_name).
     pub(crate) name: String,
     pub(crate) run_id: Option<Box<[u8]>>,
-    /// The offset up to which the replica's copy counts for a [commit](super::in_sync). `None` before its first
-    /// acknowledgment.
+    /// The acknowledged offset that counts for a [commit](super::in_sync). `None` before the first acknowledgment.
     pub(crate) safe_offset: Option<u64>,
+    pub(crate) reports: ReceivedReports,
     /// False for a tool, and for a replica whose last acknowledgment says that it cannot be promoted.
     pub(crate) is_promotable: bool,
     /// False if the replica is known to have neither save points nor an AOF.
@@ -68,6 +69,12 @@ pub struct ConnectedReplica {
 impl ConnectedReplica {
     pub fn is_online(&self) -> bool {
         self.state == ReplicaSyncState::Online
+    }
+
+    /// Returns the offset up to which the replica's copy counts for a commit. Only a synchronous master needs the writes
+    /// to be applied.
+    pub(crate) fn commit_offset(&self, is_synchronous: bool) -> Option<u64> {
+        self.safe_offset.map(|safe| if is_synchronous { safe } else { safe.max(self.reports.offset) })
     }
 
     /// Returns the replica's address as `ip:port`, the same as [`replica_label`].

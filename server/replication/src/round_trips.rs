@@ -104,6 +104,11 @@ impl RoundTrips {
             .is_some_and(|(answer, sent)| answer == offset && self.note_round_trip(clock::monotonic() - sent))
     }
 
+    /// Like [`RoundTrips::note_ack`], for a received offset. It answers every probe that it covers.
+    pub(crate) fn note_received(&mut self, offset: u64) -> bool {
+        self.pending.is_some_and(|(answer, _)| self.note_ack(answer.min(offset)))
+    }
+
     /// Records a probe's result. Returns whether the replica is nearby.
     fn note_round_trip(&mut self, elapsed: Duration) -> bool {
         self.lowest = Some(self.lowest.map_or(elapsed, |lowest| lowest.min(elapsed)));

@@ -23,7 +23,10 @@ impl Replication {
     }
 
     /// Marks this thread as applying the master's commands, until the next call to [`Replication::received`].
-    pub fn begin_applying(&self) {
+    pub fn begin_applying(&self, master: &mut Conn) {
+        // The `replication` thread cannot notice data that this thread has taken from the socket.
+        master.report_received();
+        self.in_sync.applies_since_ms.store(clock::steady_ms(), Relaxed);
         self.in_sync.applying_thread.store(thread_state::own_id(), Relaxed);
         self.in_sync.applies_until_ms.store(i64::MAX, Relaxed);
     }
@@ -33,7 +36,11 @@ impl Replication {
         let now_ms = clock::steady_ms();
         let unapplied_bytes = master.unread_bytes();
         self.master_io_ms.store(now_ms, Relaxed);
-        self.unapplied_bytes.store(unapplied_bytes as u64, Relaxed);
+        self.input_bytes.store(unapplied_bytes as u64, Relaxed);
+        if let Some(link) = master.shared_link().filter(|_| !master.is_waiting() && !master.is_interrupted())
+        {
+            link.note_processed();
+        }
         let has_part = unapplied_bytes > 0 || master.session().multi().is_some();
         let timeout_ms = if has_part && master.wait().is_none() { NEXT_PART_MS } else { 0 };
         self.in_sync.applies_until_ms.store(now_ms + timeout_ms, Relaxed);
@@ -43,13 +50,26 @@ impl Replication {
     /// without a timeout.
     /// Returns false while the write is waiting for a lock, such as one held by a slow read.
     pub fn is_applying(&self) -> bool {
-        let now_ms = clock::steady_ms();
         match self.in_sync.applies_until_ms.load(Relaxed) {
-            i64::MAX if now_ms - self.master_io_ms.load(Relaxed) > SLOW_MS => {
-                !thread_state::is_asleep(self.in_sync.applying_thread.load(Relaxed))
-            }
-            until_ms => now_ms < until_ms,
+            i64::MAX => !self.is_blocked_in_write(),
+            until_ms => clock::steady_ms() < until_ms,
         }
+    }
+
+    /// Like [`Replication::is_applying`], but false while a write is still arriving, as it nearly always is on a narrow
+    /// link.
+    pub(crate) fn is_running_write(&self) -> bool {
+        self.is_in_writes() && !self.is_blocked_in_write()
+    }
+
+    /// Whether IO thread 0 is executing the master's commands.
+    pub(crate) fn is_in_writes(&self) -> bool {
+        self.in_sync.applies_until_ms.load(Relaxed) == i64::MAX
+    }
+
+    fn is_blocked_in_write(&self) -> bool {
+        clock::steady_ms() - self.in_sync.applies_since_ms.load(Relaxed) > SLOW_MS
+            && thread_state::is_asleep(self.in_sync.applying_thread.load(Relaxed))
     }
 
     /// Closes the connection if it belongs to a former master. The master changes only with exclusive access,

@@ -229,13 +229,24 @@ impl Replication {
     }
 
     /// Closes the connection to the master, and ensures that no further commands from it are executed.
+    ///
+    /// Requires: [`Replication::may_change_role`] has returned true.
     fn close_link(&self, _: ExclusiveProof<'_>, _target: &OrderedGuard<'_, ReplicationTarget>) {
-        let link = self.link.swap(0, Ordering::Relaxed);
-        self.unapplied_bytes.store(0, Ordering::Relaxed);
-        self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);
+        debug_assert!(self.reported_offset() == self.data.log().end(), "reported writes are discarded");
+        let link = self.link();
+        self.forget_link();
         if link != 0 {
             self.kill(link);
         }
+    }
+
+    fn forget_link(&self) {
+        if let Some(link) = self.shared_link.swap(None) {
+            link.end();
+        }
+        self.link.store(0, Ordering::Relaxed);
+        self.input_bytes.store(0, Ordering::Relaxed);
+        self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);
     }
 
     /// Makes this node a master. Disconnects the replicas, so that they learn the new replication ID.
@@ -317,13 +328,13 @@ impl Replication {
         if !self.is_link(conn.session().id()) {
             return;
         }
-        let is_stopped = conn.unread_bytes() == STOP_MARK.len() && conn.input() == STOP_MARK;
+        let buffered_bytes = conn.shared_link().map_or(0, |link| link.status().buffered_bytes);
+        let unread_bytes = conn.unread_bytes() + buffered_bytes as usize;
+        let is_stopped = unread_bytes == STOP_MARK.len() && conn.input() == STOP_MARK;
         target.master_has_shut_down = is_stopped;
-        let is_all_applied = (is_stopped || conn.unread_bytes() == 0) && conn.session().multi().is_none();
+        let is_all_applied = (is_stopped || unread_bytes == 0) && conn.session().multi().is_none();
         target.was_in_sync = is_all_applied && target.failure.is_none();
-        self.link.store(0, Ordering::Relaxed);
-        self.unapplied_bytes.store(0, Ordering::Relaxed);
-        self.in_sync.applies_until_ms.store(0, Ordering::Relaxed);
+        self.forget_link();
         self.link_state.store(LinkState::Down);
         self.link_down_since_ms.store(clock::steady_ms(), Ordering::Relaxed);
         let master = target.master.as_ref().map(MasterEndpoint::name);

@@ -12,7 +12,7 @@ pub use waiting::WaitState;
 use crate::large_arguments::IncomingLargeArguments;
 use crate::master_link::MasterLink;
 use crate::uncommitted::UncommittedOutput;
-use crate::{AddressPermit, OutputBuffer, ReplicaFeed, Session, SessionFlags};
+use crate::{AddressPermit, OutputBuffer, ReplicaFeed, Session, SessionFlags, SharedLink};
 use os::Socket;
 use protocol::link::CloseKind;
 use protocol::request::RequestParser;
@@ -77,7 +77,7 @@ pub struct Conn {
 enum PeerRole {
     Client,
     Replica(Arc<ReplicaFeed>),
-    Master(Box<MasterLink>),
+    Master(Box<MasterLink>, Arc<SharedLink>),
 }
 
 impl Conn {
@@ -119,10 +119,10 @@ impl Conn {
         Conn { _address_count: address_count, ..Conn::new(socket, session) }
     }
 
-    /// Creates the connection to the master. `input` is the part of the replication stream that has already been read.
-    pub fn to_master(socket: Socket, mut session: Session, input: Vec<u8>) -> Conn {
+    /// Creates the connection to the master.
+    pub fn to_master(socket: Socket, mut session: Session, link: Arc<SharedLink>) -> Conn {
         session.flags = SessionFlags::MASTER | SessionFlags::AUTHENTICATED;
-        Conn { input, peer: PeerRole::Master(Box::default()), ..Conn::new(socket, session) }
+        Conn { peer: PeerRole::Master(Box::default(), link), ..Conn::new(socket, session) }
     }
 
     /// Turns the client into a replica. From now on, `feed` writes to the socket.
@@ -140,12 +140,25 @@ impl Conn {
 
     #[inline]
     pub fn is_master(&self) -> bool {
-        matches!(self.peer, PeerRole::Master(_))
+        matches!(self.peer, PeerRole::Master(..))
     }
 
     #[inline]
     pub fn master_link(&mut self) -> Option<(&mut MasterLink, &Session)> {
-        if let PeerRole::Master(link) = &mut self.peer { Some((link, &self.session)) } else { None }
+        if let PeerRole::Master(link, _) = &mut self.peer { Some((link, &self.session)) } else { None }
+    }
+
+    /// Returns the state that is shared with the `replication` thread, if the peer is the master.
+    #[inline]
+    pub fn shared_link(&self) -> Option<&Arc<SharedLink>> {
+        if let PeerRole::Master(_, link) = &self.peer { Some(link) } else { None }
+    }
+
+    /// Prepares to close the connection, and returns whether it may close now. The link to the master stops reading, but
+    /// stays open until its reported writes are applied.
+    #[inline]
+    pub fn prepare_close(&self) -> bool {
+        self.is_closing || self.shared_link().is_none_or(|link| link.end())
     }
 
     #[inline]

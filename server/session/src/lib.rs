@@ -20,6 +20,7 @@ mod addresses;
 mod debugger;
 mod feed;
 mod large_arguments;
+mod shared_link;
 mod master_link;
 mod output;
 mod queue;
@@ -59,10 +60,11 @@ pub use output::{OutputBuffer, SharedString};
 pub use presence::ClientPresence;
 pub use queue::{CommandQueue, MultiState, QueuedCommand};
 pub use receipt::{InvalidationReceipt, InvalidationReceipts};
-pub use request::{DeferredConnAction, ReplicaAck, ReplicaHandshake, ReplicaProfile};
+pub use request::{DeferredConnAction, ReceivedReport, ReplicaAck, ReplicaHandshake, ReplicaProfile};
 pub use session::{
     BlockedCommand, ClientMode, CommandFailure, JsonDialectEvidence, ReplyMode, Session, SessionFlags,
 };
+pub use shared_link::{SharedLink, SharedLinkStatus};
 pub use subscriptions::{SubscriptionKind, Subscriptions};
 pub use tracking::{CachingMode, TrackingOptions};
 pub use uncommitted::CommitTicket;

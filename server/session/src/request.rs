@@ -12,6 +12,8 @@ pub enum DeferredConnAction {
     FullSync { needs_length: bool, expects_fullresync: bool },
     /// Handles a replica's REPLCONF ACK.
     Ack(ReplicaAck),
+    /// Handles a replica's REPLCONF RECEIVED.
+    Received(ReceivedReport),
     /// Handles SCRIPT DEBUG YES and SYNC.
     Debug,
     /// Passes a second handle to the client's socket to the callback. The client must wait with
@@ -53,6 +55,15 @@ pub struct ReplicaAck {
     pub persists: bool,
     /// False if a Balas replica would refuse writes as a master, because its disk has failed.
     pub is_writable: bool,
+}
+
+/// The fields of a replica's REPLCONF RECEIVED.
+#[derive(Clone, Copy, Debug)]
+pub struct ReceivedReport {
+    /// The offset up to which the replica will apply the stream before it changes its role or stops.
+    pub offset: u64,
+    /// Whether the replica is running one of the master's writes.
+    pub is_applying: bool,
 }
 
 /// The options that a replica has sent with REPLCONF before PSYNC.

@@ -26,6 +26,9 @@ pub enum WaitCondition {
     /// in-sync replicas, or is waiting for a load balancer to notice a failover. Afterwards, the command runs as if it
     /// had just arrived.
     Stalled,
+    /// The command may change the role, so it waits until this replica has applied the writes that it has
+    /// [reported](crate::SharedLink). Afterwards, the command runs as if it had just arrived.
+    ReportedWrites,
     /// The command must be retried with exclusive access. It has not changed anything yet.
     Exclusive,
     /// The client is blocked on the keys of its [`BlockedCommand`](crate::BlockedCommand). The thread that makes a key ready runs the
@@ -79,6 +82,7 @@ impl WaitCondition {
             self,
             WaitCondition::Unpaused
                 | WaitCondition::Stalled
+                | WaitCondition::ReportedWrites
                 | WaitCondition::SlotHeld { .. }
                 | WaitCondition::Exclusive
                 | WaitCondition::Backlog

@@ -323,7 +323,9 @@ impl Dataset {
 
     /// Marks a connection for closing, and notifies its IO thread.
     pub fn close_asap(&self, _: ExclusiveProof<'_>, thread: usize, conn: &mut Conn) {
-        conn.close_asap();
+        if conn.prepare_close() {
+            conn.close_asap();
+        }
         // Unregister now, so that no more elements are popped for this client and no more messages are sent to it.
         self.forget_waiter(conn.session_mut());
         self.pubsub.forget(conn.session_mut());

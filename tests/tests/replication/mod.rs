@@ -14,6 +14,7 @@ mod protection;
 mod recoveries;
 mod safety;
 mod shard;
+mod slow_replicas;
 mod stalls;
 mod sync_failover;
 mod sync_replies;

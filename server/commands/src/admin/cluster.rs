@@ -158,7 +158,7 @@ const SUBCOMMANDS: &[CommandSpec] = &[
             "slot:integer subcommand(IMPORTING=importing/node-id|MIGRATING=migrating/node-id|\
              NODE=node/node-id|STABLE) [TIMEOUT=timeout:integer@8.0.0]",
         ),
-    row::cluster("replicate", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::replicate)
+    row::cluster("replicate", -3, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE | CHANGES_ROLE), members::replicate)
         .since("3.0.0")
         .summary("Makes this node a replica of another, or an empty master.")
         .complexity("O(1)")
@@ -174,12 +174,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .summary("Removes a node from this node's view of the cluster.")
         .complexity("O(1)")
         .syntax("node-id"),
-    row::cluster("reset", -2, flags!(ADMIN | STALE | NOSCRIPT | EXCLUSIVE), members::reset)
+    row::cluster("reset", -2, flags!(ADMIN | STALE | NOSCRIPT | EXCLUSIVE | CHANGES_ROLE), members::reset)
         .since("3.0.0")
         .summary("Makes this node forget all other nodes and its slots.")
         .complexity("O(N) for N nodes. A replica also deletes its keys.")
         .syntax("[reset-type(HARD|SOFT)]"),
-    row::cluster("failover", -2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), members::failover)
+    row::cluster("failover", -2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE | CHANGES_ROLE), members::failover)
         .since("3.0.0")
         .summary("Promotes this replica in place of its master.")
         .complexity("O(1)")

@@ -6,7 +6,10 @@ use os::log;
 use persistence::{Dialect, ServerFamily};
 use protocol::number::{parse_i64, parse_u64};
 use replication::{FailoverOptions, MasterEndpoint, Replication};
-use session::{AofRequirement, ClientView, DeferredConnAction, ReplicaAck, ReplicaHandshake, WaitCondition};
+use session::{
+    AofRequirement, ClientView, DeferredConnAction, ReceivedReport, ReplicaAck, ReplicaHandshake,
+    WaitCondition,
+};
 use std::sync::atomic::Ordering;
 use threads::LoadingMode;
 
@@ -330,6 +333,15 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             }
             return Ok(());
         }
+        if is("received") {
+            let is_applying = args.flag("APPLYING") && args.next_opt().and_then(parse_u64) == Some(1);
+            if cx.session.is(SessionFlags::REPLICA)
+                && let Some(offset) = parse_u64(value)
+            {
+                cx.session.ask(DeferredConnAction::Received(ReceivedReport { offset, is_applying }));
+            }
+            return Ok(());
+        }
         if is("getack") {
             if cx.session.is(SessionFlags::MASTER) {
                 cx.session.ask(DeferredConnAction::AckMaster);
@@ -364,6 +376,8 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             handshake.is_balas = true;
             handshake.dialect = Some(Dialect::Redis74);
             reply = replication::CAPABLE_REPLY;
+        } else if is("capa") && value == replication::REPORTS_RECEIVED.as_bytes() {
+            reply = replication::REPORTS_REPLY;
         } else if is("version") {
             let unknown = || ReplyError::new([b"ERR Unrecognized version format: ", value].concat());
             handshake.dialect = Some(Dialect::of_server(ServerFamily::Valkey, value).ok_or_else(unknown)?);
@@ -578,21 +592,31 @@ fn waitaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[
-    row::server("replicaof", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE), replicaof)
-        .since("5.0.0")
-        .summary("Starts replicating from a master, or stops with NO ONE.")
-        .complexity("O(1)")
-        .syntax("args(host-port{host port:integer}|no-one{NO ONE})"),
-    row::server("failover", -1, flags!(ADMIN | NOSCRIPT | STALE | EXCLUSIVE), failover)
+    row::server(
+        "replicaof",
+        3,
+        flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE | CHANGES_ROLE),
+        replicaof,
+    )
+    .since("5.0.0")
+    .summary("Starts replicating from a master, or stops with NO ONE.")
+    .complexity("O(1)")
+    .syntax("args(host-port{host port:integer}|no-one{NO ONE})"),
+    row::server("failover", -1, flags!(ADMIN | NOSCRIPT | STALE | EXCLUSIVE | CHANGES_ROLE), failover)
         .since("6.2.0")
         .summary("Hands the master role over to a replica.")
         .complexity("O(1)")
         .syntax("[TO=target{host port:integer [FORCE]}] [ABORT] [TIMEOUT=milliseconds:integer] [RECOVER]"),
-    row::server("psync", -3, flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE), psync)
-        .since("2.8.0")
-        .summary("Starts or resumes replication.")
-        .without_complexity()
-        .syntax("replicationid offset:integer"),
+    row::server(
+        "psync",
+        -3,
+        flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE | CHANGES_ROLE),
+        psync,
+    )
+    .since("2.8.0")
+    .summary("Starts or resumes replication.")
+    .without_complexity()
+    .syntax("replicationid offset:integer"),
     row::server("sync", 1, flags!(NO_ASYNC_LOADING | ADMIN | NO_MULTI | NOSCRIPT | EXCLUSIVE), sync)
         .since("1.0.0")
         .summary("Starts replication with the legacy protocol.")
@@ -627,10 +651,15 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
         .complexity("O(1)")
         .syntax("numlocal:integer numreplicas:integer timeout:integer")
         .tips(&[CommandTip::ToAllShards, CommandTip::MinOfReplies]),
-    row::server("slaveof", 3, flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE), replicaof)
-        .since("1.0.0")
-        .deprecated("5.0.0", "`REPLICAOF`")
-        .summary("Starts replicating from a master, or stops with NO ONE.")
-        .complexity("O(1)")
-        .syntax("args(host-port{host port:integer}|no-one{NO ONE})"),
+    row::server(
+        "slaveof",
+        3,
+        flags!(NO_ASYNC_LOADING | ADMIN | NOSCRIPT | STALE | EXCLUSIVE | CHANGES_ROLE),
+        replicaof,
+    )
+    .since("1.0.0")
+    .deprecated("5.0.0", "`REPLICAOF`")
+    .summary("Starts replicating from a master, or stops with NO ONE.")
+    .complexity("O(1)")
+    .syntax("args(host-port{host port:integer}|no-one{NO ONE})"),
 ];

@@ -139,7 +139,7 @@ pub(super) fn admit(
         return Break(ExecutionOutcome::Done);
     }
     if batch.writes_paused
-        && let Some(outcome) = pause(batch, session, &found)
+        && let Some(outcome) = pause(server, batch, session, &found)
     {
         // After a restart, a node monitored by Sentinels may pause writes until it is safe to serve them. If that wait
         // takes too long, reject writes instead of postponing them. Never reject the master's commands: the pause ends
@@ -164,6 +164,12 @@ pub(super) fn admit(
         }
         if access.exclusive.is_none() && needs_exclusive(&server.gate, session, command) {
             return Break(ExecutionOutcome::NeedsExclusive);
+        }
+        if let Some(exclusive) = &access.exclusive
+            && may_change_role(session, command)
+            && !server.replication.may_change_role(exclusive.proof())
+        {
+            return Break(ExecutionOutcome::ReportedWrites);
         }
         if access.exclusive.is_some()
             && server.data.indexes().is_any()
@@ -305,6 +311,7 @@ fn is_misdirected(server: &Server, batch: &BatchContext, session: &Session, foun
 /// Returns the outcome that defers a command during the current pause, or `None` if the command may run.
 #[cold]
 pub(super) fn pause(
+    server: &Server,
     batch: &BatchContext,
     session: &Session,
     found: &ResolvedCommand,
@@ -313,6 +320,7 @@ pub(super) fn pause(
         PauseScope::Nothing => None,
         // AOF replay and replicas are exempt. As in Redis, replica acknowledgments are still processed during a pause.
         _ if session.is_any(SessionFlags::AOF_REPLAY | SessionFlags::REPLICA) => None,
+        _ if session.is(SessionFlags::MASTER) && server.replication.must_apply_reported() => None,
         PauseScope::All => Some(ExecutionOutcome::Postponed),
         _ if can_grow_log(session, found) => Some(ExecutionOutcome::Postponed),
         // Use `Stalled` rather than `Postponed`, so that a read resumes as soon as keys can be read, even if writes are
@@ -369,6 +377,11 @@ fn calls_library_with_state(
         }
         _ => calls(command, argv),
     }
+}
+
+fn may_change_role(session: &Session, command: &Command) -> bool {
+    (command.has(Flags::CHANGES_ROLE) || queue::any_has(session, command, Flags::CHANGES_ROLE))
+        && !session.must_obey()
 }
 
 fn needs_exclusive(gate: &IoThreadGate, session: &Session, command: &Command) -> bool {

@@ -78,6 +78,9 @@ pub enum ExecutionOutcome {
     Postponed,
     /// The command must be called again when the node resumes serving requests. It has not changed anything.
     Stalled,
+    /// The command must be called again when this replica has applied the writes that it has reported as received. It has
+    /// not changed anything.
+    ReportedWrites,
     /// The command must be called again when the handover of its slot to another master completes or is aborted. It has
     /// not changed anything.
     SlotHeld,
@@ -305,7 +308,7 @@ impl Executor {
         if clock::has_waited() {
             read_clock(&self.server, &mut self.timer, batch);
             if batch.writes_paused
-                && let Some(outcome) = pause(batch, session, &found)
+                && let Some(outcome) = pause(&self.server, batch, session, &found)
             {
                 return outcome;
             }

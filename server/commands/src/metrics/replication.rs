@@ -128,6 +128,8 @@ metrics! {
     pub struct Link(source: &MetricsContext<'_>, address: (String, u16)) with {
         let replication = &source.server.replication;
         let offset = source.server.data.log().end();
+        // Sentinels promote the replica with the highest offset, so they must see the writes that a promotion would apply.
+        let ranked_offset = (source.reader == super::RequesterKind::Sentinel).then(|| replication.reported_offset());
         let is_up = !replication.is_link_down();
     } {
         master_host: String = address.0 => private_label("master_host", AnonymousView::NoLabel);
@@ -142,7 +144,7 @@ metrics! {
             => gauge("redis_master_sync_in_progress");
         slave_read_repl_offset: u64 = offset + replication.unapplied_bytes();
         /// The offset up to which the replica has applied its master's writes.
-        slave_repl_offset: u64 = offset => gauge("redis_slave_repl_offset");
+        slave_repl_offset: u64 = ranked_offset.unwrap_or(offset) => gauge("redis_slave_repl_offset");
         #[serde(skip)]
         read_only: bool = source.settings.replica_read_only => label("read_only").not_in_info();
         /// Always 1 on a replica.

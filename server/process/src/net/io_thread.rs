@@ -20,11 +20,6 @@ use std::time::Duration;
 use threads::sync::set_io_thread_index;
 
 const WAKER: Token = Token(usize::MAX);
-/// The longest time for which [`IoThread::catch_up`] makes clients wait.
-const MAX_CATCH_UP: Duration = Duration::from_millis(100);
-/// A replica that has not read from its master for this long may have been dropped, so acknowledged writes can be
-/// waiting behind a request for an acknowledgment.
-const STALL_MS: i64 = 500;
 
 pub(super) struct IoThread {
     pub(super) index: usize,
@@ -173,18 +168,11 @@ impl IoThread {
             0 => None,
             client => guard.state().token_of(client),
         };
-        // Serve the master link first. The master sends a write to its replicas before replying to its client, so that
-        // client may expect to read the write here.
         let behind_since = link.and_then(|link| {
-            if clock::steady_ms() - guard.server.replication.master_io_ms() >= STALL_MS {
-                self.processor.outbox.drain_link();
-            }
-            if unread.remove(&link) {
-                self.serve(guard, link, Readiness::READABLE);
-            }
-            for event in events.iter().filter(|event| table_token(event) == link) {
-                self.serve_event(guard, event);
-            }
+            let own = guard.state().get(link).map(poll_token);
+            let ready = events.iter().find(|event| Some(event.token()) == own).map(Readiness::from);
+            let has_unread = unread.remove(&link);
+            self.serve_link(guard, link, ready, has_unread);
             self.processor.input.unread.contains(&link).then(clock::monotonic)
         });
         while let Some(token) = unread.pop_first() {
@@ -197,21 +185,6 @@ impl IoThread {
         if let Some((link, since)) = link.zip(behind_since) {
             self.catch_up(guard, link, since.elapsed());
         }
-        let has_unread = link.is_some_and(|link| self.processor.input.unread.contains(&link));
-        if self.processor.outbox.end_drain(has_unread)
-            && let Some(link) = link
-        {
-            self.flush(guard, link);
-        }
-    }
-
-    /// Keeps reading from the master for as much time as this batch spent on clients. With only one read per batch, a
-    /// replica with many or slow clients would fall behind.
-    fn catch_up(&mut self, guard: &mut BatchGuard<'_>, link: usize, clients_took: Duration) {
-        let begin = clock::monotonic();
-        while begin.elapsed() < clients_took.min(MAX_CATCH_UP) && self.processor.input.unread.remove(&link) {
-            self.serve(guard, link, Readiness::READABLE);
-        }
     }
 
     /// Ignores the event if its connection has left since the poll. Another connection may have its token by now.
@@ -223,7 +196,7 @@ impl IoThread {
         }
     }
 
-    fn serve(&mut self, guard: &mut BatchGuard<'_>, token: usize, ready: Readiness) {
+    pub(super) fn serve(&mut self, guard: &mut BatchGuard<'_>, token: usize, ready: Readiness) {
         self.work_on(guard, token, |processor, guard, conn| {
             if ready.closed {
                 conn.note_peer_closed(None);
@@ -235,7 +208,8 @@ impl IoThread {
                     Ok(())
                 };
             }
-            if ready.writable && !conn.is_sent() {
+            // The link to the master keeps its unsent output elsewhere.
+            if ready.writable && (!conn.is_sent() || conn.is_master()) {
                 processor.flush(guard, conn)?;
             }
             if ready.writable && conn.feed().is_some() {
@@ -399,7 +373,7 @@ impl IoThread {
         if guard.limits_user_of(&conn) {
             self.processor.meter.report_usage();
         }
-        if conn.is_closing() || result.is_err() && !self.lingers(&mut conn) {
+        if conn.is_closing() || result.is_err() && conn.prepare_close() && !self.lingers(&mut conn) {
             return self.close(guard, conn);
         }
         debug_assert!(self.processor.outbox.replies.bytes.is_empty(), "replies are left for another client");
@@ -414,7 +388,7 @@ impl IoThread {
     fn lingers(&self, conn: &mut Conn) -> bool {
         let is_sound =
             conn.peer_closed() && !conn.is_waiting() && self.processor.outbox.replies.bytes.is_empty();
-        let lingers = is_sound && conn.end() == CloseKind::Closed && conn.is_held();
+        let lingers = is_sound && conn.end() == CloseKind::Closed && conn.is_held() && !conn.is_master();
         if lingers {
             conn.session_mut().close_after_reply();
         }
@@ -493,15 +467,15 @@ fn table_token(event: &Event) -> usize {
 
 /// The readiness flags of a socket event.
 #[derive(Clone, Copy)]
-struct Readiness {
-    readable: bool,
-    writable: bool,
+pub(super) struct Readiness {
+    pub readable: bool,
+    pub writable: bool,
     /// The peer has closed its side, or there was an error.
-    closed: bool,
+    pub closed: bool,
 }
 
 impl Readiness {
-    const READABLE: Readiness = Readiness { readable: true, writable: false, closed: false };
+    pub(super) const READABLE: Readiness = Readiness { readable: true, writable: false, closed: false };
 }
 
 impl From<&Event> for Readiness {

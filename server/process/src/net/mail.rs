@@ -130,9 +130,9 @@ impl IoThread {
                 }
             }),
             IoThreadMessage::Acknowledge { client, bytes } => {
-                if let Some(link) = guard.state().token_of(client) {
-                    self.processor.outbox.drain_link();
-                    self.processor.input.unread.insert(link);
+                if let Some(conn) = guard.state().get_mut(client) {
+                    conn.shared_link().inspect(|link| link.expect_input());
+                    self.processor.input.unread.insert(conn.token());
                 }
                 self.push(guard, client, |_, out| out.extend_from_slice(&bytes))
             }

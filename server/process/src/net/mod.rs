@@ -22,6 +22,7 @@ mod io_thread;
 mod limits;
 mod lookahead;
 mod mail;
+mod master_link;
 mod memory;
 mod meter;
 mod outbox;

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! All other code only appends to the two buffers on the left. [`Outbox::allowance`] is the one place that decides
-//! whether output must wait.
+//! whether output must wait, except on the link to the master, whose socket another thread
+//! [shares](session::SharedLink).
 //!
 //! A write is *committed* once the replicas that the master waits for have acknowledged it. A *ticket* is the write log
 //! offset that must be committed before some output may be sent.
@@ -22,7 +23,6 @@ use super::uncommitted::CommitWaiters;
 use commands::{ClientReplyBuffer, ServerConditions};
 use config::AppendFsync;
 use keyspace::types::counted;
-use os::clock;
 use os::work_memory::{MemoryCharge, QUEUED};
 use session::{
     CommitTicket, Conn, OutputBuffer, REPLIES_BYTES, SMALL_REPLIES_BYTES, Session, SessionFlags,
@@ -43,8 +43,6 @@ const FLUSH_BYTES: usize = 256 * 1024;
 const WRITE_BYTES: usize = 2 << 20;
 /// The largest reply that is deferred in `OutboxPhase::Collecting`. Copying more would cost more than batching saves.
 const COLLECTED_BYTES: usize = 1024;
-/// The longest time for which a replica withholds acknowledgments while it drains the link to its master.
-const DRAIN_MS: i64 = 300;
 
 /// The thread's current activity, which determines whether output can be deferred.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,8 +83,6 @@ enum SendCondition {
     /// The other clients have been served once more.
     NextBatch,
     EndOfDelay,
-    /// The link to the master has [no unread input](Outbox::drain_link).
-    Drained,
 }
 
 /// An IO thread's reply buffer, and its connections whose output is waiting to be sent.
@@ -117,8 +113,6 @@ pub(super) struct Outbox {
     /// Set if output is waiting for invalidation messages to be sent. Those messages may be in this thread's own
     /// mailbox.
     awaits_mail: bool,
-    /// When [`SendCondition::Drained`] counts as met at the latest, or `None` if no output waits for it.
-    drains_until_ms: Option<i64>,
     pub commits: CommitWaiters,
     stats: Arc<ThreadStats>,
 }
@@ -137,7 +131,6 @@ impl Outbox {
             held_until: 0,
             awaits_log: false,
             awaits_mail: false,
-            drains_until_ms: None,
             commits: CommitWaiters::default(),
             stats,
         }
@@ -240,6 +233,9 @@ impl Outbox {
         meter: &mut UsageMeter,
         conn: &mut Conn,
     ) -> Result<(), ConnectionClosed> {
+        if conn.is_master() {
+            return self.flush_acks(guard, conn);
+        }
         let bytes = conn.output().len() + self.replies.bytes.len();
         if bytes > SMALL_REPLIES_BYTES && is_over_hard_limit(&guard.batch, conn, bytes) {
             self.replies.bytes = Vec::with_capacity(REPLIES_BYTES);
@@ -281,6 +277,31 @@ impl Outbox {
         Ok(())
     }
 
+    /// Sends a replica's acknowledgments, except those that wait for the AOF.
+    #[inline(never)]
+    fn flush_acks(&mut self, guard: &BatchGuard<'_>, conn: &mut Conn) -> Result<(), ConnectionClosed> {
+        let disk = &guard.server.disk;
+        conn.output_mut().append(&mut self.replies.bytes);
+        if !conn.output().is_empty() {
+            self.stats.writes.add(1);
+            self.stats.net_out_bytes.add(conn.output().len() as u64);
+        }
+        let awaits_disk = |offset| disk.aof().replies().is_shut(offset) && disk.saves().aof_write_ok();
+        if let Some(offset) = conn.send_acks(awaits_disk)
+            && !self.held.contains(&conn.token())
+        {
+            self.await_offset(conn.token(), offset);
+        }
+        if conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) { Err(ConnectionClosed) } else { Ok(()) }
+    }
+
+    /// Has a connection flushed again when the AOF has reached `offset`.
+    fn await_offset(&mut self, token: usize, offset: u64) {
+        self.held.push(token);
+        self.held_from = self.held_from.min(offset);
+        self.held_until = self.held_until.max(offset);
+    }
+
     /// Decides how much of a connection's output may be sent now.
     #[inline]
     fn allowance(&self, guard: &BatchGuard<'_>, meter: &mut UsageMeter, conn: &mut Conn) -> SendAllowance {
@@ -289,9 +310,6 @@ impl Outbox {
         }
         if conn.uncommitted().free_bytes() == 0 {
             return SendAllowance::Nothing(SendCondition::Committed);
-        }
-        if self.drains_until_ms.is_some() && conn.is_master() {
-            return SendAllowance::Nothing(SendCondition::Drained);
         }
         let new_bytes = self.replies.bytes.len();
         let is_closing = conn.session().is(SessionFlags::CLOSE_AFTER_REPLY);
@@ -340,16 +358,13 @@ impl Outbox {
             SendCondition::OnDisk
                 if !conn.output().is_empty() || conn.session().is(SessionFlags::CLOSE_AFTER_REPLY) =>
             {
-                self.held.push(conn.token());
-                self.held_from = self.held_from.min(conn.held_until());
-                self.held_until = self.held_until.max(conn.held_until());
+                self.await_offset(conn.token(), conn.held_until());
             }
             SendCondition::OnDisk
             | SendCondition::Committed
             | SendCondition::Confirmed
             | SendCondition::NextBatch
-            | SendCondition::EndOfDelay
-            | SendCondition::Drained => {}
+            | SendCondition::EndOfDelay => {}
         }
     }
 
@@ -428,7 +443,7 @@ impl Outbox {
         let is_unwritten = self.unwritten.remove(&conn.token());
         let is_held = conn.held_until() > 0 || conn.session().receipt().is_some();
         let is_kept = || is_unwritten || is_held || self.deferred.contains(&conn.token());
-        if conn.is_closing() || conn.output().is_empty() || !is_kept() {
+        if conn.is_closing() || conn.is_master() || conn.output().is_empty() || !is_kept() {
             return;
         }
         let disk = &guard.server.disk;
@@ -455,18 +470,6 @@ impl Outbox {
         if has_log_grown || !self.deferred.is_empty() {
             guard.feed_replicas(&self.stats);
         }
-    }
-
-    /// Withholds this replica's acknowledgments until it has read what its master has sent. If the master has crashed,
-    /// its kernel keeps delivering acknowledged writes, but discards them as soon as any data arrives.
-    pub(super) fn drain_link(&mut self) {
-        self.drains_until_ms.get_or_insert_with(|| clock::steady_ms() + DRAIN_MS);
-    }
-
-    /// Ends [`Outbox::drain_link`] if it is due. If this returns true, the caller must flush the link.
-    #[inline]
-    pub(super) fn end_drain(&mut self, has_unread: bool) -> bool {
-        self.drains_until_ms.take_if(|until_ms| !has_unread || *until_ms <= clock::steady_ms()).is_some()
     }
 
     /// Takes the tokens of the connections waiting for the end of the batch. The caller must flush those connections.
@@ -540,10 +543,7 @@ fn awaits_disk(guard: &BatchGuard<'_>, conn: &mut Conn) -> bool {
 /// retry or a failover.
 fn is_refused_by_disk(guard: &BatchGuard<'_>, conn: &mut Conn) -> bool {
     let disk = &guard.server.disk;
-    !disk.saves().aof_write_ok()
-        && !disk.aof().cannot_acknowledge()
-        && !conn.is_master()
-        && awaits_disk(guard, conn)
+    !disk.saves().aof_write_ok() && !disk.aof().cannot_acknowledge() && awaits_disk(guard, conn)
 }
 
 /// Decides how much output a rate-limited client may be sent now. New replies are written immediately. Push messages,

@@ -170,10 +170,11 @@ impl RequestProcessor {
         if conn.session().is(SessionFlags::MASTER) && !conn.is_waiting() && !conn.is_closing() {
             if guard.server.data.busy().is_any()
                 || guard.server.config.switches.replication_paused.load(Relaxed)
+                    && !guard.server.replication.must_apply_reported()
             {
                 conn.start_waiting(WaitCondition::Unpaused);
             } else {
-                guard.server.replication.begin_applying();
+                guard.server.replication.begin_applying(conn);
             }
         }
         let mut parser = self.input.begin_parsing(conn);
@@ -382,6 +383,7 @@ impl RequestProcessor {
         match outcome {
             ExecutionOutcome::Postponed => conn.start_waiting(WaitCondition::Unpaused),
             ExecutionOutcome::Stalled => conn.start_waiting(WaitCondition::Stalled),
+            ExecutionOutcome::ReportedWrites => conn.start_waiting(WaitCondition::ReportedWrites),
             ExecutionOutcome::SlotHeld => conn
                 .start_waiting(WaitCondition::SlotHeld { changes: guard.server.data.holds().slot_changes() }),
             ExecutionOutcome::Compression => conn.start_waiting(WaitCondition::Compression),
@@ -400,6 +402,7 @@ impl RequestProcessor {
             outcome,
             ExecutionOutcome::Postponed
                 | ExecutionOutcome::Stalled
+                | ExecutionOutcome::ReportedWrites
                 | ExecutionOutcome::SlotHeld
                 | ExecutionOutcome::Backlog
                 | ExecutionOutcome::Compression

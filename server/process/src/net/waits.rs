@@ -177,6 +177,7 @@ pub(super) fn write_reply(
         WaitCondition::LoginFailed => out.extend_from_slice(&waiting.late_reply),
         WaitCondition::Unpaused
         | WaitCondition::Stalled
+        | WaitCondition::ReportedWrites
         | WaitCondition::SlotHeld { .. }
         | WaitCondition::Compression
         | WaitCondition::Exclusive
@@ -224,6 +225,7 @@ impl<'s> WaitConditionChecker<'s> {
             WaitCondition::Inquiry { client } => !server.replication.is_inquiring(*client),
             WaitCondition::Unpaused => is_pause_over(&server.data),
             WaitCondition::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
+            WaitCondition::ReportedWrites => server.replication.request_role_change(),
             WaitCondition::Compression => !server.data.must_await_compression(),
             WaitCondition::Stalled => {
                 server.stalls.service() == ServiceLevel::Normal

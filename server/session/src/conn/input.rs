@@ -1,6 +1,6 @@
 //! The query buffer of a connection.
 
-use super::Conn;
+use super::{Conn, PeerRole};
 use crate::large_arguments::{LARGE_ARGUMENT_BYTES, LargeArguments};
 use os::Socket;
 use protocol::request::RequestParser;
@@ -20,11 +20,12 @@ impl Conn {
     /// possible, for example with TLS.
     pub fn receive_large(&mut self) -> Option<io::Result<ReadOutcome>> {
         let large = self.large.as_mut()?;
-        match &self.socket {
+        let mut read = || match &self.socket {
             Socket::Tcp(stream) => large.read_from(stream),
             Socket::Unix(stream) => large.read_from(stream),
             Socket::Tls(..) => None,
-        }
+        };
+        if let PeerRole::Master(_, link) = &self.peer { link.read_in_place(read) } else { read() }
     }
 
     /// Reads from the socket into `buffer`.
@@ -36,7 +37,10 @@ impl Conn {
         {
             len = len.min(missing + BEYOND_LARGE_BYTES);
         }
-        self.socket.receive(&mut buffer[..len])
+        match &self.peer {
+            PeerRole::Master(_, link) => link.read(&mut self.socket, &mut buffer[..len]),
+            _ => self.socket.receive(&mut buffer[..len]),
+        }
     }
 
     /// Buffers received bytes. They first fill the large argument in progress, if any, and the rest goes to the query

@@ -5,7 +5,7 @@
 //! tracked as offsets in the write log, the stream that feeds the AOF and replicas. A *ticket* is the offset that must
 //! be committed before a reply can be sent.
 
-use super::{Conn, REPLIES_BYTES};
+use super::{Conn, PeerRole, REPLIES_BYTES};
 use crate::output::REUSED_BYTES_MAX;
 use crate::uncommitted::UncommittedOutput;
 use crate::{CommitTicket, OutputBuffer, Session};
@@ -118,8 +118,7 @@ impl Conn {
         self.session.has_queued_output = !self.output.is_empty();
         self.uncommitted.note_sent(written);
         self.session.totals.out_bytes += written as u64;
-        // Sending resets the idle timer, except on the connection to the master, where only incoming traffic counts.
-        if written > 0 && !self.is_master() {
+        if written > 0 {
             self.note_use(now_ms);
         }
         Ok(written)
@@ -142,6 +141,25 @@ impl Conn {
                 OutputBuffer::from((mem::replace(replies, Vec::with_capacity(REPLIES_BYTES)), written));
         }
         Ok(written)
+    }
+
+    /// Sends the output of the link to the master, which consists of acknowledgments. Unlike replies, each waits only
+    /// for the writes before it. Returns the offset that the next one needs in the AOF.
+    pub fn send_acks(&mut self, awaits_disk: impl Fn(u64) -> bool) -> Option<u64> {
+        let PeerRole::Master(_, link) = &self.peer else { return None };
+        let mut acks = Vec::with_capacity(self.output.len());
+        // Writing to a `Vec` cannot fail.
+        let _ = self.output.write_to(&mut acks, usize::MAX);
+        self.session.has_queued_output = false;
+        self.session.totals.out_bytes += acks.len() as u64;
+        link.acknowledge(&mut self.socket, (self.held_until, acks), self.waiting.is_none(), awaits_disk)
+    }
+
+    /// Reports the received offset to the master, if the link is being read ahead.
+    pub fn report_received(&mut self) {
+        if let PeerRole::Master(_, link) = &self.peer {
+            link.report_received(&mut self.socket, false);
+        }
     }
 
     /// Whether all output has been written to the socket.
