@@ -82,7 +82,7 @@ impl ShutdownAttempt<'_> {
         // If nothing will be saved, slow scripts can be aborted, because their partial writes do not matter.
         server.data.busy().set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
         // Stop all commands. If saving fails, dropping this guard lets the IO threads continue.
-        let exclusive = server.gate.enter_exclusive();
+        let exclusive = server.replication.enter_exclusive_for_stop();
         // Do not replace the files on disk with a partial dataset. Check again here, because a full sync may have begun
         // since the shutdown was requested.
         if !self.has_whole_dataset() {
