@@ -24,10 +24,10 @@
 
 mod backup_pause;
 mod balancer;
+mod round_trips;
 mod in_sync;
 mod log_entries;
 mod payload;
-mod round_trips;
 mod read_ahead;
 mod reports;
 mod record_file;

@@ -113,7 +113,9 @@ impl LinkReader {
     fn has_waiting_input(&self, replication: &Replication, status: &SharedLinkStatus) -> bool {
         status.has_unprocessed_input()
             || replication.gate.is_in_batch(0)
-                && (status.buffered_bytes > 0 || peers::is_readable(&self.socket, Duration::ZERO))
+                && (status.buffered_bytes > 0
+                    || status.may_have_more
+                    || peers::is_readable(&self.socket, Duration::ZERO))
     }
 
     fn read(&mut self, replication: &Replication, applying_due_ms: &mut i64) {

@@ -75,6 +75,8 @@ pub struct SharedLinkStatus {
     /// The highest offset that was reported to the master.
     pub reported: u64,
     pub buffered_bytes: u64,
+    /// Whether more can be read even if the socket is not readable, as from a TLS session.
+    pub may_have_more: bool,
     pub is_ended: bool,
     /// Whether reported writes must be applied now, even during a pause.
     pub must_apply: bool,
@@ -249,6 +251,7 @@ impl SharedLinkInner {
             processed: self.processed,
             reported: self.reported,
             buffered_bytes: self.buffer.len() as u64,
+            may_have_more: self.may_have_more,
             is_ended: self.is_ended,
             must_apply: is_awaited && self.reported > self.processed,
         }
