@@ -20,6 +20,8 @@ from faults import runner, sandbox
 from harness import ROOT
 from life import runner as life_runner
 from lossless import runner as lossless_runner
+from machines import slow_replica
+from machines import trial as machines_trial
 from measures import GROWTH
 from migrate import runner as migrate_runner
 from program import Program
@@ -32,6 +34,7 @@ PEERS = {"valkey9": "valkey9/bin/valkey-server", "redis8": "redis8/bin/redis-ser
 DEFAULT_MINUTES = 10
 DEFAULT_JOBS = 4
 DEFAULT_SYNC_JOBS = 2
+DEFAULT_MACHINES_JOBS = 16
 
 
 def default_binary() -> Path:
@@ -70,12 +73,15 @@ def arguments() -> argparse.Namespace:
     add("--migrate", action="store_true", help="check atomic slot migration, among Balas and Valkey nodes")
     add("--life", action="store_true", help="check the operations of the manual, on clusters with any features")
     add("--lossless", action="store_true", help="check that with default settings, no single failure loses a write")
-    add("--failures", type=int, help=f"with --lossless: how many (default: {lossless_runner.DEFAULT_FAILURES})")
-    add("--beside", type=Path, nargs="+", default=[], metavar="BINARY", help="with --lossless: show their losses too")
+    add("--machines", action="store_true", help="as --lossless, but whole machines lose power, with default timeouts")
+    add("--failures", type=int, help=f"with these two: how many (default: {lossless_runner.DEFAULT_FAILURES})")
+    add("--slow-replica", action="store_true", help="check that a slow replica leaves its master half its throughput")
+    add("--beside", type=Path, nargs="+", default=[], metavar="BINARY", help="with these three: show their results too")
     add("--soak", action="store_true", help="check transactions and memory on one default cluster, for --minutes")
     add("--replication-mode", choices=["async", "sync"], help="with --soak: use this mode instead of the default")
-    add("--jobs", type=int, help=f"scenarios side by side (default: {DEFAULT_JOBS}, with --sync {DEFAULT_SYNC_JOBS})")
-    add("--only", choices=["cluster", "sentinel"], help="skip the seeds that give the other kind of deployment")
+    jobs = f"{DEFAULT_JOBS}, with --sync {DEFAULT_SYNC_JOBS}, with --machines {DEFAULT_MACHINES_JOBS}"
+    add("--jobs", type=int, help=f"scenarios side by side (default: {jobs})")
+    add("--only", choices=["cluster", "sentinel", "pair"], help="skip the seeds that give another kind of deployment")
     add("--mix-with", type=Path, metavar="BINARY", help="mix each deployment with this one, such as the last release")
     add("--logs", type=Path, help="where the logs of findings are kept (default: target/faults)")
     add("--requirements", action="store_true", help="only check that this machine has the rights and tools")
@@ -91,18 +97,28 @@ def arguments() -> argparse.Namespace:
     other_kinds = options.restarts or options.sync or options.migrate or options.life
     if options.operators and (not options.faults or other_kinds or options.mix_with):
         parser.error("--operators needs --faults, and takes none of --restarts, --sync, --migrate, --life, --mix-with")
-    if options.lossless and (other_kinds or options.operators or options.mix_with or options.peer or options.minutes):
-        parser.error("--lossless takes no other mode, and none of --mix-with, --peer and --minutes")
-    if (options.failures is not None or options.beside) and not options.lossless:
-        parser.error("--failures and --beside need --lossless")
+    # These modes check promises of Balas, so they need no stock server.
+    promises = options.lossless + options.machines + options.slow_replica
+    if promises and (promises > 1 or other_kinds or options.operators):
+        parser.error("--lossless, --machines and --slow-replica take no other mode")
+    if promises and (options.mix_with or options.peer or options.minutes):
+        parser.error("--lossless, --machines and --slow-replica take none of --mix-with, --peer and --minutes")
+    if options.slow_replica and (options.quick or options.only or options.seed is not None or options.jobs):
+        parser.error("--slow-replica takes none of --quick, --only, --seed and --jobs")
+    if options.beside and not promises:
+        parser.error("--beside needs --lossless, --machines or --slow-replica")
+    if options.failures is not None and not (options.lossless or options.machines):
+        parser.error("--failures needs --lossless or --machines")
+    if options.only == "pair" and not options.machines:
+        parser.error("--only pair needs --machines")
     if options.failures is not None and (options.failures < 1 or options.quick):
         parser.error("--failures must be at least 1, and --quick has its own")
-    other_modes = other_kinds or options.operators or options.lossless
+    other_modes = other_kinds or options.operators or promises
     if options.soak and (other_modes or options.mix_with or options.peer or options.only or options.quick):
         parser.error("--soak takes no other mode, and none of --mix-with, --peer, --only and --quick")
     if options.replication_mode and not options.soak:
         parser.error("--replication-mode needs --soak")
-    options.faults |= options.sync or options.migrate or options.life or options.lossless or options.soak
+    options.faults |= options.sync or options.migrate or options.life or promises > 0 or options.soak
     of_faults = [options.jobs is not None, options.only, options.mix_with, options.logs, options.requirements]
     if any(of_faults) and not options.faults:
         parser.error("--jobs, --only, --mix-with, --logs and --requirements need --faults")
@@ -112,13 +128,15 @@ def arguments() -> argparse.Namespace:
     if options.requirements:
         sys.exit(0)
     if options.jobs is None:
-        options.jobs = DEFAULT_SYNC_JOBS if options.sync else DEFAULT_JOBS
+        options.jobs = (
+            DEFAULT_SYNC_JOBS if options.sync else DEFAULT_MACHINES_JOBS if options.machines else DEFAULT_JOBS
+        )
     options.logs = options.logs or TARGET / "faults"
     if options.rounds < 1 or options.jobs < 1:
         parser.error("--rounds and --jobs must be at least 1")
     if options.quick and (options.seed is not None or options.minutes is not None):
         parser.error("--quick takes neither --seed nor --minutes")
-    needs_stock = not (options.life or options.lossless or options.soak)
+    needs_stock = not (options.life or promises or options.soak)
     names = [] if not needs_stock else [options.peer] if options.peer else ["valkey9"] if options.faults else PEERS
     if options.modules and (options.faults or options.quick or not options.peer):
         parser.error("--modules needs --peer, and takes neither --faults nor --quick")
@@ -211,7 +229,11 @@ def main() -> int:
         elif options.life:
             source = life_runner.results(options, seeds(options))
         elif options.lossless:
-            source = lossless_runner.results(options, next(seeds(options)))
+            source = lossless_runner.results(lossless_runner.LOSSLESS, options, next(seeds(options)))
+        elif options.machines:
+            source = lossless_runner.results(machines_trial.MACHINES, options, next(seeds(options)))
+        elif options.slow_replica:
+            source = slow_replica.results(options)
         elif options.soak:
             source = soak_runner.results(options, next(seeds(options)), options.minutes or DEFAULT_MINUTES)
         elif options.migrate:

@@ -1,9 +1,10 @@
 """What an operator does: forms the deployment, adds nodes again, and checks that all is in order."""
 
 from contextlib import closing, suppress
+from functools import partial
 
 from faults.client import Client, ask, fields
-from faults.deployment import MASTER_NAME, SERVER_PORT, Deployment, Replication, Shard, address_of
+from faults.deployment import MASTER_NAME, SERVER_PORT, Deployment, Replication, Shard, address_of, port_of
 from faults.stage import Stage
 from faults.writer import list_of
 from harness.waiting import ServerFailure, require, wait_until_passes
@@ -35,7 +36,7 @@ def _join_cluster(deployment: Deployment) -> None:
         ask(host, "CLUSTER", "SET-CONFIG-EPOCH", index + 1)
     for index, host in enumerate(hosts):
         for other in hosts[:index]:
-            ask(host, "CLUSTER", "MEET", address_of(other), SERVER_PORT)
+            ask(host, "CLUSTER", "MEET", address_of(other), port_of(other))
     ids = set(map(_node_id, hosts))
     wait_until_passes(lambda: require(all(set(_view(host)) == ids for host in hosts), "the nodes do not meet"))
     for shard in deployment.shards:
@@ -59,11 +60,11 @@ def form(stage: Stage) -> None:
             stage.hosts[host].start()
             # A replica whose master is not there yet would wait for a second.
             if host == shard.hosts[0] and not deployment.is_cluster:
-                wait_until_passes(lambda: ask("a0", "PING"))
+                wait_until_passes(partial(ask, host, "PING"))
     wait_until_passes(lambda: [ask(host, "PING") for host in deployment.servers])
     if deployment.is_cluster:
         _join_cluster(deployment)
-    wait_until_passes(lambda: [_master_of(stage, shard) for shard in deployment.shards])
+    wait_until_passes(lambda: [master_of(stage, shard) for shard in deployment.shards])
     for host in deployment.sentinels:
         stage.hosts[host].start()
     known = f"slaves={deployment.replicas},sentinels={len(deployment.sentinels)}"
@@ -93,7 +94,16 @@ def add_new_nodes(stage: Stage) -> None:
                     ask(host, "CLUSTER", "REPLICATE", _node_id(owners[0]))
                 else:
                     for other in stage.present(stage.deployment.servers):
-                        ask(host, "CLUSTER", "MEET", address_of(other), SERVER_PORT)
+                        ask(host, "CLUSTER", "MEET", address_of(other), port_of(other))
+
+
+def forget_old_nodes(stage: Stage) -> None:
+    """Removes the IDs that no host has anymore. Requires: none of them has slots."""
+    ids = set(map(_node_id, stage.deployment.servers))
+    for host in stage.deployment.servers:
+        for node in set(_view(host)) - ids:
+            stage.journal.note(f"{host} is told to forget {node}")
+            ask(host, "CLUSTER", "FORGET", node)
 
 
 def accept_loss(stage: Stage, shard: Shard) -> None:
@@ -110,7 +120,7 @@ def accept_loss(stage: Stage, shard: Shard) -> None:
             ask(heir, "CLUSTER", "FAILOVER", "FORCE")
 
 
-def _master_of(stage: Stage, shard: Shard) -> str:
+def master_of(stage: Stage, shard: Shard) -> str:
     """Returns the only master of the shard, if all other hosts follow it."""
     infos = {host: fields(host, "INFO", "replication") for host in stage.present(shard.hosts)}
     masters = [host for host, info in infos.items() if info["role"] == "master"]
@@ -130,7 +140,7 @@ def _master_of(stage: Stage, shard: Shard) -> str:
 def check(stage: Stage) -> dict[Shard, str]:
     """Returns the master of each shard, or raises `ServerFailure` with something that is not in order."""
     deployment = stage.deployment
-    masters = {shard: _master_of(stage, shard) for shard in deployment.shards}
+    masters = {shard: master_of(stage, shard) for shard in deployment.shards}
     if deployment.is_cluster:
         hosts = stage.present(deployment.servers)
         roles = {_node_id(host): "master" if host in masters.values() else "slave" for host in hosts}
@@ -164,9 +174,13 @@ def know_removed(stage: Stage) -> int:
     return sum(address_of(stage.removed_sentinel) in view for view in views)
 
 
+def protection_of(host: str) -> str | None:
+    return fields(host, "INFO", "replication").get("failover_protection")
+
+
 def is_protected(host: str) -> bool:
     """Whether the host is a master that promises to lose no acknowledged write in a single failure."""
-    return fields(host, "INFO", "replication").get("failover_protection") == "full"
+    return protection_of(host) == "full"
 
 
 def offset_of(host: str) -> int:

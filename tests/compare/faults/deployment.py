@@ -1,4 +1,7 @@
-"""The hosts of a scenario, and their configuration."""
+"""The hosts of a scenario, and their configuration.
+
+A host is one server or Sentinel. It has a machine of its own, unless its name has a suffix: a0@m0 and s0@m0 share m0.
+"""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -84,6 +87,13 @@ class Deployment:
     is_unused: bool = False
     # Further hosts, from x0 on. They are no part of the deployment, and only a fault starts them.
     clones: tuple[str, ...] = ()
+    # Whether the disks record each fsync, so that a power failure can undo all other writes.
+    records_syncs: bool = False
+
+    @property
+    def kind(self) -> str:
+        """Its name for `--only`."""
+        return "cluster" if self.is_cluster else "sentinel" if self.sentinels else "pair"
 
     @property
     def shards(self) -> list[Shard]:
@@ -114,7 +124,7 @@ class Deployment:
 
     def config(self, host: str) -> list[str]:
         common = [f"port {port_of(host)}", "bind 0.0.0.0", "protected-mode no"]
-        return common + (self._sentinel_config(host) if host in SENTINELS else self._server_config(host))
+        return common + (self._sentinel_config(host) if is_sentinel(host) else self._server_config(host))
 
     def _sentinel_config(self, host: str) -> list[str]:
         return [
@@ -159,8 +169,18 @@ class Deployment:
         return "; ".join(parts)
 
 
+def is_sentinel(host: str) -> bool:
+    return host.partition("@")[0] in SENTINELS
+
+
+def machine_of(host: str) -> str:
+    """Returns the name of the host's network namespace."""
+    return host.rpartition("@")[2]
+
+
 def _number_of(host: str) -> int:
-    return 10 * (1 + "abcsx".index(host[0])) + int(host[1:])
+    machine = machine_of(host)
+    return 10 * (1 + "abcsxm".index(machine[0])) + int(machine[1:])
 
 
 def address_of(host: str) -> str:
@@ -174,4 +194,7 @@ def alias_of(host: str) -> str:
 
 
 def port_of(host: str) -> int:
-    return SENTINEL_PORT if host in SENTINELS else SERVER_PORT
+    """On a shared machine, each shard has its own port."""
+    if is_sentinel(host):
+        return SENTINEL_PORT
+    return SERVER_PORT if machine_of(host) == host else SERVER_PORT + "abc".index(host[0])

@@ -5,7 +5,7 @@ import threading
 import time
 from pathlib import Path
 
-from faults.deployment import SENTINELS, Deployment, Persistence
+from faults.deployment import Deployment, Persistence, is_sentinel, machine_of
 from faults.disk import Disk
 from faults.journal import Journal
 from harness.compression import compression_directives
@@ -27,6 +27,8 @@ class Host:
         self.data_losses: list[float] = []
         # These, and each other end after which its settings do not promise that it has it all.
         self.possible_losses: list[float] = []
+        # The moments at which its machine has booted without its data files.
+        self.empty_boots: list[float] = []
         # How often it has ended by itself, without a full disk as a reason.
         self.crashes = 0
         self.has_lost_directory = False
@@ -34,15 +36,15 @@ class Host:
         self._process: Process | None = None
 
     def start(self, *options: str) -> None:
-        is_sentinel = self.name in SENTINELS
+        monitors = is_sentinel(self.name)
         config = self.disk.directory / CONFIG_FILE
-        resets_config = self._deployment.resets_sentinel_config if is_sentinel else self._deployment.resets_config
+        resets_config = self._deployment.resets_sentinel_config if monitors else self._deployment.resets_config
         if resets_config or not config.exists():
-            further = () if is_sentinel else compression_directives(self.program)
+            further = () if monitors else compression_directives(self.program)
             self.disk.write(config, "\n".join([*self._deployment.config(self.name), *further, ""]))
-        role = ["--sentinel"] if is_sentinel else []
+        role = ["--sentinel"] if monitors else []
         command = ["env", *self.disk.environment, str(self.program), str(config), *role, *options]
-        self._process = Process(command, self.disk.directory, self.log, network=self.name)
+        self._process = Process(command, self.disk.directory, self.log, network=machine_of(self.name))
         self._journal.note(f"{self.name} starts")
 
     def signal(self, number: signal.Signals) -> None:

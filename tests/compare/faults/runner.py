@@ -70,7 +70,7 @@ def _jobs(options: argparse.Namespace, seeds: Iterator[int]) -> Iterator[Job]:
         return
     for seed in seeds:
         schedule = _draw(options, seed)
-        if options.only in (None, "cluster" if schedule.deployment.is_cluster else "sentinel"):
+        if options.only in (None, schedule.deployment.kind):
             yield job(f"seed {seed}", ["--seed", str(seed)], schedule)
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from faults import administration
 from faults.administration import POLL_SECONDS
 from faults.changing_writer import ChangingWriter
-from faults.deployment import Replication, Shard
+from faults.deployment import Replication, Shard, machine_of
 from faults.disk import Disk
 from faults.full_restart import FullRestart
 from faults.history import History, Operation
@@ -51,11 +51,12 @@ def build_stage(order: Order) -> Stage:
     folder.mkdir()
     library = folder / "disk.so"
     library.write_bytes(order.disk_library)
-    hosts = {}
-    for name in [*deployment.hosts, *deployment.clones]:
-        network.plug(name)
+    hosts, names = {}, [*deployment.hosts, *deployment.clones]
+    for machine in dict.fromkeys(map(machine_of, names)):
+        network.plug(machine)
+    for name in names:
         program = order.mixed_program if name in deployment.mixed_hosts else order.program
-        disk = Disk(folder / name, library, deployment.disk_bytes)
+        disk = Disk(folder / name, library, deployment.disk_bytes, deployment.records_syncs)
         hosts[name] = Host(name, program.path, deployment, disk, folder / f"{name}.log", journal)
     proxy = None
     if deployment.proxy:

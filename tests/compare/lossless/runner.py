@@ -2,10 +2,10 @@
 
 import argparse
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -16,11 +16,28 @@ from faults.sandbox import Order, Sandboxes
 from faults.schedule import Schedule
 from harness.process import ToolFailure
 from lossless import catalog, standalone, trial
-from lossless.catalog import FAILURES_PER_SEED, KINDS, Scenario
-from lossless.trial import Outcome, Round
+from lossless.catalog import Scenario
+from lossless.trial import Outcome, PipelinedTrial, Round, Trial
 from program import Program
 
 DEFAULT_FAILURES = 200
+
+
+@dataclass(frozen=True)
+class Mode:
+    """The deployments and single failures that an option selects."""
+
+    option: str
+    quick: list[Scenario]
+    # Takes a seed and the number of failures.
+    draw: Callable[[int, int], Scenario]
+    failures_per_seed: int
+    trial: type[Trial]
+    # Further directives for the servers of `--beside`.
+    beside_directives: tuple[str, ...] = ()
+
+
+LOSSLESS = Mode("--lossless", catalog.QUICK, catalog.draw, catalog.FAILURES_PER_SEED, PipelinedTrial)
 
 
 @dataclass(frozen=True)
@@ -32,32 +49,36 @@ class Job:
     program: Program
 
 
-def _scenarios(options: argparse.Namespace, first_seed: int) -> Iterator[tuple[str, list[str], Scenario]]:
+def _scenarios(mode: Mode, options: argparse.Namespace, first_seed: int) -> Iterator[tuple[str, list[str], Scenario]]:
     def is_wanted(scenario: Scenario) -> bool:
-        return options.only in (None, "cluster" if scenario.deployment.is_cluster else "sentinel")
+        return options.only in (None, scenario.deployment.kind)
 
     if options.quick:
-        for number, scenario in enumerate(filter(is_wanted, catalog.QUICK), 1):
-            yield f"quick {number}", ["--quick"], scenario
+        for number, scenario in enumerate(filter(is_wanted, mode.quick), 1):
+            yield f"quick {number}", [mode.option, "--quick"], scenario
         return
     left, seed = options.failures or DEFAULT_FAILURES, first_seed
     while left:
-        if is_wanted(scenario := catalog.draw(seed, min(left, FAILURES_PER_SEED))):
+        if is_wanted(scenario := mode.draw(seed, min(left, mode.failures_per_seed))):
             left -= len(scenario.failures)
-            yield f"seed {seed}", ["--seed", str(seed), "--failures", str(len(scenario.failures))], scenario
+            repeat = [mode.option, "--seed", str(seed), "--failures", str(len(scenario.failures))]
+            yield f"seed {seed}", repeat, scenario
         seed += 1
 
 
 def _totals(rounds: list[Round]) -> str:
+    excepted = sum(one.excepted for one in rounds)
     return (
         f"{len(rounds)} failures, {sum(one.has_failed_over for one in rounds)} with a failover,"
         f" {sum(bool(one.lost) for one in rounds)} with a loss;"
         f" {sum(len(one.lost) for one in rounds)} of {sum(one.acknowledged for one in rounds)} acknowledged writes lost"
+        + (f", and {excepted} that the manual excepts" if excepted else "")
     )
 
 
 def _print_totals(program: Program, rounds: list[Round]) -> None:
-    kinds = (f"{kind}: {_totals([one for one in rounds if one.kind == kind])}" for kind in KINDS.values())
+    names = sorted({one.kind for one in rounds})
+    kinds = (f"{name}: {_totals([one for one in rounds if one.kind == name])}" for name in names)
     print(f"\n{program.name}: {_totals(rounds)}", *kinds, sep="\n    ", flush=True)
 
 
@@ -76,27 +97,30 @@ def _report(job: Job, outcome: Outcome, options: argparse.Namespace) -> list[str
                 lines.append(one.failure)
         logs = {Path(name): text for name, text in outcome.logs.items()}
         lines.append(f"logs: {keep_logs(job.title, logs, options.logs)}")
-        repeat = ["tests/compare/run", "--lossless", *job.repeat, "--binary", str(options.binary)]
+        repeat = ["tests/compare/run", *job.repeat, "--binary", str(options.binary)]
         lines.append(f"repeat: {shlex.join(repeat)}")
     head = f"{job.title}, {job.program.name}: {', '.join(findings) or 'ok'} ({_totals(outcome.rounds)})"
     print("\n    ".join([head, *lines]), flush=True)
     return findings
 
 
-def results(options: argparse.Namespace, first_seed: int) -> Results:
+def results(mode: Mode, options: argparse.Namespace, first_seed: int) -> Results:
     """Only the program under test has findings. The others get the same failures."""
-    if not options.only:
+    if mode is LOSSLESS and not options.only:
         yield standalone.TITLE, standalone.run(options.ours)
         for other in options.others:
             standalone.run(other)
     programs, library = [options.ours, *options.others], build_library()
     rounds: dict[Program, list[Round]] = {program: [] for program in programs}
-    jobs = (Job(*scenario, program) for scenario in _scenarios(options, first_seed) for program in programs)
+    jobs = (Job(*scenario, program) for scenario in _scenarios(mode, options, first_seed) for program in programs)
     with ThreadPoolExecutor(options.jobs) as pool, closing(Sandboxes()) as sandboxes:
 
         def run(job: Job) -> Outcome:
-            order = Order(Schedule(job.scenario.deployment, ()), job.program, job.program, library)
-            return sandboxes.run(partial(trial.run, order, job.scenario.failures, job.program is options.ours))
+            deployment, is_ours = job.scenario.deployment, job.program is options.ours
+            if not is_ours:
+                deployment = replace(deployment, directives=deployment.directives + mode.beside_directives)
+            order = Order(Schedule(deployment, ()), job.program, job.program, library)
+            return sandboxes.run(partial(trial.run, mode.trial, order, job.scenario.failures, is_ours))
 
         try:
             for job, future in side_by_side(pool, options.jobs, jobs, run):

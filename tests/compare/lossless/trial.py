@@ -1,6 +1,7 @@
 """Causes one failure after the other, and counts the lost writes. Requires: the namespaces of `sandbox.py`."""
 
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -54,6 +55,8 @@ class Round:
     has_failed_over: bool
     acknowledged: int
     lost: list[Write]
+    # The number of further lost writes, which the manual excepts from its promise.
+    excepted: int
 
 
 @dataclass
@@ -82,7 +85,7 @@ class Injector:
     def inject(self, failure: Failure) -> str:
         """Returns a description of the failure."""
         # The caller's checks take time, and the failure needs the promise again.
-        wait_until_passes(self._require_protection, RECOVERY_SECONDS)
+        self._wait_for_masters(administration.check)
         stage = self._stage
         roles = {host: host for host in stage.hosts}
         for shard, master in self.masters.items():
@@ -100,34 +103,48 @@ class Injector:
         return name
 
     def _recover(self) -> None:
+        self._wait_for_masters(stays_in_order)
+
+    def _wait_for_masters(self, find_masters: Callable[[Stage], dict[Shard, str]]) -> None:
         def check() -> None:
-            self.masters = stays_in_order(self._stage)
+            self.masters = find_masters(self._stage)
             self._require_protection()
 
         wait_until_passes(check, RECOVERY_SECONDS + RECOVERY_TIMEOUTS * self._stage.deployment.timeout_seconds)
 
     def _require_protection(self) -> None:
+        level = "crash" if self._stage.deployment.kind == "pair" else "full"
         for master in self.masters.values() if self._awaits_protection else ():
-            require(administration.is_protected(master), f"{master} does not report failover_protection:full")
+            reported = administration.protection_of(master)
+            require(reported == level, f"{master} reports failover_protection:{reported} instead of {level}")
 
 
 class Trial(Injector):
+    """Checks the acknowledged writes after each failure."""
+
     def __init__(self, stage: Stage, awaits_protection: bool) -> None:
         super().__init__(stage, awaits_protection)
         # The values that the last check has found, and removed from the lists. Their replies may have come later.
         self._removed: dict[Shard, set[str]] = {}
-        for index, writer in enumerate(stage.writers):
-            if writer.shard == stage.deployment.shards[0]:
-                stage.writers[index] = PipelinedWriter(
-                    writer.host, writer.shard, stage.deployment.replication, stage.journal
-                )
 
     def run_round(self, failure: Failure) -> Round:
         before = self.masters
         name = self.inject(failure)
         writes = self._take_writes()
-        lost = [write for shard in self.masters for write in self._lost(shard, writes[shard])]
-        return Round(KINDS[type(failure[0])], name, self.masters != before, sum(map(len, writes.values())), lost)
+        missing = [write for shard in self.masters for write in self._missing(shard, writes[shard])]
+        lost = [write for write in missing if not self._may_lose(write)]
+        # A former master may have taken its role back already.
+        has_failed_over = self.masters != before or any(
+            write.host != before[shard] and not self._may_lose(write) for shard in writes for write in writes[shard]
+        )
+        acknowledged = sum(map(len, writes.values()))
+        return Round(self._kind_of(failure), name, has_failed_over, acknowledged, lost, len(missing) - len(lost))
+
+    def _kind_of(self, failure: Failure) -> str:
+        return KINDS[type(failure[0])]
+
+    def _may_lose(self, write: Write) -> bool:
+        return False
 
     def _take_writes(self) -> dict[Shard, list[Write]]:
         """Removes the acknowledged writes from the writers, which keep running."""
@@ -138,19 +155,38 @@ class Trial(Injector):
             writes[writer.shard] += taken
         return writes
 
-    def _lost(self, shard: Shard, writes: list[Write]) -> list[Write]:
+    def _missing(self, shard: Shard, writes: list[Write]) -> list[Write]:
         """Returns the writes that the master lacks, and shortens its list for the next round."""
-        master = self.masters[shard]
-        _, values = administration.read_data(self._stage.deployment, shard, master)
-        kept = self._removed.get(shard, set()).union(values)
-        self._removed[shard] = set(values)
-        ask(master, "LTRIM", list_of(shard), len(values), -1)
+        found: set[str] = set()
+
+        def read_and_trim() -> None:
+            master = administration.master_of(self._stage, shard)
+            _, values = administration.read_data(self._stage.deployment, shard, master)
+            found.update(values)
+            ask(master, "LTRIM", list_of(shard), len(values), -1)
+
+        # The master can change meanwhile, when a former one takes its role back.
+        wait_until_passes(read_and_trim)
+        kept = found | self._removed.get(shard, set())
+        self._removed[shard] = found
         return [write for write in writes if write.value not in kept]
 
 
-def run(order: Order, failures: tuple[Failure, ...], awaits_protection: bool) -> Outcome:
+class PipelinedTrial(Trial):
+    """The clients of the first shard write in pipelines."""
+
+    def __init__(self, stage: Stage, awaits_protection: bool) -> None:
+        super().__init__(stage, awaits_protection)
+        for index, writer in enumerate(stage.writers):
+            if writer.shard == stage.deployment.shards[0]:
+                stage.writers[index] = PipelinedWriter(
+                    writer.host, writer.shard, stage.deployment.replication, stage.journal
+                )
+
+
+def run(kind: type[Trial], order: Order, failures: tuple[Failure, ...], awaits_protection: bool) -> Outcome:
     stage, outcome = build_stage(order), Outcome()
-    trial = Trial(stage, awaits_protection)
+    trial = kind(stage, awaits_protection)
     try:
         trial.set_up()
         for failure in failures:

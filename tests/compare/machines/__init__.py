@@ -1,0 +1,1 @@
+"""Checks deployments with default settings, whose servers and Sentinels share machines."""

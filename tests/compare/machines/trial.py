@@ -1,0 +1,64 @@
+"""Adds to `lossless/trial.py` the operator's work around a power failure, and the losses that the manual excepts."""
+
+from faults import administration
+from faults.client import ask
+from faults.deployment import Shard, machine_of
+from faults.stage import Stage
+from faults.writer import Write
+from harness.waiting import require
+from lossless.catalog import Failure
+from lossless.runner import Mode
+from lossless.trial import Round, Trial
+from machines import catalog
+from machines.power_failure import Files, PowerFailure
+
+
+def _files_after(failure: Failure) -> Files:
+    (fault,) = failure
+    assert isinstance(fault, PowerFailure)
+    return fault.files
+
+
+def _spread_masters(stage: Stage) -> dict[Shard, str]:
+    """Returns the masters if each has its own machine. Otherwise, starts failovers to the first masters."""
+    masters = administration.check(stage)
+    are_spread = len(set(map(machine_of, masters.values()))) == len(masters)
+    for host in () if are_spread else sorted(set(stage.deployment.masters) - set(masters.values())):
+        stage.journal.note(f"{host} is told to take its role back")
+        ask(host, "CLUSTER", "FAILOVER")
+    require(are_spread, "two masters share a machine")
+    return masters
+
+
+class MachineTrial(Trial):
+    def __init__(self, stage: Stage, awaits_protection: bool) -> None:
+        super().__init__(stage, awaits_protection)
+        self._round_start = 0.0
+        # Stock servers do not always sync nodes.conf, so the operator adds them again after any failure.
+        for host in stage.hosts.values():
+            host.has_lost_directory = not awaits_protection
+
+    def run_round(self, failure: Failure) -> Round:
+        if self._stage.deployment.is_cluster and _files_after(failure) is Files.NONE:
+            # Without a majority of its masters, a cluster would need `cluster recover`.
+            self._wait_for_masters(_spread_masters)
+        self._round_start = self._stage.journal.now()
+        return super().run_round(failure)
+
+    def _require_protection(self) -> None:
+        if self._stage.deployment.is_cluster:
+            administration.forget_old_nodes(self._stage)
+        super()._require_protection()
+
+    def _kind_of(self, failure: Failure) -> str:
+        return f"{self._stage.deployment.kind}, {_files_after(failure).value}"
+
+    def _may_lose(self, write: Write) -> bool:
+        """Whether a server under Sentinel has acknowledged the write after it booted without its data."""
+        boots = self._stage.hosts[write.host].empty_boots
+        has_sentinels = bool(self._stage.deployment.sentinels)
+        return has_sentinels and any(self._round_start < boot < write.acknowledged for boot in boots)
+
+
+# Stock servers get the AOF, which Balas has by default.
+MACHINES = Mode("--machines", catalog.QUICK, catalog.draw, catalog.FAILURES_PER_SEED, MachineTrial, ("appendonly yes",))
