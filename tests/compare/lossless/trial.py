@@ -1,6 +1,7 @@
 """Causes one failure after the other, and counts the lost writes. Requires: the namespaces of `sandbox.py`."""
 
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -119,13 +120,8 @@ class Injector:
             require(reported == level, f"{master} reports failover_protection:{reported} instead of {level}")
 
 
-class Trial(Injector):
+class Trial(Injector, ABC):
     """Checks the acknowledged writes after each failure."""
-
-    def __init__(self, stage: Stage, awaits_protection: bool) -> None:
-        super().__init__(stage, awaits_protection)
-        # The values that the last check has found, and removed from the lists. Their replies may have come later.
-        self._removed: dict[Shard, set[str]] = {}
 
     def run_round(self, failure: Failure) -> Round:
         before = self.masters
@@ -140,10 +136,12 @@ class Trial(Injector):
         acknowledged = sum(map(len, writes.values()))
         return Round(self._kind_of(failure), name, has_failed_over, acknowledged, lost, len(missing) - len(lost))
 
+    @abstractmethod
     def _kind_of(self, failure: Failure) -> str:
-        return KINDS[type(failure[0])]
+        """Returns the row of the totals in which the failure counts."""
 
     def _may_lose(self, write: Write) -> bool:
+        """Whether the manual excepts the write from its promise."""
         return False
 
     def _take_writes(self) -> dict[Shard, list[Write]]:
@@ -155,21 +153,9 @@ class Trial(Injector):
             writes[writer.shard] += taken
         return writes
 
+    @abstractmethod
     def _missing(self, shard: Shard, writes: list[Write]) -> list[Write]:
-        """Returns the writes that the master lacks, and shortens its list for the next round."""
-        found: set[str] = set()
-
-        def read_and_trim() -> None:
-            master = administration.master_of(self._stage, shard)
-            _, values = administration.read_data(self._stage.deployment, shard, master)
-            found.update(values)
-            ask(master, "LTRIM", list_of(shard), len(values), -1)
-
-        # The master can change meanwhile, when a former one takes its role back.
-        wait_until_passes(read_and_trim)
-        kept = found | self._removed.get(shard, set())
-        self._removed[shard] = found
-        return [write for write in writes if write.value not in kept]
+        """Takes the writes of this round. Returns the acknowledged writes that the master lacks."""
 
 
 class PipelinedTrial(Trial):
@@ -177,11 +163,25 @@ class PipelinedTrial(Trial):
 
     def __init__(self, stage: Stage, awaits_protection: bool) -> None:
         super().__init__(stage, awaits_protection)
+        # The values that the last check has found, and removed from the lists. Their replies may have come later.
+        self._removed: dict[Shard, set[str]] = {}
         for index, writer in enumerate(stage.writers):
             if writer.shard == stage.deployment.shards[0]:
                 stage.writers[index] = PipelinedWriter(
                     writer.host, writer.shard, stage.deployment.replication, stage.journal
                 )
+
+    def _kind_of(self, failure: Failure) -> str:
+        return KINDS[type(failure[0])]
+
+    def _missing(self, shard: Shard, writes: list[Write]) -> list[Write]:
+        """Checks only this round's writes, and shortens the list for the next round."""
+        master = self.masters[shard]
+        _, values = administration.read_data(self._stage.deployment, shard, master)
+        kept = self._removed.get(shard, set()).union(values)
+        self._removed[shard] = set(values)
+        ask(master, "LTRIM", list_of(shard), len(values), -1)
+        return [write for write in writes if write.value not in kept]
 
 
 def run(kind: type[Trial], order: Order, failures: tuple[Failure, ...], awaits_protection: bool) -> Outcome:

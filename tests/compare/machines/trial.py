@@ -5,7 +5,7 @@ from faults.client import ask
 from faults.deployment import Shard, machine_of
 from faults.stage import Stage
 from faults.writer import Write
-from harness.waiting import require
+from harness.waiting import require, wait_until_passes
 from lossless.catalog import Failure
 from lossless.runner import Mode
 from lossless.trial import Round, Trial
@@ -34,12 +34,15 @@ class MachineTrial(Trial):
     def __init__(self, stage: Stage, awaits_protection: bool) -> None:
         super().__init__(stage, awaits_protection)
         self._round_start = 0.0
+        # The acknowledged writes that the last check has found.
+        self._kept: dict[Shard, list[Write]] = {}
         # Stock servers do not always sync nodes.conf, so the operator adds them again after any failure.
         for host in stage.hosts.values():
             host.has_lost_directory = not awaits_protection
 
     def run_round(self, failure: Failure) -> Round:
-        if self._stage.deployment.is_cluster and _files_after(failure) is Files.NONE:
+        may_lose_ids = _files_after(failure) is Files.NONE or not self._awaits_protection
+        if self._stage.deployment.is_cluster and may_lose_ids:
             # Without a majority of its masters, a cluster would need `cluster recover`.
             self._wait_for_masters(_spread_masters)
         self._round_start = self._stage.journal.now()
@@ -52,6 +55,22 @@ class MachineTrial(Trial):
 
     def _kind_of(self, failure: Failure) -> str:
         return f"{self._stage.deployment.kind}, {_files_after(failure).value}"
+
+    def _missing(self, shard: Shard, writes: list[Write]) -> list[Write]:
+        """Also checks the writes of earlier rounds, because most of the unsynced data is theirs."""
+        values: set[str] = set()
+
+        def read() -> None:
+            nonlocal values
+            master = administration.master_of(self._stage, shard)
+            values = set(administration.read_data(self._stage.deployment, shard, master)[1])
+            # A former master may take its role back at any time.
+            require(administration.master_of(self._stage, shard) == master, f"{master} has been replaced")
+
+        wait_until_passes(read)
+        expected = self._kept.get(shard, []) + writes
+        self._kept[shard] = [write for write in expected if write.value in values]
+        return [write for write in expected if write.value not in values]
 
     def _may_lose(self, write: Write) -> bool:
         """Whether a server under Sentinel has acknowledged the write after it booted without its data."""
