@@ -34,7 +34,7 @@ PEERS = {"valkey9": "valkey9/bin/valkey-server", "redis8": "redis8/bin/redis-ser
 DEFAULT_MINUTES = 10
 DEFAULT_JOBS = 4
 DEFAULT_SYNC_JOBS = 2
-DEFAULT_MACHINES_JOBS = 16
+DEFAULT_MACHINES_JOBS = 14
 
 
 def default_binary() -> Path:
