@@ -52,6 +52,8 @@ pub struct Startup {
     pub dump_id: Option<String>,
     /// An operator has replaced the RDB file that was loaded.
     pub is_dump_replaced: bool,
+    /// The RDB file is the one that the previous process had beside its journal.
+    pub is_dump_own: bool,
     /// The dataset is empty, but the RDB file is not.
     pub has_unloaded_dump: bool,
 }

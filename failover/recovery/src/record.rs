@@ -65,6 +65,8 @@ pub struct RestartRecord {
     pub dump_digest: Option<String>,
     /// The RDB file found at startup does not match `dump_digest`, or is known to be a copy. This field is not saved.
     pub has_other_dump: bool,
+    /// The RDB file is known to be the previous process's, however old it is. This is not saved.
+    pub has_own_dump: bool,
     pub(crate) shutdown: ShutdownKind,
     pub rules: Option<RestartRules>,
     /// The last replication position at which a master's dataset was seen to be empty.
@@ -226,8 +228,8 @@ impl RestartRecord {
 
     /// Whether nonempty files at `point` differ from the ones that the previous process wrote.
     fn was_replaced(&self, is_aof: bool, point: Option<&LineageTerm>) -> bool {
-        if self.has_other_dump && !is_aof {
-            return true;
+        if (self.has_other_dump || self.has_own_dump) && !is_aof {
+            return !self.has_own_dump;
         }
         if self.shutdown != ShutdownKind::Open {
             return point != self.files_at.as_ref();
@@ -283,6 +285,7 @@ impl RestartRecord {
             is_unchanged: field("unchanged").is_some(),
             dump_digest: field("dump-digest").map(str::to_owned),
             has_other_dump: false,
+            has_own_dump: false,
             sync_file: field("sync-file").map(str::to_owned),
             peers: Peers {
                 former: addresses("masters"),

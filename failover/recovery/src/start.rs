@@ -58,6 +58,7 @@ impl Recovery {
 
     pub(crate) fn finish_loading(&mut self, cx: &mut Cx<'_>, startup: &Startup) {
         self.last.has_other_dump |= startup.is_dump_replaced;
+        self.last.has_own_dump = startup.is_dump_own;
         let (last, facts, files) = (&self.last, cx.facts, &startup.files);
         let FoundFiles { kind, point, is_known, is_intact, mut restart } =
             FoundFiles::classify(last, startup, facts);

@@ -3,7 +3,7 @@
 use crate::Replication;
 use cluster_bus::ReplicationStatus;
 use config::NoFailoverMode;
-use disk::RestoreMarker;
+use disk::{DumpOrigin, RestoreMarker};
 use os::{clock, log, random};
 use recovery::{Decision, Event, Facts, Lineage, Recovery, Startup, StartupFiles};
 use session::PauseOwner;
@@ -166,7 +166,7 @@ impl Replication {
         files: &StartupFiles,
         marker: Option<RestoreMarker>,
         is_other_shard: bool,
-        is_dump_replaced: bool,
+        dump_origin: DumpOrigin,
     ) {
         let settings = self.settings();
         if let StartupFiles::Aof { quiet, .. } = files {
@@ -177,7 +177,8 @@ impl Replication {
             marker_ms: marker.as_ref().map(|marker| marker.created_ms),
             is_other_shard,
             dump_id: self.disk.dump_id().map(|id| id.stamp()),
-            is_dump_replaced,
+            is_dump_replaced: dump_origin == DumpOrigin::Replaced,
+            is_dump_own: dump_origin == DumpOrigin::Own,
             has_unloaded_dump: settings.appendonly
                 && !self.has_data()
                 && disk::has_data(&settings.dbfilename),
