@@ -152,6 +152,11 @@ impl StorageFile for Arc<File> {
     }
 }
 
+/// Returns a function that adds a file's name to an error.
+pub fn naming(path: &str) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{path}: {error}"))
+}
+
 /// Returns the directory that contains a file.
 pub fn parent_dir(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))

@@ -11,10 +11,10 @@ mod disk;
 mod replace;
 mod overlay;
 
-pub use disk::{DiskStorage, PRIVATE_MODE, finished_syncs, parent_dir, private_file, sync_dir};
+pub use disk::{DiskStorage, PRIVATE_MODE, finished_syncs, naming, parent_dir, private_file, sync_dir};
 pub(crate) use overlay::grows_beyond;
 pub use overlay::{OverlayFile, OverlayStorage};
-pub use replace::{TemporaryFile, write_atomically};
+pub use replace::{TemporaryFile, replace_data_file, write_atomically};
 
 use std::io::{self, Read, Write};
 

@@ -7,7 +7,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use super::{parent_dir, private_file, sync_dir};
@@ -17,7 +17,8 @@ pub struct TemporaryFile {
     path: PathBuf,
     file: File,
     is_renamed: bool,
-    /// Whether the file takes the permissions of the one that it replaces.
+    /// Whether the file takes the permissions of the one that it replaces, if those admit the group and no other user.
+    /// Any other mode is likely to have come with a restored backup.
     inherits_mode: bool,
 }
 
@@ -60,6 +61,7 @@ impl TemporaryFile {
         if self.inherits_mode
             && let Ok(old) = fs::metadata(target)
             && old.is_file()
+            && old.permissions().mode() & 0o047 == 0o040
         {
             // Some file systems have no permissions, and saving must work there too.
             let _ = self.file.set_permissions(old.permissions());
@@ -93,6 +95,13 @@ impl Drop for TemporaryFile {
             let _ = fs::remove_file(&self.path);
         }
     }
+}
+
+/// Atomically replaces a small file in the data directory, with the permissions of a data file.
+pub fn replace_data_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = TemporaryFile::create(path.with_added_extension(format!("tmp-{}", std::process::id())))?;
+    file.write_all(bytes)?;
+    file.replace(path)
 }
 
 /// Atomically replaces the file `name` with the output of `write`, using the file `temporary` in the same directory.

@@ -20,7 +20,7 @@ use base16ct::lower::encode_string as hex;
 use cluster_bus::NodeId;
 use config::text_file;
 use parking_lot::Mutex;
-use persistence::storage::{parent_dir, write_atomically};
+use persistence::storage::replace_data_file;
 use sha2::{Digest, Sha256};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use std::collections::BTreeMap;
@@ -123,7 +123,7 @@ impl IdentityStore {
         }
     }
 
-    /// Writes the key file if the keys have changed. The file is readable only by its owner.
+    /// Writes the key file if the keys have changed. Only the owner and the group can read it.
     pub(crate) fn save_changes(&self) -> io::Result<()> {
         let _saving = self.saving.lock();
         let text = {
@@ -135,11 +135,7 @@ impl IdentityStore {
             let own = format!("private {}\npublic {}\n", hex(&keys.private), hex(&keys.public));
             own + &others.collect::<String>()
         };
-        let dir = parent_dir(&self.path);
-        let name = self.path.file_name().expect("the name of a file").to_string_lossy();
-        let temporary = format!("{name}.tmp-{}", std::process::id());
-        let saved = write_atomically(dir, &*name, &temporary, |file| file.write_all(text.as_bytes()));
-        saved
+        replace_data_file(&self.path, text.as_bytes())
             .inspect(|_| self.keys.lock().has_file = true)
             .inspect_err(|_| self.keys.lock().is_changed = true)
     }

@@ -1,8 +1,9 @@
 //! Stores the [restart record](RestartRecord), which describes the dataset for the next startup, in
 //! `replication-PORT.state`. The name contains the port, because servers can share a directory.
 
-use config::{Settings, replace_file, strerror};
+use config::{Settings, strerror};
 use os::{clock, log};
+use persistence::storage::replace_data_file;
 use recovery::RestartRecord;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -90,7 +91,7 @@ impl RecordFile {
         {
             return file.write_all(text.as_bytes());
         }
-        replace_file(path, text.as_bytes())
+        replace_data_file(path, text.as_bytes())
     }
 }
 
