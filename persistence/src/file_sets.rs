@@ -1,6 +1,6 @@
 //! Creates, restores and removes *sets*: the directories in which a node preserves its data files.
 //!
-//! The newest set is in `replaced-data-PORT`, and older sets have a numeric suffix. The files are hard links, so they
+//! The newest set has a name such as `replaced-data-PORT`, and older sets have a numeric suffix. The files are hard links, so they
 //! use no space until the node replaces the originals.
 //!
 //! **Invariant:** after a crash at any moment, each set is complete, and no data file is lost. An interrupted
@@ -38,7 +38,7 @@ pub struct FileSet {
 /// The sets of one node.
 pub struct FileSets<S> {
     pub storage: S,
-    /// The directory of the newest set. Its name includes the port, because servers can share a directory.
+    /// The directory of the newest set. Its name tells apart servers that share a directory.
     pub newest: String,
     pub dump: String,
     /// `None` if the AOF is disabled.

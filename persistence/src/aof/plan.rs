@@ -6,7 +6,7 @@ use std::io::{self, Read};
 
 use super::manifest::{AofFileNames, Manifest, ManifestError};
 use super::writer::save_manifest;
-use crate::storage::Storage;
+use crate::storage::{Storage, naming};
 
 /// The files of the AOF that exist at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,16 +68,22 @@ pub fn plan(storage: &impl Storage, names: &AofFileNames) -> Result<LoadPlan, Pl
         Some(manifest) => manifest,
         // Do not reuse the names of files that no manifest lists.
         None => Manifest::after(
-            storage.list(&names.dir)?.iter().filter_map(|name| names.number_of(name)).max().unwrap_or(0),
+            storage
+                .list(&names.dir)
+                .map_err(naming(&names.dir))?
+                .iter()
+                .filter_map(|name| names.number_of(name))
+                .max()
+                .unwrap_or(0),
         ),
     };
-    let was_upgraded = upgrade(storage, names, &mut manifest)?;
+    let was_upgraded = upgrade(storage, names, &mut manifest).map_err(naming(&names.file))?;
     let mut files = Vec::new();
     let infos = manifest.base.iter().map(|info| (info, true));
     for (info, is_base) in infos.chain(manifest.incrs.iter().map(|info| (info, false))) {
         let name = info.name.clone();
         let start_offset = info.start_offset;
-        match storage.size(&names.path(&name))? {
+        match storage.size(&names.path(&name)).map_err(naming(&name))? {
             Some(size_bytes) => {
                 files.push(PlannedFile { name, size_bytes, is_base, start_offset, is_last: false });
             }
@@ -90,18 +96,18 @@ pub fn plan(storage: &impl Storage, names: &AofFileNames) -> Result<LoadPlan, Pl
         later_files_are_empty &= file.size_bytes == 0;
     }
     let temporary = format!("temp-{}", names.file);
-    let mut leftovers = storage.list(&names.dir)?;
+    let mut leftovers = storage.list(&names.dir).map_err(naming(&names.dir))?;
     leftovers.retain(|name| name.starts_with(&temporary));
     Ok(LoadPlan { manifest, files, leftovers, was_upgraded })
 }
 
 fn read_manifest(storage: &impl Storage, names: &AofFileNames) -> Result<Option<Manifest>, PlanError> {
     let path = names.path(&names.manifest());
-    if storage.size(&path)?.is_none() {
+    if storage.size(&path).map_err(naming(&path))?.is_none() {
         return Ok(None);
     }
     let mut text = Vec::new();
-    storage.read(&path)?.read_to_end(&mut text)?;
+    storage.read(&path).and_then(|mut file| file.read_to_end(&mut text)).map_err(naming(&path))?;
     Manifest::parse(&text).map(Some).map_err(PlanError::Manifest)
 }
 
@@ -110,7 +116,7 @@ fn read_manifest(storage: &impl Storage, names: &AofFileNames) -> Result<Option<
 ///
 /// The manifest is written first. If the server crashes before the file is moved, the next start finds a manifest whose
 /// base does not exist, and moves the file then.
-fn upgrade(storage: &impl Storage, names: &AofFileNames, manifest: &mut Manifest) -> Result<bool, PlanError> {
+fn upgrade(storage: &impl Storage, names: &AofFileNames, manifest: &mut Manifest) -> io::Result<bool> {
     if storage.size(&names.file)?.is_none() {
         return Ok(false);
     }

@@ -15,7 +15,7 @@ use std::io::{self, Write};
 
 use super::checksum::{AofChecksum, ChecksumWriter};
 use super::manifest::{AofFileNames, Manifest};
-use crate::storage::{Storage, StorageFile};
+use crate::storage::{Storage, StorageFile, naming};
 
 /// The error returned once a sync has failed or a partial write could not be rolled back. From then on, the contents on
 /// disk are unknown, even if a later sync succeeds, so the server must stop acknowledging writes.
@@ -119,20 +119,19 @@ impl<S: Storage> AofWriter<S> {
         storage.sync_dir("")?;
         if manifest.is_empty() {
             let temporary = names.path(&names.temporary_base());
-            let mut base = storage.create(&temporary)?;
-            write_base(&mut base)?;
-            base.sync()?;
+            let mut base = storage.create(&temporary).map_err(naming(&temporary))?;
+            write_base(&mut base).and_then(|()| base.sync()).map_err(naming(&temporary))?;
             let name = manifest.add_base(&names);
             storage.rename(&temporary, &names.path(&name))?;
         }
         let (path, file) = if let Some(info) = manifest.incrs.last() {
             let path = names.path(&info.name);
-            let file = storage.append(&path)?;
+            let file = storage.append(&path).map_err(naming(&path))?;
             (path, file)
         } else {
             let path = names.path(&manifest.add_incr(&names, start_offset));
-            let file = storage.create(&path)?;
-            save_manifest(&storage, &names, &manifest)?;
+            let file = storage.create(&path).map_err(naming(&path))?;
+            save_manifest(&storage, &names, &manifest).map_err(naming(&names.path(&names.manifest())))?;
             (path, file)
         };
         let size_bytes = storage.size(&path)?.unwrap_or(0);
@@ -176,6 +175,10 @@ impl<S: Storage> AofWriter<S> {
         storage.create_dir(&names.dir)?;
         storage.sync_dir("")?;
         storage.create(&names.path(&names.temporary_incr()))
+    }
+
+    pub fn names(&self) -> &AofFileNames {
+        &self.names
     }
 
     pub fn manifest(&self) -> &Manifest {

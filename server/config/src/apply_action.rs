@@ -26,7 +26,7 @@ pub enum ApplyAction {
     AdjustOomScore,
     TrackLatency,
     CountGoodReplicas,
-    /// Enables or disables the AOF.
+    /// Starts, ends or moves the AOF or the journal.
     SwitchAof,
     ChangeFsync,
     /// Re-evaluates which replicas a master waits for.

@@ -54,6 +54,11 @@ impl<'c> ConfigChange<'c> {
     pub fn reactions(&self) -> BTreeSet<ApplyAction> {
         let mut reactions = BTreeSet::new();
         self.rows.iter().for_each(|&(row, _)| reactions.extend(PARAMS[row].on_change));
+        // The journal depends on several directives, and on whether `appendonly` is set at all.
+        let (old, new) = (self.config.settings(), self.settings());
+        if (old.journal, &old.dbfilename) != (new.journal, &new.dbfilename) {
+            reactions.insert(ApplyAction::SwitchAof);
+        }
         reactions
     }
 

@@ -48,6 +48,7 @@ pub use params::{PARAMS, Settings};
 pub use persistence::storage::{PRIVATE_MODE, private_file};
 pub use rewrite::{REWRITE_MARKER, permissions_for, replace_file, rewrite, rewritten, rewritten_file};
 pub use search_options::{SEARCH_OPTIONS, search_directive};
+pub use settings::JournalState;
 pub use slot_metrics::SlotMetrics;
 pub use tls::TlsSettings;
 pub use types::{
@@ -89,6 +90,7 @@ pub struct ParamValues {
 struct ImpliedValues {
     /// `None` until the whole configuration is read, and in a Sentinel.
     persistence: Option<PersistenceChoice>,
+    is_journal_suspended: bool,
     /// Whether `protected-mode no` is only the container image's preset, which does not admit public addresses.
     admits_only_private: bool,
 }
@@ -103,10 +105,10 @@ impl ImpliedValues {
     }
 }
 
-/// Who has decided whether the AOF is on.
+/// Who has decided how the data is stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PersistenceChoice {
-    /// The configuration names neither `save` nor `appendonly`, which turns the AOF on.
+    /// The configuration names neither `save` nor `appendonly`, which turns the journal on.
     Implied,
     Named,
 }
@@ -157,29 +159,27 @@ impl ParamValues {
         Ok(())
     }
 
-    /// Turns the AOF on unless the configuration has chosen a kind of persistence.
-    pub fn imply_aof(&mut self, is_set: impl Fn(usize) -> bool) {
+    /// Turns the journal on unless the configuration has chosen a kind of persistence.
+    pub fn imply_journal(&mut self, is_set: impl Fn(usize) -> bool) {
         let is_named = |name| row_of(name).is_some_and(&is_set);
         self.names_aof = is_named("appendfilename");
         self.implied.persistence = Some(PersistenceChoice::Named);
         if !is_named("save") && !is_named("appendonly") {
-            self.set_word("appendonly", "yes");
             self.implied.persistence = Some(PersistenceChoice::Implied);
         }
     }
 
-    /// Turns the implied AOF off for this process. CONFIG REWRITE does not save that.
-    pub fn give_up_implied_aof(&mut self) {
-        self.set_word("appendonly", "no");
-        self.implied.persistence = Some(PersistenceChoice::Implied);
+    pub fn suspend_journal(&mut self, is_suspended: bool) {
+        self.implied.is_journal_suspended = is_suspended;
+    }
+
+    /// Turns the journal off, as CONFIG SET of `appendonly` does.
+    pub fn end_journal(&mut self) {
+        self.implied.persistence = Some(PersistenceChoice::Named);
     }
 
     pub fn set_aof_name(&mut self, name: &str) {
-        self.set_word("appendfilename", name);
-    }
-
-    fn set_word(&mut self, name: &str, word: &str) {
-        self.set(row_of(name).expect("in the table"), &[word.to_owned()]).expect("a valid value");
+        self.set(row_of("appendfilename").expect("in the table"), &[name.to_owned()]).expect("a valid value");
     }
 
     /// Overrides a parameter's default for this process. CONFIG REWRITE normally omits default values, but if this
@@ -383,7 +383,7 @@ impl Config {
         self.values.lock().names_aof
     }
 
-    /// Changes values at startup. A restart would change them again, so they do not count as unsaved.
+    /// Changes values on the server's own initiative, so that they do not count as unsaved.
     pub fn adjust(&self, proof: ExclusiveProof<'_>, change: impl FnOnce(&mut ParamValues)) {
         let (old, mut values) = (self.values(), self.values());
         change(&mut values);

@@ -104,9 +104,8 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
     let is_named = |row: usize| written.contains(&row) || values.included.rows.contains_key(&row);
     let has_chosen = is_named(save) || is_needed(save) || is_named(appendonly);
     let is_needed = |row: usize| match values.implied.persistence.filter(|_| row == appendonly) {
-        Some(PersistenceChoice::Implied) => has_chosen && is_needed(row),
         Some(PersistenceChoice::Named) => !has_chosen || is_needed(row),
-        None => is_needed(row),
+        Some(PersistenceChoice::Implied) | None => is_needed(row),
     };
     let mut appended: Vec<String> = (0..PARAMS.len())
         .filter(|row| !written.contains(row) && is_needed(*row))

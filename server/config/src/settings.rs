@@ -87,6 +87,16 @@ fn is_private(ip: IpAddr) -> bool {
     }
 }
 
+/// The state of the *journal*: the AOF of a server whose configuration names neither `save` nor `appendonly`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum JournalState {
+    #[default]
+    Off,
+    On,
+    /// The journal cannot be written. It starts again after the next successful save.
+    Suspended,
+}
+
 impl Settings {
     pub fn from_values(values: &ParamValues) -> Settings {
         Settings::from_rows(&values.rows).completed(values.implied)
@@ -99,7 +109,13 @@ impl Settings {
             memory_limit(settings.maxmemory_clients, settings.maxmemory_bytes);
         settings.script_memory_limit_bytes =
             memory_limit(settings.maxmemory_scripts, settings.maxmemory_bytes);
-        settings.is_aof_implied = implied.persistence == Some(PersistenceChoice::Implied);
+        settings.journal = match implied.persistence {
+            _ if settings.save.is_empty() => JournalState::Off,
+            Some(PersistenceChoice::Implied) if implied.is_journal_suspended => JournalState::Suspended,
+            Some(PersistenceChoice::Implied) => JournalState::On,
+            Some(PersistenceChoice::Named) | None => JournalState::Off,
+        };
+        settings.appendonly = settings.aof_enabled || settings.has_journal();
         settings.admits_only_private = implied.admits_only_private;
         settings.limits.compresses_streams = settings.value_compression == CompressionMode::All;
         if settings.cluster_enabled {
@@ -139,6 +155,10 @@ impl Settings {
         const ADMINISTRATORS_MAX: usize = 16;
         let added = if self.priority_subnets.is_empty() { self.maxclients_reserved } else { 0 };
         self.maxclients + added.min(ADMINISTRATORS_MAX)
+    }
+
+    pub fn has_journal(&self) -> bool {
+        self.journal == JournalState::On
     }
 
     /// Whether there are save points or an AOF.

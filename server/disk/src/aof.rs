@@ -21,8 +21,11 @@
 //! A rewrite switches to a new *increment* (an INCR file in Redis), and writes a snapshot taken at the switch as the
 //! new *base* file.
 //!
+//! The *journal* of a server without persistence settings is an AOF too, in a directory of its own.
+//!
 //! **Lock order:** `syncing`, then `core`.
 
+mod journal;
 mod mark;
 mod rewrite;
 mod rewrite_state;
@@ -88,10 +91,8 @@ pub struct Aof {
     pub last_rewrite_failed: AtomicBool,
     /// The earliest time to retry a failed rewrite, on the steady clock.
     retry_at_ms: AtomicI64,
-    /// Number of client writes on a writable replica, which bypass the log. `unlogged_in_base` counts how many of them
-    /// the base file includes.
-    unlogged_writes: AtomicU64,
-    unlogged_in_base: AtomicU64,
+    /// An error that suspends the journal.
+    journal_error: Mutex<Option<io::Error>>,
     pub rewrites: AtomicU64,
     /// The total size of the AOF after the last rewrite.
     pub base_bytes: AtomicU64,
@@ -100,9 +101,8 @@ pub struct Aof {
 }
 
 /// Removes a temporary file of a rewrite, if it exists.
-fn remove_temporary(settings: &Settings, name: fn(&AofFileNames) -> String) {
-    let names = aof_names(settings);
-    let _ = storage::DiskStorage::new(".").remove(&names.path(&name(&names)));
+fn remove_temporary(names: &AofFileNames, name: fn(&AofFileNames) -> String) {
+    let _ = storage::DiskStorage::new(".").remove(&names.path(&name(names)));
 }
 
 impl Aof {
@@ -135,8 +135,7 @@ impl Aof {
             waits_for_base: Default::default(),
             last_rewrite_failed: Default::default(),
             retry_at_ms: Default::default(),
-            unlogged_writes: AtomicU64::new(0),
-            unlogged_in_base: AtomicU64::new(0),
+            journal_error: Default::default(),
             rewrites: Default::default(),
             base_bytes: Default::default(),
             current_bytes: Default::default(),
@@ -231,10 +230,9 @@ impl Aof {
     pub fn end(&self) {
         let (_idle, mut core) = self.lock_idle();
         let Some(core) = core.take() else { return };
-        let settings = self.config.settings_shared();
-        remove_temporary(&settings, AofFileNames::temporary_base);
+        remove_temporary(core.writer.names(), AofFileNames::temporary_base);
         if core.writer.is_waiting() {
-            remove_temporary(&settings, AofFileNames::temporary_incr);
+            remove_temporary(core.writer.names(), AofFileNames::temporary_incr);
         }
     }
 

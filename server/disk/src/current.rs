@@ -1,236 +1,247 @@
-//! Keeps track of which data file is *current*: whether the RDB file or the AOF has the newest data. Settings cannot
-//! tell, because they change at runtime, and because operators and other servers change the files.
+//! Keeps the file records up to date. A record says whether its AOF or the RDB file is *current*: which of them has the
+//! newest data. The settings cannot tell, because they change at runtime.
 //!
 //! ```text
-//!  saves, rewrites, the AOF's end, shutdown ─▶ file record ─▶ survey ─▶ choice ─▶ the next start
+//!  saves, rewrites, the AOF's end, shutdown ─▶ file record ─▶ choice ─▶ the next start
 //! ```
 //!
-//! **Invariant:** the record names a new RDB file, and is synced, before that file replaces the old one. After a crash at
+//! **Invariant:** only the process that holds a record's lock writes the record, or its AOF or journal.
+//!
+//! **Invariant:** a record names a new RDB file, and is synced, before that file replaces the old one. After a crash at
 //! any point, the server therefore recognizes its own file, and does not mistake it for one that an operator has restored.
 
-mod record;
-pub(crate) mod survey;
+pub(crate) mod aof_files;
 pub(crate) mod choice;
+pub(crate) mod format_10;
+pub(crate) mod record;
 
 pub use choice::DataFile;
-pub(crate) use record::{Current, FileRecord};
 
-use crate::FileId;
-use config::{Settings, strerror};
-use os::{clock, log};
+use crate::{StopFacts, digest_of};
+use config::Settings;
+use os::log;
 use parking_lot::Mutex;
+use persistence::aof::AofFileNames;
 use persistence::storage::TemporaryFile;
-use record::{NamedDump, SUFFIX};
-use std::fs::File;
-use std::io;
+use record::{AofId, Current, FileRecord, RecordFile};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::Arc;
-use store::Dataset;
-use survey::{AofFiles, last_change_ms, unix_ms};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{fs, io};
 
 /// Orders the snapshots of this process. The file whose data is from the later moment is current.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Moment(u64);
+pub struct Moment {
+    tick: u64,
+    /// The number of writes that have bypassed the write log so far.
+    unlogged_writes: u64,
+}
 
-/// The moment of an AOF that receives all writes.
-const ALWAYS: Moment = Moment(u64::MAX);
+/// Which data an AOF or a journal has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    /// That of an earlier process. This one has locked it at this moment, and is about to replace it.
+    Foreign(Moment),
+    /// All writes.
+    Open,
+    /// The dataset of this moment.
+    Until(Moment),
+}
 
-/// Maintains the file record. A server without an AOF has none, and performs no IO here.
+/// An AOF or a journal that this process may write.
+pub(crate) struct OwnedAof {
+    names: AofFileNames,
+    file: RecordFile,
+    record: FileRecord,
+    coverage: Coverage,
+}
+
+impl OwnedAof {
+    pub(crate) fn new(names: AofFileNames, file: RecordFile, coverage: Coverage, port: u16) -> OwnedAof {
+        let mut record = FileRecord { port, ..file.read().unwrap_or_default() };
+        if !matches!(coverage, Coverage::Foreign(_)) {
+            record.aof = aof_files::id_of(&names);
+        }
+        OwnedAof { names, file, record, coverage }
+    }
+
+    /// Returns which file is current beside an RDB file of this moment, or `None` if the previous record still applies.
+    fn current_beside(&self, dump_at: Moment) -> Option<Current> {
+        match self.coverage {
+            Coverage::Open => Some(Current::OpenAof),
+            Coverage::Foreign(at) if at > dump_at => None,
+            Coverage::Until(at) if at > dump_at => Some(Current::Aof),
+            Coverage::Foreign(_) | Coverage::Until(_) => Some(Current::Dump),
+        }
+    }
+}
+
+/// Maintains the file records. A server without an AOF or a journal has none, and performs no IO here.
 #[derive(Default)]
 pub struct CurrentFiles {
-    clock: Mutex<Moment>,
-    state: Mutex<CurrentFilesState>,
+    ticks: AtomicU64,
+    unlogged_writes: AtomicU64,
+    /// The number of unlogged writes that the last base includes.
+    unlogged_in_base: AtomicU64,
+    /// The number of unlogged writes that the RDB file includes.
+    unlogged_in_dump: AtomicU64,
+    state: Mutex<OwnedFiles>,
 }
 
 #[derive(Default)]
-struct CurrentFilesState {
-    /// The record's file, which stays locked.
-    file: Option<File>,
-    record: FileRecord,
-    aof_at: Moment,
-    dump_at: Moment,
+pub(crate) struct OwnedFiles {
+    pub aof: Option<OwnedAof>,
+    pub journal: Option<OwnedAof>,
+    /// The journal gets no further writes, so it is removed as soon as another file has its data.
+    pub is_journal_retired: bool,
+    /// The configuration with which the process started lacked the AOF.
+    pub is_aof_runtime: bool,
+    /// An AOF that this process does not own, but whose data it has loaded in one way or another.
+    pub covered_aof: Option<AofId>,
+    /// The digest of the RDB file that this process has loaded, saved or preserved.
+    pub dump: Option<String>,
+    pub dump_at: Moment,
+    /// The RDB file is empty, and exists only for the journal's sake.
+    pub is_dump_placeholder: bool,
     /// The RDB file that is about to be installed.
-    next: Option<(FileId, Moment)>,
-    data: Option<Arc<Dataset>>,
-    /// The value of [`Dataset::changes`] that the record's `changed_ms` covers.
-    changes: u64,
+    pub next: Option<(String, Moment)>,
 }
 
-impl CurrentFilesState {
-    /// Locks the record of the AOF `aof_name`, and creates it if necessary. Fails if another server is using that AOF.
-    fn lock(&mut self, aof_name: &str) -> io::Result<()> {
-        let file = persistence::storage::private_file().open(format!("{aof_name}{SUFFIX}"))?;
-        // A file system without locks is no reason to do without the record.
-        if let Err(std::fs::TryLockError::WouldBlock) = file.try_lock() {
-            return Err(io::ErrorKind::WouldBlock.into());
+fn warn_of(result: io::Result<()>) {
+    result.unwrap_or_else(|error| {
+        log::warning(&format!("Can't update the file record or the journal: {error}"))
+    });
+}
+
+impl OwnedFiles {
+    /// Updates the records and syncs them. `unlogged_in_base` belongs to the journal.
+    fn write(&mut self, unlogged_in_base: u64) -> io::Result<()> {
+        let OwnedFiles { aof, journal, dump, dump_at, next, .. } = self;
+        let mut result = Ok(());
+        for (owned, is_journal) in [(aof, false), (journal, true)] {
+            let Some(owned) = owned else { continue };
+            // Redis would load a dump with writes that bypass the log, and the journal must not hide them.
+            let beside = |at: Moment| match owned.current_beside(at) {
+                Some(Current::OpenAof | Current::Aof)
+                    if is_journal && at.unlogged_writes > unlogged_in_base =>
+                {
+                    Some(Current::Unknown)
+                }
+                current => current,
+            };
+            let (current, next) =
+                (beside(*dump_at), next.clone().and_then(|(digest, at)| Some((digest, beside(at)?))));
+            if let Some(current) = current {
+                (owned.record.current, owned.record.dump) = (current, dump.clone());
+                owned.record.is_runtime = self.is_aof_runtime && !is_journal;
+            }
+            if current.is_some() || next.is_some() {
+                owned.record.next = next;
+                result = result.and(owned.file.write(&owned.record).and_then(|()| owned.file.sync()));
+            }
         }
-        self.file = Some(file);
-        persistence::storage::sync_dir(Path::new("."))
+        result
     }
 
-    fn current_beside(&self, dump_at: Moment) -> Current {
-        match self.aof_at {
-            ALWAYS => Current::OpenAof,
-            aof_at if aof_at > dump_at => Current::ClosedAof,
-            _ => Current::Dump,
-        }
+    fn remove_journal(&mut self) {
+        self.is_journal_retired = false;
+        let Some(OwnedAof { names, file, record, .. }) = self.journal.take() else { return };
+        // The record goes last, because it has the lock. After a crash before that, it shows that the rest is obsolete.
+        let obsolete = FileRecord { current: Current::Dump, dump: self.dump.clone(), next: None, ..record };
+        warn_of(file.write(&obsolete).and_then(|()| file.sync()));
+        warn_of(aof_files::remove(&names).and_then(|()| fs::remove_file(&file.path)));
+        // Ignore errors: the next process may have created its record already.
+        let _ = fs::remove_dir(&names.dir);
     }
 
-    /// Makes the RDB file on disk the server's own.
-    fn adopt_dump(&mut self, settings: &Settings) {
-        let dump = NamedDump { name: settings.dbfilename.clone(), id: FileId::of(&settings.dbfilename) };
-        let replaced = std::mem::replace(&mut self.record.dump, dump);
-        if replaced.name != settings.dbfilename && !replaced.name.is_empty() {
-            self.record.former = Some(replaced);
-        }
-    }
-
-    /// Takes note of a new `dbfilename`, and of an announced RDB file that is now in place.
-    fn refresh_dump(&mut self, settings: &Settings) {
-        if self.record.dump.name != settings.dbfilename {
-            self.adopt_dump(settings);
-        }
-        let is_installed =
-            |(id, _): &mut (FileId, Moment)| FileId::of(&settings.dbfilename).as_ref() == Some(id);
-        if let Some((id, at)) = self.next.take_if(is_installed) {
-            (self.record.dump.id, self.dump_at) = (Some(id), at);
-        }
-    }
-
-    fn refresh_changes(&mut self) {
-        let changes = self.data.as_ref().map_or(0, |data| data.changes());
-        if std::mem::replace(&mut self.changes, changes) != changes {
-            self.note_change();
-        }
-    }
-
-    fn note_change(&mut self) {
-        (self.record.changed_ms, self.record.is_idle) = (Some(clock::now_ms()), false);
-    }
-
-    /// Writes the record. `at_stop` replaces the state that follows from the moments.
-    fn write(&mut self, settings: &Settings, at_stop: Option<Current>) -> io::Result<Option<&File>> {
-        self.refresh_dump(settings);
-        self.refresh_changes();
-        self.record.current = at_stop.unwrap_or(self.current_beside(self.dump_at));
-        self.record.next = self.next.clone().map(|(id, at)| (id, self.current_beside(at)));
-        (self.record.port, self.record.is_implied) = (settings.own_port(), settings.is_aof_implied);
-        self.file.as_ref().map(|file| self.record.write(file).map(|()| file)).transpose()
-    }
-
-    /// Writes and syncs the record, if there is one. After an error, the next start judges by the files' times.
-    fn save(&mut self, settings: &Settings, at_stop: Option<Current>) {
-        if self.file.is_some()
-            && let Err(error) =
-                self.write(settings, at_stop).and_then(|file| file.map_or(Ok(()), File::sync_data))
-        {
-            log::warning(&format!("Can't write {}{SUFFIX}: {}", settings.appendfilename, strerror(&error)));
-        }
-    }
-
-    fn refresh_aof(&mut self, settings: &Settings) {
-        self.record.aof = AofFiles::read(settings).map(|aof| aof.id);
+    fn owned(&mut self, names: &AofFileNames) -> Option<&mut OwnedAof> {
+        [&mut self.aof, &mut self.journal].into_iter().flatten().find(|owned| owned.names.dir == names.dir)
     }
 }
 
 impl CurrentFiles {
-    pub(crate) fn new(data: Arc<Dataset>) -> CurrentFiles {
-        let state = CurrentFilesState { data: Some(data), ..CurrentFilesState::default() };
-        CurrentFiles { clock: Mutex::default(), state: Mutex::new(state) }
-    }
-
     /// Returns the moment of a snapshot that begins now.
     pub fn now(&self) -> Moment {
-        let mut clock = self.clock.lock();
-        clock.0 += 1;
-        *clock
-    }
-
-    /// See [`CurrentFilesState::lock`].
-    pub(crate) fn lock(&self, aof_name: &str) -> io::Result<()> {
-        self.state.lock().lock(aof_name)
-    }
-
-    /// Records that `loaded` is current, before any file is changed. `last` is the previous process's record.
-    pub(crate) fn note_loaded(&self, settings: &Settings, loaded: DataFile, last: Option<&FileRecord>) {
-        let mut state = self.state.lock();
-        if state.file.is_none() {
-            return;
+        Moment {
+            tick: self.ticks.fetch_add(1, Relaxed) + 1,
+            unlogged_writes: self.unlogged_writes.load(Relaxed),
         }
-        state.adopt_dump(settings);
-        state.refresh_aof(settings);
-        let found = state.record.dump.id.clone();
-        let own = last.and_then(|last| last.own_dump(&settings.dbfilename, found.as_ref())?.0);
-        let foreign =
-            found.as_ref().map(FileId::digest).filter(|found| own.map(FileId::digest) != Some(found));
-        state.record.seed = foreign.map(str::to_owned).or(last.and_then(|last| last.seed.clone()));
-        let taken_over = match loaded {
-            DataFile::Aof if last.is_none() => AofFiles::read(settings).and_then(|aof| aof.written()),
-            DataFile::Dump if foreign.is_some() => survey::written(&settings.dbfilename),
-            _ => None,
+    }
+
+    /// Counts a write that bypasses the write log, and so reaches the AOF only through the snapshot of a rewrite.
+    pub fn note_unlogged_write(&self) {
+        self.unlogged_writes.fetch_add(1, Relaxed);
+    }
+
+    /// Whether the last base lacks unlogged writes.
+    pub(crate) fn has_unlogged_writes(&self) -> bool {
+        self.unlogged_writes.load(Relaxed) > self.unlogged_in_base.load(Relaxed)
+    }
+
+    /// Whether the RDB file has unlogged writes that the last base lacks.
+    pub(crate) fn has_saved_unlogged_writes(&self) -> bool {
+        self.unlogged_in_dump.load(Relaxed) > self.unlogged_in_base.load(Relaxed)
+    }
+
+    /// Changes the state, writes the records, and removes a retired journal whose data is in another file.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut OwnedFiles)) {
+        let mut state = self.state.lock();
+        change(&mut state);
+        warn_of(state.write(self.unlogged_in_base.load(Relaxed)));
+        let is_superseded = |journal: &OwnedAof| {
+            journal.current_beside(state.dump_at) == Some(Current::Dump)
+                || state.aof.as_ref().is_some_and(|aof| aof.coverage == Coverage::Open)
         };
-        // Loading the AOF has counted as changes.
-        state.refresh_changes();
-        state.record.is_idle = FileRecord::read_all().keys().any(|name| *name != settings.appendfilename);
-        state.record.changed_ms =
-            last.map(|last| last_change_ms(settings, last)).max(Some(unix_ms(taken_over)));
-        if loaded == DataFile::Aof {
-            state.aof_at = if settings.appendonly { ALWAYS } else { self.now() };
+        if state.is_journal_retired && state.journal.as_ref().is_some_and(is_superseded) {
+            state.remove_journal();
         }
-        state.save(settings, None);
     }
 
-    /// Whether this process has saved or received an RDB file since the last write to the AOF.
-    pub(crate) fn is_dump_newer(&self) -> bool {
-        let state = self.state.lock();
-        state.dump_at > state.aof_at
+    pub(crate) fn inspect<R>(&self, read: impl FnOnce(&OwnedFiles) -> R) -> R {
+        read(&self.state.lock())
     }
 
-    pub(crate) fn has_record(&self) -> bool {
-        self.state.lock().file.is_some()
-    }
-
-    /// Takes over the record that was locked at runtime. `last` is its content.
-    pub(crate) fn continue_record(&self, settings: &Settings, last: Option<FileRecord>) {
+    /// Whether this process has saved or received an RDB file since the last write to the AOF or the journal.
+    pub(crate) fn is_dump_newer(&self, names: &AofFileNames) -> bool {
         let mut state = self.state.lock();
-        state.adopt_dump(settings);
-        state.refresh_aof(settings);
-        if last.is_some_and(|last| !matches!(last.current, Current::Dump | Current::Both)) {
-            state.aof_at = self.now();
-        }
-        state.save(settings, None);
+        let dump_at = state.dump_at;
+        state.owned(names).is_none_or(|owned| owned.current_beside(dump_at) == Some(Current::Dump))
     }
 
-    /// Creates the record before the first files of an AOF appear. Fails if another server is using that AOF.
-    pub(crate) fn prepare_aof(&self, settings: &Settings) -> io::Result<()> {
-        if !self.has_record() {
-            match self.lock(&settings.appendfilename) {
-                Ok(()) => self.continue_record(settings, None),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(io::Error::other("another server is using the AOF"));
-                }
-                Err(_) => {}
+    /// Returns the disk space that removing the journal would free. Preserved files stay.
+    pub(crate) fn journal_bytes(&self) -> u64 {
+        let paths =
+            self.inspect(|state| state.journal.as_ref().map(|journal| aof_files::paths(&journal.names)));
+        let files = paths.iter().flatten().flat_map(fs::metadata);
+        files.filter(|file| file.nlink() == 1).map(|file| file.len()).sum()
+    }
+
+    /// Records a base whose snapshot is from the moment `base`. With `is_open`, all later writes follow it.
+    pub(crate) fn note_new_base(&self, names: &AofFileNames, base: Moment, is_open: bool) {
+        self.update(|state| {
+            self.unlogged_in_base.store(base.unlogged_writes, Relaxed);
+            if let Some(owned) = state.owned(names) {
+                owned.coverage = if is_open { Coverage::Open } else { Coverage::Until(base) };
+                owned.record.aof = aof_files::id_of(names);
             }
-        }
-        Ok(())
+        });
     }
 
-    /// Records a new base. `snapshot` is its moment if no later writes follow it.
-    pub(crate) fn note_new_aof(&self, settings: &Settings, snapshot: Option<Moment>) {
-        let mut state = self.state.lock();
-        state.aof_at = snapshot.unwrap_or(ALWAYS);
-        state.refresh_aof(settings);
-        state.save(settings, None);
+    /// Records that the AOF or the journal receives no further writes.
+    pub(crate) fn note_closed(&self) {
+        self.update(|state| {
+            for owned in [&mut state.aof, &mut state.journal].into_iter().flatten() {
+                if owned.coverage == Coverage::Open {
+                    owned.coverage = Coverage::Until(self.now());
+                    owned.record.aof = aof_files::id_of(&owned.names);
+                }
+            }
+        });
     }
 
-    /// Records that the AOF receives no further writes.
-    pub(crate) fn note_closed_aof(&self, settings: &Settings) {
-        let mut state = self.state.lock();
-        if state.aof_at == ALWAYS {
-            state.aof_at = self.now();
-            state.refresh_aof(settings);
-            state.save(settings, None);
-        }
+    /// Requires: the journal is closed.
+    pub(crate) fn remove_journal(&self) {
+        self.state.lock().remove_journal();
     }
 
     /// Syncs a snapshot and makes it the RDB file, unless `claim` fails. Holds the result of `claim` meanwhile.
@@ -254,65 +265,70 @@ impl CurrentFiles {
         snapshot: Option<Moment>,
     ) -> io::Result<()> {
         let mut state = self.state.lock();
-        let at = snapshot.unwrap_or_else(|| self.now());
-        if state.file.is_none() {
-            state.dump_at = at;
-            return Ok(());
-        }
-        state.refresh_dump(settings);
-        state.next = FileId::of(path).map(|id| (id, at));
-        state.write(settings, None)?.map_or(Ok(()), File::sync_data)
+        self.confirm_dump(&mut state, settings);
+        state.next = digest_of(path).map(|digest| (digest, snapshot.unwrap_or_else(|| self.now())));
+        state.write(self.unlogged_in_base.load(Relaxed))
     }
 
-    /// Records that the announced RDB file is in place, so that the previous one counts as copied if it returns.
+    /// Takes note of an announced RDB file that is in place.
+    fn confirm_dump(&self, state: &mut OwnedFiles, settings: &Settings) {
+        let is_installed =
+            |(digest, _): &mut (String, Moment)| digest_of(&settings.dbfilename).as_ref() == Some(digest);
+        if let Some((digest, at)) = state.next.take_if(is_installed) {
+            (state.dump, state.dump_at, state.is_dump_placeholder) = (Some(digest), at, false);
+            self.unlogged_in_dump.store(at.unlogged_writes, Relaxed);
+        }
+    }
+
+    /// Records that the announced RDB file is in place, so that the previous one counts as restored if it returns.
     pub(crate) fn note_new_dump(&self, settings: &Settings) {
-        let mut state = self.state.lock();
-        if state.file.is_some() {
-            // Ignore errors: the announcement is enough to recognize the file.
-            let _ = state.write(settings, None);
-        }
+        self.update(|state| self.confirm_dump(state, settings));
     }
 
-    /// Makes the RDB file count as older than the AOF, whoever has put it there, because a master has replaced the dataset.
-    pub(crate) fn note_full_sync(&self, settings: &Settings) {
-        let mut state = self.state.lock();
-        if state.file.is_some() {
-            state.adopt_dump(settings);
-            state.note_change();
-        }
+    /// Makes the RDB file count as older than the next base, whoever has put it there.
+    pub(crate) fn adopt_dump(&self, settings: &Settings) {
+        self.update(|state| {
+            self.confirm_dump(state, settings);
+            let found = digest_of(&settings.dbfilename);
+            if state.dump != found {
+                (state.dump, state.dump_at, state.is_dump_placeholder) = (found, Moment::default(), false);
+            }
+        });
     }
 
-    /// Follows changes of `dbfilename` and of the data. Does not wait for a record that is being written.
-    pub(crate) fn cron(&self, settings: &Settings) {
-        let Some(mut state) = self.state.try_lock() else { return };
-        // The name is empty until the dataset is loaded. The last process's record must survive an interrupted load.
-        if state.record.dump.name.is_empty() {
-            return;
-        }
-        let was_idle = state.record.is_idle;
-        state.refresh_changes();
-        if state.record.dump.name != settings.dbfilename || state.record.is_idle != was_idle {
-            state.save(settings, None);
-        }
+    /// Removes the journal, and leaves the other files behind, before a change of the working directory.
+    pub(crate) fn leave_directory(&self) {
+        let mut state = self.state.lock();
+        state.remove_journal();
+        *state = OwnedFiles { is_aof_runtime: true, ..OwnedFiles::default() };
     }
 
-    /// Leaves the record behind, after a change of the working directory.
-    pub fn note_new_directory(&self) {
+    /// Records which files have all writes at a shutdown.
+    pub(crate) fn note_stop(
+        &self,
+        settings: &Settings,
+        StopFacts { has_aof, has_dump, discards, .. }: StopFacts,
+    ) {
         let mut state = self.state.lock();
-        *state = CurrentFilesState { data: state.data.take(), ..CurrentFilesState::default() };
-    }
-
-    /// Records which files have all writes at a shutdown. The record does not change afterward.
-    pub fn note_stop(&self, settings: &Settings, has_aof: bool, has_dump: bool) {
-        let mut state = self.state.lock();
-        let current = match (has_aof, has_dump) {
-            (true, true) => Current::Both,
-            (true, false) => Current::Aof,
-            (false, true) => Current::Dump,
-            (false, false) => return,
-        };
-        state.refresh_aof(settings);
-        state.save(settings, Some(current));
-        state.file = None;
+        let mut needs_dump = state.journal.is_some();
+        let dump = state.dump.clone();
+        if let Some(OwnedAof { names, file, record, coverage }) = &mut state.aof {
+            if has_aof && *coverage == Coverage::Open {
+                record.current = if has_dump { Current::Both } else { Current::Aof };
+                (record.aof, record.dump) = (aof_files::id_of(names), dump.clone());
+            } else if has_dump {
+                (record.current, record.aof, record.dump) =
+                    (Current::Dump, aof_files::id_of(names), dump.clone());
+            }
+            record.is_runtime &= !discards;
+            needs_dump |= record.is_runtime;
+            warn_of(file.write(record).and_then(|()| file.sync()));
+        }
+        if state.is_dump_placeholder && !needs_dump && digest_of(&settings.dbfilename) == dump {
+            // Ignore errors: the file is empty.
+            let _ = fs::remove_file(&settings.dbfilename);
+        }
+        // The locks last until the process exits, and the records do not change any more.
+        std::mem::forget(std::mem::take(&mut *state));
     }
 }

@@ -2,7 +2,8 @@
 
 use persistence::rdb::{RdbReadEvent, ReadOptions, Reader};
 use recovery::LineageTerm;
-use std::fs::File;
+use std::fs::{self, File};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Whether the RDB file at `path` exists and contains at least one key or function library.
 pub fn has_data(path: &str) -> bool {
@@ -27,4 +28,21 @@ pub(crate) fn point_in(path: &str) -> Option<LineageTerm> {
         }
     }
     Some(LineageTerm::new(replid?, offset?))
+}
+
+/// Returns when the snapshot in an RDB file began, if the file was created at that time, so that it is not a copy.
+pub fn saved_at(path: &str) -> Option<SystemTime> {
+    /// How far apart two times of the same moment can be.
+    const SAME_MOMENT_SECONDS: u64 = 2;
+    let created = fs::metadata(path).ok().filter(fs::Metadata::is_file)?.created().ok()?;
+    let created_s = created.duration_since(UNIX_EPOCH).ok()?.as_secs();
+    let mut reader = Reader::new(File::open(path).ok()?, ReadOptions::default());
+    loop {
+        let RdbReadEvent::Aux { name, value } = reader.next().ok()? else { return None };
+        if name == b"ctime" {
+            // A server creates the file before it writes the header.
+            let apart_s = protocol::number::parse_u64(&value)?.checked_sub(created_s)?;
+            return (apart_s <= SAME_MOMENT_SECONDS).then_some(created);
+        }
+    }
 }

@@ -41,10 +41,10 @@ pub enum LoadError {
     )]
     EmptyRestore(&'static str),
     #[error(
-        "{dump} was not saved together with the AOF, so it is unclear which one to load. To restore {dump}, move \
-         {aof_dir} elsewhere. To keep the data of the AOF, move {dump} elsewhere."
+        "Found this-backup-is-right, but it is unclear whether it means {dump} or {other}. To restore {dump}, move \
+         {other} elsewhere. To restore {other}, move {dump} elsewhere."
     )]
-    CopiedDump { dump: String, aof_dir: String },
+    UnclearRestore { dump: String, other: String },
     #[error(
         "{0} was replaced after this node handed over to a replica and stopped, so the new master's data would overwrite \
          it. To restore {0} in the whole shard, create the file this-backup-is-right beside it. To keep the shard's \
@@ -58,15 +58,8 @@ pub enum LoadError {
         .0.path(&.0.manifest()), .0.dir
     )]
     NoManifest(AofFileNames),
-    #[error(
-        "There are two AOFs: this server has written {own}, and {other} was there before. Set 'appendfilename' to the \
-         one to load."
-    )]
-    TwoAofs { own: String, other: String },
     #[error("Another server is using the AOF {0}. Give this one its own 'dir' or 'appendfilename'.")]
     AofInUse(String),
-    #[error("Can't set aside the data file that is not loaded: {0}. To start without it, move it elsewhere.")]
-    Preserve(io::Error),
     #[error("there is no append only file")]
     NoAof,
     #[error(transparent)]

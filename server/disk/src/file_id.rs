@@ -1,11 +1,10 @@
 //! Identifies a version of a data file.
 
-use std::fmt;
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-/// A file's content and modification time. Its text is `LENGTH:CHECKSUM@SECONDS.NANOSECONDS`.
+/// A file's content and modification time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FileId {
     digest: String,
@@ -39,15 +38,9 @@ impl FileId {
     pub fn stamp(&self) -> String {
         format!("{}:{}", self.digest.split(':').next().unwrap_or_default(), self.modified)
     }
-
-    pub(crate) fn parse(word: &str) -> Option<FileId> {
-        let (digest, modified) = word.split_once('@')?;
-        Some(FileId { digest: digest.to_owned(), modified: modified.to_owned() })
-    }
 }
 
-impl fmt::Display for FileId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.digest, self.modified)
-    }
+/// Returns the [digest](FileId::digest) of a file.
+pub(crate) fn digest_of(path: impl AsRef<Path>) -> Option<String> {
+    FileId::of(path).map(|id| id.digest)
 }

@@ -3,7 +3,7 @@
 //!
 //! Start with [`Disk`], which owns the other components:
 //!
-//! - [`Aof`] copies the write log to the append-only file, syncs it and rewrites it.
+//! - [`Aof`] copies the write log to the append-only file or the journal, syncs it and rewrites it.
 //! - [`Disk::snapshots`] takes snapshots without forking, in a given [`SnapshotFormat`].
 //! - [`Disk::saves`] holds the results of recent saves.
 //! - [`Disk::current`] records whether the RDB file or the AOF is newer, and [`Disk::plan_start`] acts on that.
@@ -22,17 +22,18 @@ mod saves;
 mod snapshot;
 mod aof;
 mod old_files;
-mod claim;
+mod locks;
 mod start;
+mod switch;
 
 pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark};
-pub use current::survey::saved_at;
 pub use current::{CurrentFiles, DataFile};
 pub use dialect::warn_if_ambiguous;
-pub use dump_file::has_data;
+pub use dump_file::{has_data, saved_at};
 pub use error::LoadError;
 pub use file_id::FileId;
 pub use file_names::aof_names;
+pub use locks::StartLocks;
 pub use old_files::{
     Discarded, OldFileTotals, Preserved, RestoreMarker, marked_old_files, require_data_files, take_marker,
 };
@@ -41,14 +42,17 @@ pub use snapshot::{
     DatasetLoader, KeyEncodingOptions, OpenSlotKeeper, RdbMetadata, SlotSnapshotter, SnapshotFormat,
     SnapshotPurpose, SnapshotRecipient, StagedDataset, log_caveats,
 };
-pub use start::{StartKind, StartPlan};
+pub use start::{DumpOrigin, StartKind, StartPlan};
+pub use switch::StopFacts;
 
 use config::Config;
 use dialect::DirDialect;
 use error::EntryError;
+use file_id::digest_of;
+use parking_lot::Mutex;
 use persistence::rdb::LoadedEntry;
 use scripting::ScriptingState;
-use session::{SharedHandles, reader};
+use session::{IoThreadGate, SharedHandles, reader};
 use std::sync::{Arc, OnceLock};
 use store::Dataset;
 
@@ -56,11 +60,14 @@ use store::Dataset;
 pub struct Disk {
     data: Arc<Dataset>,
     config: Arc<Config>,
+    gate: Arc<IoThreadGate>,
     scripts: Arc<ScriptingState>,
     aof: aof::Aof,
     snapshots: Arc<snapshot::SnapshotService>,
     saves: Arc<saves::SaveState>,
     current: Arc<CurrentFiles>,
+    /// Held while the AOF is locked at runtime, which CONFIG SET and BGREWRITEAOF can attempt together.
+    claiming: Mutex<()>,
     old_files: old_files::OldFileArchive,
     /// A filter for the keys loaded from RDB files. Set only by `check-config`.
     pub key_filter: OnceLock<KeyFilter>,
@@ -82,13 +89,15 @@ impl Disk {
         scripts: Arc<ScriptingState>,
         now_ms: i64,
     ) -> Disk {
-        let saves = Arc::new(saves::SaveState::new(now_ms, CurrentFiles::new(data.clone())));
+        let saves = Arc::new(saves::SaveState::new(now_ms));
         let snapshots =
             Arc::new(snapshot::SnapshotService::new(shared, data.clone(), scripts.clone(), saves.clone()));
         let aof = aof::Aof::new(shared, data.clone(), saves.clone(), snapshots.clone());
         Disk {
             data,
             config: shared.config.clone(),
+            gate: shared.gate.clone(),
+            claiming: Mutex::default(),
             scripts,
             aof,
             snapshots,

@@ -8,12 +8,15 @@ mod marker;
 mod retention;
 
 pub use marker::{RestoreMarker, marked_old_files, require_data_files, take_marker};
+pub(crate) use retention::{ByteCounter, missing_bytes};
 
-use crate::{DataFile, Disk, FileId, aof_names};
+use crate::current::aof_files;
+use crate::{BACKUP_MARK, Disk, FileId, aof_names, digest_of};
 use config::Settings;
 use nix::unistd::{AccessFlags, access};
-use os::clock;
+use os::{clock, log};
 use parking_lot::Mutex;
+use persistence::aof::AofFileNames;
 use persistence::file_sets::{FileRetention, FileSet, FileSets};
 use persistence::storage::{DiskStorage, LinkStorage, Storage, StorageFile};
 use protocol::slot_set::SlotSet;
@@ -37,8 +40,6 @@ pub enum Discarded<'a> {
     Files(ExclusiveProof<'a>, FileRetention),
     /// The keys in slots that clients cannot write to. The ID is that of an RDB file that has all of these keys.
     Keys(&'a SlotSet, Option<&'a FileId>),
-    /// The file that a start has not loaded.
-    Unloaded(DataFile),
 }
 
 /// Proof that data may be discarded.
@@ -75,11 +76,11 @@ impl Disk {
     }
 
     /// Calls `change` while holding the lock on the sets, then refreshes the cached totals.
-    fn change_sets<R>(&self, change: impl FnOnce(&Sets) -> R) -> R {
-        let sets = sets_of(&self.config.settings_shared());
+    fn change_sets<R>(&self, change: impl FnOnce() -> R) -> R {
+        let settings = &self.config.settings_shared();
         let _changing = self.old_files.changing.lock();
-        let result = change(&sets);
-        let all = sets.list().unwrap_or_default();
+        let result = change();
+        let (sets, all) = (sets_of(settings), all_sets(settings));
         *self.old_files.totals.lock() = OldFileTotals {
             sets: all.len() as u64,
             unique_sets: all.iter().filter(|set| set.retention == FileRetention::Unique).count() as u64,
@@ -96,7 +97,7 @@ impl Disk {
             if names.is_empty() {
                 return Ok(Preserved(None));
             }
-            self.change_sets(|sets| sets.add(from, names, superseded_at))?;
+            self.change_sets(|| sets.add(from, names, superseded_at))?;
             Ok(Preserved(Some(sets.storage.path(&sets.newest))))
         };
         match data {
@@ -105,14 +106,13 @@ impl Disk {
             Discarded::Files(proof, retention) => {
                 let superseded_at = (retention == FileRetention::Superseded).then(|| clock::now_ms() / 1000);
                 // Leave out an older AOF, because a revert would load it.
-                let names = || match self.current.is_dump_newer() {
-                    true => files_of(&self.config.settings_shared(), DataFile::Dump),
+                let names = || match self.current.is_dump_newer(&aof_names(&self.config.settings_shared())) {
+                    true => Sets { aof: None, ..sets_of(&self.config.settings_shared()) }.data_files(""),
                     false => sets.data_files(""),
                 };
                 self.aof.freeze_files(proof, || add("", &names()?, superseded_at))
             }
             Discarded::Keys(_, Some(id)) if self.dump_id().as_ref() == Some(id) => add("", dump, None),
-            Discarded::Unloaded(file) => add("", &files_of(&self.config.settings_shared(), file)?, None),
             Discarded::Keys(slots, _) => {
                 // Write outside the sets, so that a large file does not hold their lock.
                 let (storage, dir) = (&sets.storage, format!("temp-{}", sets.newest));
@@ -134,12 +134,41 @@ impl Disk {
         FileId::of(&self.config.settings_shared().dbfilename)
     }
 
-    /// Removes the files of the AOF. The manifest goes first, so that a crash leaves no AOF with missing files.
-    pub(crate) fn remove_aof(&self, _: &Preserved) -> io::Result<()> {
-        let settings = self.config.settings_shared();
-        let mut paths = files_of(&settings, DataFile::Aof)?;
-        paths.sort_by_key(|path| !path.ends_with(".manifest"));
-        paths.iter().try_for_each(fs::remove_file)
+    /// Preserves an RDB file that a start has not loaded, unless a set has the same content already.
+    pub(crate) fn preserve_dump(&self, retention: FileRetention) -> io::Result<()> {
+        let sets = unloaded_sets_of(&self.config.settings_shared());
+        let has_copy = |set: &FileSet| {
+            set.retention >= retention
+                && digest_of(sets.storage.path(&set.dir).join(&sets.dump)) == digest_of(&sets.dump)
+        };
+        if sets.list()?.iter().any(has_copy) {
+            return Ok(());
+        }
+        self.preserve_unloaded(&sets.dump, std::slice::from_ref(&sets.dump), retention)
+    }
+
+    /// Preserves an AOF or a journal that this process has not loaded.
+    pub(crate) fn preserve_aof(&self, names: &AofFileNames) -> io::Result<()> {
+        self.preserve_unloaded(&names.path(&names.file), &aof_files::paths(names), FileRetention::Unique)
+    }
+
+    fn preserve_unloaded(&self, what: &str, paths: &[String], retention: FileRetention) -> io::Result<()> {
+        let sets = unloaded_sets_of(&self.config.settings_shared());
+        let superseded_at = (retention == FileRetention::Superseded).then(|| clock::now_ms() / 1000);
+        self.change_sets(|| sets.add("", paths, superseded_at))
+            .map_err(persistence::storage::naming(&sets.newest))?;
+        let dir = sets.storage.path(&sets.newest);
+        match retention {
+            FileRetention::Superseded => {
+                log::notice(&format!("{what} is not loaded. It is kept in {} for a week.", dir.display()))
+            }
+            FileRetention::Unique => log::warning(&format!(
+                "{what} was not loaded, and is kept in {}. To load it instead, create the file {BACKUP_MARK} there, and \
+                 restart the server.",
+                dir.display()
+            )),
+        }
+        Ok(())
     }
 
     /// Brings the RDB file up to date before it is preserved, blocking until the save finishes. Does nothing unless
@@ -176,6 +205,7 @@ impl Disk {
     }
 }
 
+/// Returns the sets for data that replication discards.
 fn sets_of(settings: &Settings) -> Sets {
     FileSets {
         storage: DiskStorage::new(&settings.dir),
@@ -185,11 +215,20 @@ fn sets_of(settings: &Settings) -> Sets {
     }
 }
 
-/// Returns the paths of the RDB file or the AOF, whether or not the AOF is on.
-fn files_of(settings: &Settings, file: DataFile) -> io::Result<Vec<String>> {
-    let mut paths = Sets { aof: Some(aof_names(settings)), ..sets_of(settings) }.data_files("")?;
-    paths.retain(|path| (*path == settings.dbfilename) == (file == DataFile::Dump));
-    Ok(paths)
+/// Returns the sets for files that a start has not loaded. Their name has no port, because tests use a new one in each run.
+fn unloaded_sets_of(settings: &Settings) -> Sets {
+    Sets { newest: format!("replaced-data-{}", settings.dbfilename), ..sets_of(settings) }
+}
+
+fn families(settings: &Settings) -> [Sets; 2] {
+    [sets_of(settings), unloaded_sets_of(settings)]
+}
+
+/// Returns the sets of both kinds, the least valuable first.
+fn all_sets(settings: &Settings) -> Vec<FileSet> {
+    let mut all = Vec::from_iter(families(settings).iter().flat_map(|sets| sets.list().unwrap_or_default()));
+    all.sort();
+    all
 }
 
 /// Returns the metadata of the data files in a set.

@@ -22,6 +22,8 @@ pub struct SaveState {
     /// Whether a BGSAVE has hit a disk error since the last successful save. A save aborted for lack of memory does not
     /// count.
     pub(crate) has_dump_failed: AtomicBool,
+    /// Whether a save has succeeded since the journal was suspended.
+    pub(crate) has_saved: AtomicBool,
     pub(crate) aof_write_ok: AtomicBool,
     /// The system error of the last failed AOF write.
     aof_errno: AtomicI32,
@@ -58,6 +60,10 @@ pub struct LoadProgress {
     read_bytes: AtomicU64,
     /// The clock of the thread that is loading files.
     loader: Mutex<Option<ThreadCpuClock>>,
+    /// Whether the start is waiting for another process to release the data files.
+    is_waiting: AtomicBool,
+    /// Whether the start has waited, and has not finished loading.
+    holds_commands: AtomicBool,
 }
 
 /// Ends [`LoadProgress::watch_this_thread`] when dropped.
@@ -84,6 +90,21 @@ impl LoadProgress {
     reader!(atomic total_bytes: u64);
     reader!(atomic loaded_bytes: u64);
     reader!(atomic used_memory_bytes: u64);
+    reader!(atomic is_waiting: bool);
+    reader!(atomic holds_commands: bool);
+
+    pub(crate) fn begin_waiting(&self) {
+        self.holds_commands.store(true, Ordering::Relaxed);
+        self.is_waiting.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn end_waiting(&self) {
+        self.is_waiting.store(false, Ordering::Relaxed);
+    }
+
+    pub fn end_holding(&self) {
+        self.holds_commands.store(false, Ordering::Relaxed);
+    }
 
     /// Marks the calling thread as the one that loads files, until the result is dropped.
     #[must_use]
@@ -123,9 +144,8 @@ impl SaveState {
     reader!(loading: &LoadProgress);
     reader!(dialect: &DirDialect);
 
-    pub(crate) fn new(now_ms: i64, current: CurrentFiles) -> SaveState {
+    pub(crate) fn new(now_ms: i64) -> SaveState {
         SaveState {
-            current: Arc::new(current),
             last_save_ms: AtomicI64::new(now_ms),
             last_bgsave_ok: AtomicBool::new(true),
             aof_write_ok: AtomicBool::new(true),
@@ -168,7 +188,7 @@ impl SaveState {
         let save_failed = settings.stop_writes_on_bgsave_error
             && !settings.save.is_empty()
             && self.has_dump_failed.load(Ordering::Relaxed);
-        save_failed || settings.appendonly && !self.aof_write_ok.load(Ordering::Relaxed)
+        save_failed || settings.aof_enabled && !self.aof_write_ok.load(Ordering::Relaxed)
     }
 
     /// Records a failed AOF write or sync. Returns true if the AOF was working until now.
@@ -182,7 +202,7 @@ impl SaveState {
 
     /// Returns the MISCONF error with which writes are rejected.
     pub fn write_refusal(&self, settings: &Settings) -> ReplyError {
-        if !settings.appendonly || self.aof_write_ok.load(Ordering::Relaxed) {
+        if !settings.aof_enabled || self.aof_write_ok.load(Ordering::Relaxed) {
             os::identity::naming_server(ReplyError::fixed(
                 "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to \
                  disk. Writes are refused until a save succeeds, or until you set \
@@ -253,7 +273,7 @@ impl Disk {
     /// Starts an AOF rewrite or a save if one is due. Runs about once a second.
     pub fn cron(&self, settings: &Settings, now_ms: i64) {
         self.aof.cron();
-        self.current.cron(settings);
+        self.resume_journal_if_saved(settings);
         let saves = &self.saves;
         let changes = self.data.changes().saturating_sub(saves.changes_at_save.load(Ordering::Relaxed));
         let since_ms = now_ms - saves.last_save_ms.load(Ordering::Relaxed);

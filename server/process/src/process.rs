@@ -102,7 +102,7 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     spawn("cron", move || cron::run(&cron, pool))?;
     let acceptor = server.clone();
     spawn("acceptor", move || {
-        // Nothing is ever sent. The channel is closed when the dataset has been loaded.
+        // The loader sends if it must wait for the data files, and closes the channel when the dataset has been loaded.
         let _ = is_loaded.recv_timeout(if is_small { Duration::MAX } else { ACCEPT_DELAY_WHILE_LOADING });
         if let Err(error) = accept_forever(&acceptor, poll) {
             panic!("the acceptor cannot go on: {error}");
@@ -112,7 +112,7 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
         let loader = server.clone();
         // Load on a separate thread, so that the server can be shut down in the meantime.
         spawn("loader", move || {
-            let loaded = crate::process::load::load(&loader, marker)
+            let loaded = crate::process::load::load(&loader, marker, || _ = loading.send(()))
                 .inspect_err(|error| {
                     if let Some(advice) = error.advice() {
                         log::warning(advice);

@@ -135,6 +135,8 @@ pub struct Session {
     pub(crate) fd: i32,
     pub(crate) created_ms: i64,
     pub(crate) last_used_ms: i64,
+    /// When the next command stops waiting for the data files of a predecessor, on the steady clock.
+    held_until_ms: Option<i64>,
     pub(crate) last_command: Option<&'static Command>,
     pub(crate) totals: ClientTotals,
     /// The kind of server that originally logged the JSON writes replayed by this session.
@@ -221,6 +223,12 @@ pub struct JsonDialectEvidence {
 }
 
 impl Session {
+    /// Returns whether the next command may still be held. The first call for a command starts its time.
+    pub fn hold_for(&mut self, now_ms: i64, most_ms: i64) -> bool {
+        self.held_until_ms.get_or_insert(now_ms + most_ms);
+        self.held_until_ms.take_if(|until_ms| now_ms >= *until_ms).is_none()
+    }
+
     reader!(id: u64);
     reader!(thread: usize);
     reader!(stale_mark: Option<u64>);

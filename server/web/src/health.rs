@@ -171,6 +171,10 @@ fn check_node(server: &Server) -> Result<(), ProbeFailure> {
     if server.shutdown.is_asked() {
         return Err(ProbeFailure::ShuttingDown);
     }
+    // A rolling update ends the previous process, which has the data files, only once this one is ready.
+    if server.disk.saves().loading().is_waiting() {
+        return Ok(());
+    }
     if server.data.loading().is_alone() {
         return Err(ProbeFailure::Loading);
     }

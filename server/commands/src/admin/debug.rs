@@ -322,8 +322,16 @@ fn populate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         // Slots are locked on demand. Unlock after each key to avoid accumulating all slot locks.
         cx.keys.unlock();
     }
+    note_unlogged_write(cx);
     cx.reply.ok();
     Ok(())
+}
+
+/// Tells the journal that it lacks a change, so that it does not hide the next save. An AOF does, as in Redis.
+fn note_unlogged_write(cx: &Cx<'_>) {
+    if cx.settings.has_journal() {
+        cx.server.disk.aof().note_unlogged_write();
+    }
 }
 
 fn protocol(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -425,7 +433,10 @@ fn reload(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if save {
         // Release any slot locks before saving: in a transaction, the slots used by earlier commands are still locked.
         cx.keys.unlock();
-        server.disk.snapshots().save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
+        server.disk.save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
+    }
+    if !save {
+        note_unlogged_write(cx);
     }
     if flush {
         empty(cx);

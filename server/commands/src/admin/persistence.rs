@@ -8,7 +8,7 @@ fn save(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         return Err(ReplyError::fixed("ERR Background save already in progress"));
     }
     // On failure, reply with a bare error: the cause has already been logged.
-    cx.server.disk.snapshots().save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
+    cx.server.disk.save(cx.proof()).map_err(|_| ReplyError::fixed("ERR"))?;
     cx.reply.ok();
     Ok(())
 }
@@ -26,6 +26,8 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if server.disk.saves().is_saving() {
         return Err(UNDER_WAY);
     }
+    // Redis would not be rewriting anything, so the save is queued behind a rewrite of the journal.
+    let is_rewriting = is_rewriting && !cx.settings.has_journal();
     if is_rewriting && !may_be_later {
         return Err(ReplyError::fixed(
             "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE to save \
@@ -39,7 +41,7 @@ fn bgsave(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let snapshots = server.disk.snapshots();
     let taken = snapshots.taken();
-    let begins_later = snapshots.is_busy();
+    let begins_later = snapshots.is_busy() || server.disk.aof().is_rewriting();
     if !server.disk.snapshots().start_save() {
         return Err(UNDER_WAY);
     }

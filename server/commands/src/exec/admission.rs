@@ -117,6 +117,9 @@ pub(super) fn admit(
             {
                 return Break(ExecutionOutcome::Postponed);
             }
+            Err(error) if error.code() == b"LOADING" && awaits_takeover(server, session) => {
+                return Break(ExecutionOutcome::Stalled);
+            }
             Err(error) if error.kind() == ErrorKind::SlotHeld => return Break(ExecutionOutcome::SlotHeld),
             Err(error) => {
                 replies.show_keys |= found.shows_keys();
@@ -306,6 +309,14 @@ fn is_misdirected(server: &Server, batch: &BatchContext, session: &Session, foun
         && !session.is(SessionFlags::FOLLOWS_REDIRECTS)
         && !batch.is(ServerConditions::CLUSTER)
         && server.replication.awaits_balancer()
+}
+
+/// Whether a command should wait instead of failing with LOADING, because this process is taking over the files of its
+/// predecessor. It has declared itself ready, and a small dataset is loaded in a moment.
+#[cold]
+fn awaits_takeover(server: &Server, session: &mut Session) -> bool {
+    const HOLD_MS: i64 = 1000;
+    server.disk.saves().loading().holds_commands() && session.hold_for(os::clock::steady_ms(), HOLD_MS)
 }
 
 /// Returns the outcome that defers a command during the current pause, or `None` if the command may run.

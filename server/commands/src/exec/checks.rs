@@ -320,6 +320,12 @@ fn allowed_while_stale(c: &CheckContext<'_>) -> Result<(), ReplyError> {
 fn allowed_while_loading(c: &CheckContext<'_>) -> Result<(), ReplyError> {
     let is_refused = match c.batch.loading {
         LoadingMode::No => false,
+        // A rolling update ends the previous process only once this one answers.
+        LoadingMode::Alone
+            if c.command.has(Flags::TELLS_OF_DISK) && c.server.disk.saves().loading().is_waiting() =>
+        {
+            false
+        }
         LoadingMode::Alone => {
             !(c.command.has(Flags::LOADING) && queue::all_have(c.session, c.command, Flags::LOADING))
         }

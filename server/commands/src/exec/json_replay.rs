@@ -7,9 +7,10 @@
 
 use command_table::Command;
 use config::Identity;
-use disk::{LoadError, aof_names};
+use disk::LoadError;
 use node::Server;
 use os::log;
+use persistence::aof::AofFileNames;
 use persistence::aof::PlannedFile;
 use persistence::json_writers::{
     AofBoundaries, AofPosition, BaseOrigin, OriginHints, ReplayMode, name_of, note,
@@ -53,9 +54,14 @@ struct ReplayAttemptState {
 impl JsonReplay {
     /// Reads the base file's metadata to infer which server created the AOF. If a later load could mistake this
     /// server's JSON writes for that server's, also arranges for new writes to be tagged with their semantics.
-    pub(super) fn new(server: &Server, storage: &impl Storage, files: &[PlannedFile]) -> JsonReplay {
+    pub(super) fn new(
+        server: &Server,
+        storage: &impl Storage,
+        names: &AofFileNames,
+        files: &[PlannedFile],
+    ) -> JsonReplay {
         let settings = server.settings();
-        let paths: Vec<_> = files.iter().map(|file| aof_names(&settings).path(&file.name)).collect();
+        let paths: Vec<_> = files.iter().map(|file| names.path(&file.name)).collect();
         let has_valkey_identity = settings.identity == Identity::Valkey;
         let hints = OriginHints {
             is_first_base: files.first().is_some_and(|file| file.name.ends_with(".1.base.rdb")),

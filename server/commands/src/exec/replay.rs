@@ -7,10 +7,10 @@ use crate::exec::{
     BatchContext, ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ThreadCapabilities,
 };
 use command_table::{Command, Flags, table};
-use config::{Settings, strerror};
+use config::Settings;
 use disk::{
     BACKUP_MARK, DataFile, DatasetLoader, Discarded, FileRetention, LoadError, ParsedSeal, Preserved,
-    SyncMark, aof_names,
+    StartPlan, SyncMark, aof_names,
 };
 use keyspace::Db;
 use node::Server;
@@ -38,6 +38,14 @@ use threads::{ExclusiveProof, SoleAccessProof};
 /// Decides whether the dataset that was loaded from this file may be used.
 type Accept<'a> = dyn Fn(DataFile) -> Result<(), LoadError> + 'a;
 
+/// An AOF that has been loaded.
+struct LoadedAof {
+    found: LoadPlan,
+    /// The last seal.
+    seal: Option<ParsedSeal>,
+    is_in_last_file: bool,
+}
+
 /// Loads the dataset from a directory. `check-config` passes a `Storage` implementation that leaves the files
 /// unchanged.
 pub struct DataDirLoader<'a, S> {
@@ -46,6 +54,7 @@ pub struct DataDirLoader<'a, S> {
     settings: Arc<Settings>,
     storage: S,
     dump: PathBuf,
+    /// The AOF or the journal to load.
     names: AofFileNames,
     json: RefCell<JsonReplay>,
 }
@@ -57,6 +66,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         sole: &'a SoleAccessProof<'a>,
         storage: S,
         dir: &str,
+        source: Option<&AofFileNames>,
     ) -> DataDirLoader<'a, S> {
         let settings = server.settings();
         DataDirLoader {
@@ -64,7 +74,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
             sole,
             storage,
             dump: Path::new(dir).join(&settings.dbfilename),
-            names: aof_names(&settings),
+            names: source.cloned().unwrap_or_else(|| aof_names(&settings)),
             settings,
             json: RefCell::default(),
         }
@@ -75,32 +85,77 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     pub fn start_from_dump(&self, accept: &Accept<'_>) -> Result<StartupFiles, LoadError> {
         let files = self.load_dump()?;
         accept(DataFile::Dump)?;
-        if self.server.settings().appendonly && !self.server.config.is_check {
-            if files != StartupFiles::Missing {
-                log::notice(&format!("A new append only file is created from {}.", self.settings.dbfilename));
-            }
-            let found = plan(&DiskStorage::new("."), &self.names)?;
-            self.begin_if_possible(found, None)?;
+        if self.server.settings().aof_enabled
+            && !self.server.config.is_check
+            && files != StartupFiles::Missing
+        {
+            log::notice(&format!("A new append only file is created from {}.", self.settings.dbfilename));
         }
-        Ok(files)
+        self.create_aof().map(|()| files)
     }
 
-    /// Loads the AOF, and opens it for writing if it is on. If there is none, [starts from the RDB
+    /// Starts a new AOF or journal from the loaded dataset, if one is on.
+    fn create_aof(&self) -> Result<(), LoadError> {
+        let settings = self.server.settings();
+        if settings.appendonly && !self.server.config.is_check {
+            self.begin_if_possible(plan(&DiskStorage::new("."), &aof_names(&settings))?, None)?;
+        }
+        Ok(())
+    }
+
+    /// Loads the AOF or the journal, and continues it if it is the one that is on. If there is none, [starts from the RDB
     /// file](DataDirLoader::start_from_dump). Calls `accept` between loading and opening, after which the files must be in
     /// the working directory.
     ///
     /// The returned replication position comes from the AOF's last seal. If a power failure truncated the AOF, up to
     /// one batch of writes may follow that seal, so the loaded data can be slightly ahead of the position.
-    pub fn start_from_aof(&self, accept: &Accept<'_>) -> Result<StartupFiles, LoadError> {
+    pub fn start_from_aof(&self, start: &StartPlan, accept: &Accept<'_>) -> Result<StartupFiles, LoadError> {
+        let LoadedAof { found, seal, is_in_last_file } = match self.load_aof() {
+            Ok(Some(loaded)) => loaded,
+            Ok(None) => return self.start_from_dump(accept),
+            Err(error) if start.may_fall_back && !(self.server.config.is_check && error.is_check_only()) => {
+                let (dir, dump) = (&self.names.dir, &self.settings.dbfilename);
+                log::warning(&format!(
+                    "WARNING: {dir} cannot be loaded, so the older {dump} is loaded instead. {error}"
+                ));
+                self.discard_loaded();
+                return self.start_from_dump(accept);
+            }
+            Err(error) => return Err(error),
+        };
+        if self.server.replication.is_first_import() {
+            log::warning(&format!(
+                "The AOF has never contained a key, but {} has data: it replaces the AOF.",
+                self.settings.dbfilename
+            ));
+            return self.start_from_dump(accept);
+        }
+        accept(start.loads)?;
+        let (end, is_cut) = if self.names == aof_names(&self.server.settings()) {
+            self.begin_if_possible(found, seal.as_ref().filter(|_| is_in_last_file))?
+        } else {
+            self.create_aof().map(|()| (AofEnding::Open, false))?
+        };
+        let seal = seal.filter(|_| end != AofEnding::Edited);
+        let quiet = seal.as_ref().filter(|_| end == AofEnding::Sealed).map(ParsedSeal::quiet);
+        Ok(StartupFiles::Aof {
+            point: seal.map(|seal| seal.position.point()),
+            quiet,
+            is_damaged: is_cut || end == AofEnding::Edited,
+        })
+    }
+
+    /// Returns `None` if there is no AOF.
+    fn load_aof(&self) -> Result<Option<LoadedAof>, LoadError> {
         let found = plan(&self.storage, &self.names)?;
-        self.json.replace(JsonReplay::new(self.server, &self.storage, &found.files));
+        self.json.replace(JsonReplay::new(self.server, &self.storage, &self.names, &found.files));
         for name in &found.leftovers {
             log::notice(&format!("Removing {name}, left over from an incomplete AOF rewrite"));
             let removed = self.storage.remove(&self.names.path(name));
             removed.unwrap_or_else(|error| log::warning(&format!("Can't remove {name}: {error}")));
         }
         if found.files.is_empty() {
-            return self.start_from_dump(accept);
+            return Ok(None);
         }
         let started = clock::monotonic();
         let (seal, is_in_last_file) = loop {
@@ -114,22 +169,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         // existing files. An AOF base in command format gives no hint, so inspect the RDB file too.
         self.server.disk.note_dialect_of(&self.dump);
         log::notice(&format!("DB loaded from append only file: {}", seconds_since(started)));
-        if self.server.replication.is_first_import() {
-            log::warning(&format!(
-                "The AOF has never contained a key, but {} has data: it replaces the AOF.",
-                self.settings.dbfilename
-            ));
-            return self.start_from_dump(accept);
-        }
-        accept(DataFile::Aof)?;
-        let (end, is_cut) = self.begin_if_possible(found, seal.as_ref().filter(|_| is_in_last_file))?;
-        let seal = seal.filter(|_| end != AofEnding::Edited);
-        let quiet = seal.as_ref().filter(|_| end == AofEnding::Sealed).map(ParsedSeal::quiet);
-        Ok(StartupFiles::Aof {
-            point: seal.map(|seal| seal.position.point()),
-            quiet,
-            is_damaged: is_cut || end == AofEnding::Edited,
-        })
+        Ok(Some(LoadedAof { found, seal, is_in_last_file }))
     }
 
     /// Loads the files of an AOF. Returns the last seal, and whether it is in the last INCR file.
@@ -177,7 +217,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         append_note(writer, &note, &preserved)
     }
 
-    /// Calls [`DataDirLoader::begin`] if the AOF is on. An implied AOF that cannot be written is turned off.
+    /// Calls [`DataDirLoader::begin`] if the AOF or the journal is on. A journal that cannot be written is suspended.
     fn begin_if_possible(
         &self,
         found: LoadPlan,
@@ -190,8 +230,8 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
                     server.disk.note_open_aof();
                     return Ok(ending);
                 }
-                Err(error) if self.settings.is_aof_implied => {
-                    server.disk.give_up_implied_aof(server.gate.enter_exclusive().proof(), &strerror(&error))
+                Err(error) if server.settings().has_journal() => {
+                    server.disk.aof().suspend_journal(server.gate.enter_exclusive().proof(), &error)
                 }
                 Err(error) => return Err(LoadError::AofStart(error)),
             }
@@ -208,8 +248,8 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         let write_base = |file: &mut <DiskStorage as Storage>::File| {
             self.server.disk.snapshots().write_aof_base(self.sole, file)
         };
-        let mut writer =
-            AofWriter::open(DiskStorage::new("."), self.names.clone(), found.manifest, None, write_base)?;
+        let names = aof_names(&self.server.settings());
+        let mut writer = AofWriter::open(DiskStorage::new("."), names, found.manifest, None, write_base)?;
         let exclusive = self.server.gate.enter_exclusive();
         let end = match seal {
             Some(seal) if seal.is_valid(&writer) => {
@@ -220,7 +260,9 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
             _ => AofEnding::Open,
         };
         let is_cut = SyncMark::detects_truncation(&self.settings, &writer);
-        self.record_json_rules(exclusive.proof(), &mut writer)?;
+        if had_base {
+            self.record_json_rules(exclusive.proof(), &mut writer)?;
+        }
         let manifest = writer.manifest();
         if let Some(base) = manifest.base.as_ref().filter(|_| !had_base) {
             log::notice(&format!("Creating AOF base file {} on server start", base.name));
@@ -505,12 +547,12 @@ pub(crate) fn read_again(server: &Arc<Server>, exclusive: &mut dyn ExclusiveAcce
     let proof = ExclusiveProof::of(&exclusive);
     server.disk.aof().finish(proof)?;
     let sole = proof.into();
-    let loader = DataDirLoader::new(server, &sole, DiskStorage::new("."), "");
+    let loader = DataDirLoader::new(server, &sole, DiskStorage::new("."), "", None);
     let found = plan(&loader.storage, &loader.names)?;
     if found.files.is_empty() {
         return Err(LoadError::NoAof);
     }
-    loader.json.replace(JsonReplay::new(server, &loader.storage, &found.files));
+    loader.json.replace(JsonReplay::new(server, &loader.storage, &loader.names, &found.files));
     found.files.iter().try_for_each(|file| loader.load_file(file, Some(&mut *exclusive)).map(|_| ()))
 }
 

@@ -50,7 +50,7 @@ fn flushall(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let has_saved = !cx.settings.save.is_empty() && !cx.session.must_obey() && {
         // Save an empty snapshot, so that a restart does not load the flushed data.
         cx.keys.unlock();
-        cx.server.disk.snapshots().save(cx.proof()).is_ok()
+        cx.server.disk.save(cx.proof()).is_ok()
     };
     if has_saved {
         cx.keys.effects().note_saved();

@@ -2,6 +2,7 @@
 
 use super::MetricsContext;
 use super::values::{Decimal, HealthStatus};
+use config::JournalState;
 use std::sync::atomic::Ordering::Relaxed;
 use store::RestoreState;
 use threads::LoadingMode;
@@ -60,8 +61,8 @@ metrics! {
         rdb_last_load_keys_expired: u64 = saves.loaded_expired() => gauge("redis_rdb_last_load_expired_keys");
         /// Keys that were loaded from the last file.
         rdb_last_load_keys_loaded: u64 = saves.loaded_keys() => gauge("redis_rdb_last_load_loaded_keys");
-        /// Whether the AOF is enabled.
-        aof_enabled: bool = settings.appendonly => gauge("redis_aof_enabled");
+        /// Whether the AOF is enabled. The journal does not count.
+        aof_enabled: bool = settings.aof_enabled => gauge("redis_aof_enabled");
         /// Whether the AOF is being rewritten.
         aof_rewrite_in_progress: bool = aof.is_rewriting() => gauge("redis_aof_rewrite_in_progress");
         /// Whether an AOF rewrite is scheduled.
@@ -92,6 +93,14 @@ metrics! {
         /// Whether a restore is running, was interrupted, or is waiting for the disk.
         restore_in_progress: bool = restore != RestoreState::None => gauge("balas_restore_in_progress");
         restore_state: &'static str = restore.name();
+        journal_status: &'static str = match settings.journal {
+            JournalState::Off => "off",
+            JournalState::On if aof.durable_offset().is_none() => "starting",
+            JournalState::On => "on",
+            JournalState::Suspended => "suspended",
+        };
+        /// Whether the journal cannot be written, so that a crash loses the writes since the last save.
+        journal_suspended: bool = settings.journal == JournalState::Suspended => gauge("balas_journal_suspended");
         /// Sets of preserved data files, in `replaced-data-*` directories.
         preserved_sets: u64 = preserved.sets => gauge("balas_preserved_sets");
         /// Preserved sets that may contain the only copy of some data.

@@ -34,9 +34,9 @@ macro_rules! rows {
         Param::bool("aof-use-rdb-preamble", true) => aof_use_rdb_preamble: bool;
         /// Whether to write timestamps to the AOF for point-in-time recovery.
         Param::bool("aof-timestamp-enabled", false) => aof_timestamp_enabled: bool;
-        /// Whether writes are recorded in the append-only file (AOF). It is [on](../concepts/durability.md#data-loss-and-fsync) if the
-        /// configuration names neither this directive nor `save`.
-        Param::bool("appendonly", false).not_while_loading().on_change(&[SwitchAof]) => appendonly: bool;
+        /// Whether writes are recorded in the append-only file (AOF). If the configuration names neither this directive nor `save`,
+        /// the server keeps a [journal](../concepts/durability.md#which-file-is-loaded) instead.
+        Param::bool("appendonly", false).not_while_loading().on_change(&[SwitchAof]) => aof_enabled: bool;
         /// This is a debugging option for Redis.
         Param::bool("aof-disable-auto-gc", false).hidden();
         /// The name of the RDB file in `dir`.
@@ -79,7 +79,7 @@ macro_rules! rows {
         /// limits it. The snapshot is aborted if writes wait too long. On a replica, it is aborted immediately.
         Param::memory("snapshot-buffer-limit", 0, 0..=i64::MAX).only_in_balas() =>
             snapshot_buffer_limit_bytes: u64;
-        /// An AOF below this size is not rewritten automatically.
+        /// An AOF below this size is not rewritten automatically. For the journal, this is at most 8 MB.
         Param::memory("auto-aof-rewrite-min-size", 67108864, 0..=i64::MAX) => aof_rewrite_min_bytes: u64;
         /// Files of up to this many bytes are loaded at startup before clients are served. A replica with little data loads a full
         /// sync file in the same way. Unlike in Redis, this is not an interval.

@@ -61,8 +61,9 @@ const BUFFER_LIMITS: &str = "normal 0 0 0 slave 268435456 67108864 60 pubsub 335
 table! {
     [process, connections, security, memory, disk, replication, cluster, data_types, search, tls]
     shared {
-        /// The configuration names neither `save` nor `appendonly`, so the AOF is on if it can be written.
-        is_aof_implied: bool,
+        journal: crate::JournalState,
+        /// Whether writes are appended to a file: the AOF or the journal. `aof_enabled` is the directive `appendonly`.
+        appendonly: bool,
         /// Protected mode is off only by the preset of the container image, so it still refuses public addresses.
         admits_only_private: bool,
         tls: TlsSettings,

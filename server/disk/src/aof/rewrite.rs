@@ -6,14 +6,17 @@ use super::rewrite_state::RewritePhase;
 use super::seal::SealWriter;
 use super::writing::OpenAof;
 use super::{Aof, aof_names, remove_temporary};
+use crate::Disk;
+use crate::current::Moment;
 use crate::snapshot::SnapshotFormat;
 use crate::write_back::{WriteBackFile, drop_cache};
-use config::{Settings, strerror};
+use config::strerror;
 use os::{clock, log};
 use persistence::aof::{AofChecksum, AofFileNames, AofWriter, ChecksumWriter, plan};
 use persistence::storage::{self, Storage, StorageFile};
 use session::IoThreadMessage;
 use std::io;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use store::BackgroundThrottle;
 use threads::{ExclusiveProof, OrderedGuard};
@@ -21,6 +24,9 @@ use threads::{ExclusiveProof, OrderedGuard};
 /// The maximum number of old files to hold open while installing a new base. It is small because few file descriptors
 /// are reserved, but covers the usual case of a manifest, a base and two increments.
 const OPEN_FILES_MAX: usize = 4;
+
+/// The size from which the journal is rewritten automatically. It is small, because nobody has planned disk space for it.
+const JOURNAL_REWRITE_MIN_BYTES: u64 = 8 << 20;
 
 /// The minimum delay before a failed rewrite is retried automatically.
 const RETRY_MS: i64 = 5_000;
@@ -47,7 +53,14 @@ pub enum RewriteRequestOutcome {
 struct TemporaryBase {
     is_rdb: bool,
     checksum: AofChecksum,
-    unlogged_writes: u64,
+    moment: Moment,
+}
+
+/// Opens a writer on a temporary increment, for an AOF that has no base until the next rewrite creates one.
+fn open_waiting(names: &AofFileNames) -> io::Result<AofWriter<storage::DiskStorage>> {
+    let storage = storage::DiskStorage::new(".");
+    let found = plan(&storage, names).map_err(|error| io::Error::other(error.to_string()))?;
+    AofWriter::open_waiting(storage, names.clone(), found.manifest)
 }
 
 impl Aof {
@@ -57,7 +70,7 @@ impl Aof {
         let phase =
             if later || self.must_wait() { RewritePhase::Scheduled } else { RewritePhase::InProgress };
         let Some(number) = self.rewrite.request(phase) else { return RewriteRequestOutcome::UnderWay };
-        self.snapshots.submit(move |disk| disk.aof.run_rewrite(number));
+        self.snapshots.submit(move |disk| disk.aof.run_rewrite(disk, number));
         if phase == RewritePhase::Scheduled {
             RewriteRequestOutcome::Scheduled
         } else {
@@ -65,26 +78,25 @@ impl Aof {
         }
     }
 
-    /// Counts a client write on a writable replica. Such a write bypasses the write log that feeds the AOF, so it
-    /// reaches the AOF only through the snapshot of a rewrite.
+    /// Counts a write that bypasses the write log, such as a client's on a writable replica. It reaches the AOF only
+    /// through the snapshot of a rewrite.
     pub fn note_unlogged_write(&self) {
-        self.unlogged_writes.fetch_add(1, Ordering::Relaxed);
+        self.saves.current.note_unlogged_write();
     }
 
     /// Whether there have been [unlogged writes](Aof::note_unlogged_write) since the base was written.
     pub fn lacks_writes(&self) -> bool {
-        self.unlogged_writes.load(Ordering::Relaxed) > self.unlogged_in_base.load(Ordering::Relaxed)
-            && self.is_open()
+        self.saves.current.has_unlogged_writes() && self.is_open()
     }
 
     /// Performs the rewrite with the ID `number` and records its result. Runs on the `snapshot` thread.
-    fn run_rewrite(&self, number: u64) {
+    fn run_rewrite(&self, disk: &Disk, number: u64) {
         if !self.rewrite.begin(number) {
             return;
         }
         let pid = std::process::id();
         log::event!(Notice, "rewrite_started", "Background append only file rewriting started by pid {pid}");
-        if let Err(error) = self.rewrite(number) {
+        if let Err(error) = self.rewrite(disk, number) {
             self.note_failure(number, &error);
         }
         self.rewrite.end(number);
@@ -106,7 +118,12 @@ impl Aof {
 
     /// Records that a rewrite has failed or was canceled.
     fn note_failure(&self, number: u64, error: &io::Error) {
-        if self.rewrite.is_wanted(number) {
+        let is_wanted = self.rewrite.is_wanted(number);
+        // A snapshot that has run out of memory says nothing about the disk.
+        if is_wanted && self.config.settings().has_journal() && error.kind() != io::ErrorKind::OutOfMemory {
+            self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
+            self.report_journal_error(error);
+        } else if is_wanted {
             self.last_rewrite_failed.store(true, Ordering::Relaxed);
             self.stats.count_rewrite(true);
             self.retry_at_ms.store(clock::steady_ms() + RETRY_MS, Ordering::Relaxed);
@@ -142,35 +159,45 @@ impl Aof {
     }
 
     /// Writes and installs a new base. On success, it has called [`Aof::note_success`].
-    fn rewrite(&self, number: u64) -> io::Result<()> {
-        self.saves.current.prepare_aof(&self.config.settings_shared())?;
-        if !self.config.settings_shared().appendonly {
-            return self.rewrite_once(number);
+    fn rewrite(&self, disk: &Disk, number: u64) -> io::Result<()> {
+        let settings = self.config.settings_shared();
+        let names = &aof_names(&settings);
+        if !settings.appendonly {
+            // CONFIG SET cancels a rewrite after it has changed the settings, and with exclusive access.
+            drop(self.gate.enter_background());
+            if !self.rewrite.is_wanted(number) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            return disk.claim_aof(&settings).and_then(|()| self.rewrite_once(number, names));
+        }
+        // A journal counts only beside the RDB file that its record names.
+        if settings.has_journal() && !Path::new(&settings.dbfilename).exists() {
+            self.snapshots.save_for_journal()?;
         }
         self.close_failed();
         // Sync most of the data up front to shorten the fsync at the file switch, which delays replies to writes.
         self.sync_concurrently(false)?;
-        if !self.is_open() {
-            let writer = self.open_waiting()?;
+        if !self.is_open() && self.rewrite.is_wanted(number) {
+            let writer = open_waiting(names)?;
             let exclusive = self.gate.enter_exclusive();
-            // Check again: another thread may have enabled the AOF in the meantime.
-            if !self.is_open() {
+            // Check again: another thread may have enabled or disabled the AOF in the meantime.
+            if !self.is_open() && self.rewrite.is_wanted(number) {
                 self.begin_waiting(exclusive.proof(), writer)?;
             }
         }
-        let done = self.write_base(number).and_then(|base| self.install_base(number, &base));
-        done.inspect_err(|_| self.discard_base())
+        let done = self.write_base(number).and_then(|base| self.install_base(number, names, &base));
+        done.inspect_err(|_| self.discard_base(names))
     }
 
     /// BGREWRITEAOF with `appendonly no`: writes the current dataset, and no later writes.
-    fn rewrite_once(&self, number: u64) -> io::Result<()> {
-        let mut writer = self.open_waiting()?;
+    fn rewrite_once(&self, number: u64, names: &AofFileNames) -> io::Result<()> {
+        let mut writer = open_waiting(names)?;
         let format = SnapshotFormat::aof_base(&self.config.settings_shared());
         let result = (|| {
             let is_wanted = || self.rewrite.is_wanted(number);
-            let mut moment = None;
+            let mut moment = Moment::default();
             let begin = |_: &mut session::ExclusiveGuard<'_>| {
-                moment = Some(self.saves.current.now());
+                moment = self.saves.current.now();
                 Ok(())
             };
             let mut base = self.snapshots.take(&format, is_wanted, |()| writer.create_base(), begin)?;
@@ -184,16 +211,15 @@ impl Aof {
             }
             writer.set_rdb_base(!format.is_commands);
             writer.finish_rewrite(None)?;
-            self.saves.current.note_new_aof(&self.config.settings_shared(), moment);
+            self.saves.current.note_new_base(names, moment, false);
             self.note_success(number, core.as_ref());
             Ok(())
         })();
         if result.is_err() {
             let core = self.core.lock();
-            let settings = self.config.settings_shared();
-            remove_temporary(&settings, AofFileNames::temporary_base);
+            remove_temporary(names, AofFileNames::temporary_base);
             if core.is_none() {
-                remove_temporary(&settings, AofFileNames::temporary_incr);
+                remove_temporary(names, AofFileNames::temporary_incr);
             }
         }
         result
@@ -218,13 +244,11 @@ impl Aof {
     }
 
     /// Installs the temporary file as the AOF's new base, replacing all files before the current increment.
-    fn install_base(&self, number: u64, base: &TemporaryBase) -> io::Result<()> {
-        let settings = self.config.settings_shared();
+    fn install_base(&self, number: u64, names: &AofFileNames, base: &TemporaryBase) -> io::Result<()> {
         // Hold the old files open, so that the file system does not free their blocks until after the switch. Freeing
         // blocks is slow, and new writes cannot be synced during the switch.
-        let files = std::fs::read_dir(&settings.appenddirname)?.flatten();
-        let own =
-            files.filter(|file| file.file_name().to_string_lossy().starts_with(&settings.appendfilename));
+        let files = std::fs::read_dir(&names.dir)?.flatten();
+        let own = files.filter(|file| file.file_name().to_string_lossy().starts_with(&names.file));
         let old_files: Vec<_> =
             own.take(OPEN_FILES_MAX).flat_map(|file| std::fs::File::open(file.path())).collect();
         let mut throttle = BackgroundThrottle::new(self.gate.threads());
@@ -241,12 +265,13 @@ impl Aof {
         let core = self.rewritten(&mut locked, number)?;
         core.writer.set_rdb_base(base.is_rdb);
         core.writer.set_base_checksum(base.checksum);
-        let temporary_increment = core.writer.is_waiting().then(|| core.increment_name(self));
+        let temporary_increment = core.writer.is_waiting().then(|| core.increment_name());
         let mut switch = core.writer.begin_switch()?;
         core.gets_new_base = true;
         drop(locked);
-        let removed = self
-            .switch_files(|| switch.run(None).inspect(|_| self.saves.current.note_new_aof(&settings, None)));
+        let removed = self.switch_files(|| {
+            switch.run(None).inspect(|_| self.saves.current.note_new_base(names, base.moment, true))
+        });
         let mut locked = self.core.lock();
         let core = locked.as_mut().expect("the file is closed only with `lock_idle`");
         core.writer.end_switch(switch);
@@ -256,14 +281,14 @@ impl Aof {
         let removed = removed?;
         log::notice("Background AOF rewrite terminated with success");
         if let Some(base) = &core.writer.manifest().base {
-            let temporary = aof_names(&settings).temporary_base();
+            let temporary = names.temporary_base();
             log::notice(&format!(
                 "Successfully renamed the temporary AOF base file {temporary} into {}",
                 base.name
             ));
         }
         if let Some(temporary) = temporary_increment {
-            let name = core.increment_name(self);
+            let name = core.increment_name();
             log::notice(&format!("Successfully renamed the temporary AOF incr file {temporary} into {name}"));
         }
         for name in removed {
@@ -271,13 +296,11 @@ impl Aof {
         }
         store::lazyfree::close_files(old_files);
         let storage = storage::DiskStorage::new(".");
-        let names = aof_names(&settings);
         let manifest = core.writer.manifest();
         let files = manifest.base.iter().chain(&manifest.incrs);
         let size = files.filter_map(|info| storage.size(&names.path(&info.name)).ok().flatten()).sum();
         self.base_bytes.store(size, Ordering::Relaxed);
         self.current_bytes.store(size, Ordering::Relaxed);
-        self.unlogged_in_base.store(base.unlogged_writes, Ordering::Relaxed);
         core.replaces_failed = false;
         self.mark.advance(&core.writer);
         self.write_wakeup.notify();
@@ -290,8 +313,9 @@ impl Aof {
     /// Writes the dataset to a temporary base, while new writes go to a new increment.
     fn write_base(&self, number: u64) -> io::Result<TemporaryBase> {
         let format = SnapshotFormat::aof_base(&self.config.settings_shared());
-        let unlogged_writes = self.unlogged_writes.load(Ordering::Relaxed);
+        let mut moment = Moment::default();
         let begin = |_: &mut session::ExclusiveGuard<'_>| {
+            moment = self.saves.current.now();
             let (idle, mut locked) = self.lock_idle();
             let core = self.rewritten(&mut locked, number)?;
             core.drain(self)?;
@@ -307,10 +331,7 @@ impl Aof {
             self.switch_files(|| core.writer.rotate(None))?;
             core.sealer = SealWriter::default();
             core.all_synced(self);
-            log::notice(&format!(
-                "Creating AOF incr file {} on background rewrite",
-                core.increment_name(self)
-            ));
+            log::notice(&format!("Creating AOF incr file {} on background rewrite", core.increment_name()));
             let file = core.writer.create_base()?;
             let inner = WriteBackFile::new(file, self.config.settings_shared().aof_rewrite_incremental_fsync);
             Ok(ChecksumWriter { inner, checksum: AofChecksum::default() })
@@ -319,7 +340,7 @@ impl Aof {
         base.inner.file.sync()?;
         let name = aof_names(&self.config.settings_shared()).temporary_base();
         log::notice(&format!("Successfully created the temporary AOF base file {name}"));
-        Ok(TemporaryBase { is_rdb: !format.is_commands, checksum: base.checksum, unlogged_writes })
+        Ok(TemporaryBase { is_rdb: !format.is_commands, checksum: base.checksum, moment })
     }
 
     /// Flushes pending writes to the AOF, then calls `link` to hard-link the AOF files while they cannot change. Later
@@ -346,39 +367,25 @@ impl Aof {
 
     /// Removes the temporary base of a failed rewrite. Also closes an AOF that is still waiting for its first base, if
     /// that AOF has been disabled or has failed.
-    fn discard_base(&self) {
+    fn discard_base(&self, names: &AofFileNames) {
         let settings = self.config.settings_shared();
-        self.remove_temporary_base();
+        remove_temporary(names, AofFileNames::temporary_base);
         let (_idle, mut core) = self.lock_idle();
         if let Some(core) = &mut *core {
             core.sealer.resume();
         }
         let is_useless =
             |core: &OpenAof| core.writer.is_waiting() && (!settings.appendonly || core.writer.is_poisoned());
-        if core.as_ref().is_some_and(is_useless) {
-            *core = None;
-            self.close_waiting(&settings);
+        if let Some(core) = core.take_if(|core| is_useless(core)) {
+            self.close_waiting(&core);
         }
     }
 
-    pub(crate) fn remove_temporary_base(&self) {
-        remove_temporary(&self.config.settings_shared(), AofFileNames::temporary_base);
-    }
-
     /// Closes an AOF that has no base yet, and removes its file.
-    fn close_waiting(&self, settings: &Settings) {
-        remove_temporary(settings, AofFileNames::temporary_incr);
+    fn close_waiting(&self, core: &OpenAof) {
+        remove_temporary(core.writer.names(), AofFileNames::temporary_incr);
         self.waits_for_base.store(false, Ordering::Relaxed);
         self.closed();
-    }
-
-    /// Opens a writer on a temporary increment, for an AOF that has no base until the next rewrite creates one.
-    fn open_waiting(&self) -> io::Result<AofWriter<storage::DiskStorage>> {
-        let settings = self.config.settings_shared();
-        let storage = storage::DiskStorage::new(".");
-        let names = aof_names(&settings);
-        let found = plan(&storage, &names).map_err(|error| io::Error::other(error.to_string()))?;
-        AofWriter::open_waiting(storage, names, found.manifest)
     }
 
     /// Starts an AOF without a base.
@@ -402,11 +409,11 @@ impl Aof {
         self.cancel_single_rewrite();
         // Open the files now, unless another snapshot is running. In that case, the rewrite opens them when it starts.
         if !self.is_open() && !self.must_wait() {
-            self.open_waiting().and_then(|writer| self.begin_waiting(proof, writer)).inspect_err(
-                |error| {
+            open_waiting(&aof_names(&self.config.settings_shared()))
+                .and_then(|writer| self.begin_waiting(proof, writer))
+                .inspect_err(|error| {
                     log::warning(&format!("Can't open the append-only file: {error}. The AOF stays off."));
-                },
-            )?;
+                })?;
         }
         if self.ask_for_rewrite(false) == RewriteRequestOutcome::Scheduled {
             log::notice(
@@ -429,14 +436,15 @@ impl Aof {
         }
     }
 
-    /// Enables the AOF if `appendonly` is set. Unlike [`Aof::switch_on`], this has no client to report an error to.
+    /// Enables the AOF or the journal again after a full sync. Unlike [`Aof::switch_on`], this has no client to report an error to.
     /// Instead, an error causes writes to be rejected until [`Aof::cron`] has created the AOF.
     pub fn resume(&self, proof: ExclusiveProof<'_>) {
-        self.saves.current.note_full_sync(&self.config.settings_shared());
-        if self.config.settings_shared().appendonly
-            && let Err(error) = self.switch_on(proof)
-        {
-            self.saves.aof_failed(&error);
+        let settings = self.config.settings_shared();
+        self.saves.current.adopt_dump(&settings);
+        match settings.appendonly.then(|| self.switch_on(proof)) {
+            Some(Err(error)) if settings.has_journal() => self.suspend_journal(proof, &error),
+            Some(Err(error)) => _ = self.saves.aof_failed(&error),
+            Some(Ok(())) | None => {}
         }
     }
 
@@ -448,14 +456,15 @@ impl Aof {
         }
         self.rewrite.cancel();
         match core.take() {
-            Some(core) if core.writer.is_waiting() => self.close_waiting(&self.config.settings_shared()),
+            Some(core) if core.writer.is_waiting() => self.close_waiting(&core),
             Some(mut core) => {
                 let _ = core.drain(self).and_then(|()| core.writer.close());
                 self.closed();
             }
             None => {}
         }
-        self.saves.current.note_closed_aof(&self.config.settings_shared());
+        self.journal_error.lock().take();
+        self.saves.current.note_closed();
         if self.replies.open(u64::MAX) {
             self.mailboxes.post_all(|| IoThreadMessage::LogMoved);
         }
@@ -467,13 +476,15 @@ impl Aof {
     /// - `appendonly` is on, but there is no working AOF with a base, as after a failed rewrite or a full sync.
     /// - A writable replica has been promoted, and its AOF [lacks](Aof::lacks_writes) client writes from before the
     ///   promotion.
+    /// - A save has superseded the journal, because it included such writes.
     pub(crate) fn cron(&self) {
         let is_rewriting = self.rewrite.phase().is_some();
         let lacks_base = !self.is_open() || self.waits_for_base.load(Ordering::Relaxed) || self.has_failed();
         // Read the settings last. CONFIG SET changes them before it closes the AOF, which must not look like a failure.
         let settings = self.config.settings_shared();
+        let is_superseded = settings.has_journal() && self.saves.current.has_saved_unlogged_writes();
         if settings.appendonly
-            && (lacks_base || self.lacks_writes() && !self.data.is_replica())
+            && (lacks_base || is_superseded || self.lacks_writes() && !self.data.is_replica())
             && !is_rewriting
             && clock::steady_ms() >= self.retry_at_ms.load(Ordering::Relaxed)
             && !self.data.is_incomplete()
@@ -483,7 +494,10 @@ impl Aof {
         }
         let current = self.current_bytes.load(Ordering::Relaxed);
         let base = self.base_bytes.load(Ordering::Relaxed).max(1);
-        if settings.aof_rewrite_percentage == 0 || current < settings.aof_rewrite_min_bytes || !self.is_open()
+        let most_bytes = if settings.has_journal() { JOURNAL_REWRITE_MIN_BYTES } else { u64::MAX };
+        if settings.aof_rewrite_percentage == 0
+            || current < settings.aof_rewrite_min_bytes.min(most_bytes)
+            || !self.is_open()
         {
             return;
         }

@@ -5,8 +5,8 @@
 //!
 //! A *seal* is an annotation that follows written commands, and records their replication offset and a checksum.
 
+use super::Aof;
 use super::seal::SealWriter;
-use super::{Aof, aof_names};
 use config::{AppendFsync, Settings, strerror};
 use keyspace::compression::DictionaryContent;
 use keyspace::types::counted;
@@ -156,6 +156,9 @@ impl Aof {
             if step != WriteStepResult::Nothing {
                 stats.aof_nanos.add(began.elapsed().as_nanos() as u64);
             }
+            if self.handle_journal_error() {
+                continue;
+            }
             match step {
                 WriteStepResult::More => {}
                 WriteStepResult::Failed => std::thread::sleep(RETRY),
@@ -220,7 +223,7 @@ impl Aof {
         let end = self.data.log().end();
         let is_behind = |core: &OpenAof| core.written_offset < end.min(self.data.log().end());
         while self.core.lock().as_ref().is_some_and(is_behind) {
-            if !self.saves.aof_write_ok.load(Ordering::Relaxed) {
+            if !self.saves.aof_write_ok.load(Ordering::Relaxed) || self.journal_error.lock().is_some() {
                 return Err(io::Error::other(WRITE_FAILED));
             }
             self.write_wakeup.notify();
@@ -322,10 +325,10 @@ impl Aof {
 
 impl OpenAof {
     /// Returns the name of the current INCR file.
-    pub(super) fn increment_name(&self, aof: &Aof) -> String {
+    pub(super) fn increment_name(&self) -> String {
         match self.writer.manifest().incrs.last() {
             Some(increment) if !self.writer.is_waiting() => increment.name.clone(),
-            _ => aof_names(&aof.config.settings_shared()).temporary_incr(),
+            _ => self.writer.names().temporary_incr(),
         }
     }
 
@@ -538,15 +541,12 @@ impl Aof {
         settings.no_appendfsync_on_rewrite && self.snapshots.is_busy_or_saving()
     }
 
-    /// Records a failed write or sync. Client writes are rejected until the AOF recovers.
+    /// Records a failed write or sync. Client writes are rejected until the AOF recovers. A journal is suspended instead.
     fn failed(&self, what: &str, error: &io::Error) {
-        if self.saves.aof_failed(error) {
+        if self.config.settings().has_journal() {
+            self.report_journal_error(error);
+        } else if self.saves.aof_failed(error) {
             log::warning(&format!("{what}: {}", strerror(error)));
-            if self.config.settings().is_aof_implied {
-                log::warning(
-                    "The AOF is on by default. To accept writes without it, run: CONFIG SET appendonly no",
-                );
-            }
             self.make_room_after(error);
             // Wake the IO threads, because most held replies do not wait for a failed AOF.
             self.mailboxes.post_all(|| IoThreadMessage::LogMoved);

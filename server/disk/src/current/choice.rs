@@ -1,12 +1,12 @@
 //! Decides which file a start loads. This module performs no IO.
 
 use super::record::Current;
-use super::survey::Finding;
-use config::Settings;
+use config::{JournalState, Settings};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DataFile {
     Aof,
+    Journal,
     Dump,
 }
 
@@ -15,7 +15,7 @@ pub enum DataFile {
 pub(crate) enum Persistence {
     /// `appendonly yes`, under which Redis loads the AOF.
     Aof,
-    /// Save points or the implied AOF, under which Redis loads the RDB file.
+    /// Save points, with or without a journal, under which Redis loads the RDB file.
     Dump,
     None,
 }
@@ -23,46 +23,49 @@ pub(crate) enum Persistence {
 impl Persistence {
     pub(crate) fn of(settings: &Settings) -> Persistence {
         match () {
-            () if settings.appendonly && !settings.is_aof_implied => Persistence::Aof,
-            () if settings.persists() => Persistence::Dump,
+            () if settings.aof_enabled => Persistence::Aof,
+            () if settings.journal != JournalState::Off || !settings.save.is_empty() => Persistence::Dump,
             () => Persistence::None,
         }
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Decision {
-    /// The other file has no writes of its own.
-    Load(DataFile),
-    /// The other file may have writes that exist nowhere else.
-    LoadAndPreserve(DataFile),
-    Refuse,
+/// What its record says about an AOF or a journal that is on disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct FoundAof {
+    /// `None` unless the record knows the RDB file that is on disk.
+    pub current: Option<Current>,
+    /// The files are as the record's writer has left them.
+    pub is_unchanged: bool,
+    /// The configuration of the record's writer lacked this AOF.
+    pub is_runtime: bool,
 }
 
-pub(crate) fn decide(finding: Finding, configured: Persistence) -> Decision {
-    use DataFile::{Aof, Dump};
-    use Decision::{Load, LoadAndPreserve, Refuse};
-    match (finding, configured) {
-        (Finding::NoAof | Finding::Recorded(Current::Dump), _) => Load(Dump),
-        (Finding::Recorded(Current::OpenAof | Current::Aof), _) => Load(Aof),
-        // Commands such as DEBUG RELOAD bypass the AOF, so without `appendonly yes`, prefer the RDB file as Redis does.
-        (Finding::Recorded(Current::Both), Persistence::Dump) => Load(Dump),
-        (Finding::AofDamaged | Finding::NoManifest { has_equal_dump: true }, Persistence::Dump) => {
-            LoadAndPreserve(Dump)
-        }
-        (Finding::DumpCopied { is_seed: true } | Finding::DumpRemoved, Persistence::Aof) => Load(Aof),
-        (Finding::DumpCopied { .. }, Persistence::Aof) => Refuse,
-        (Finding::DumpCopied { .. } | Finding::DumpRemoved | Finding::DumpSavedLater, _) => {
-            LoadAndPreserve(Dump)
-        }
-        // A cache must not bring back the same old AOF at each start.
-        (_, Persistence::None) => Load(Dump),
-        (Finding::NoManifest { .. }, _) => Refuse,
-        (Finding::Recorded(_) | Finding::AofWrittenLater | Finding::DumpOfOtherServer, _) => Load(Aof),
-        (Finding::AofChanged | Finding::AofDamaged, _) => LoadAndPreserve(Aof),
-        (Finding::Unknown { .. }, Persistence::Dump) => LoadAndPreserve(Dump),
-        (Finding::Unknown { may_be_copied: true }, _) => LoadAndPreserve(Aof),
-        (Finding::Unknown { may_be_copied: false }, _) => Load(Aof),
+impl FoundAof {
+    pub(crate) fn is_newer_than_dump(self) -> bool {
+        matches!(self.current, Some(Current::OpenAof | Current::Aof))
+    }
+
+    /// Whether the RDB file has the same data, or a later state of it.
+    pub(crate) fn is_covered_by_dump(self) -> bool {
+        self.is_unchanged && matches!(self.current, Some(Current::Both | Current::Dump))
+    }
+
+    /// Whether these files have the same data as the RDB file, or a later state of it.
+    pub(crate) fn covers_dump(self) -> bool {
+        self.is_unchanged && (self.is_newer_than_dump() || self.current == Some(Current::Both))
+    }
+}
+
+/// Picks the file that Redis would load, unless a record shows that the last run has left newer data in another.
+pub(crate) fn choose(configured: Persistence, aof: Option<FoundAof>, journal: Option<FoundAof>) -> DataFile {
+    let is_superseded = |aof: FoundAof| aof.is_unchanged && aof.current == Some(Current::Dump);
+    match configured {
+        Persistence::None => DataFile::Dump,
+        Persistence::Aof if aof.is_some_and(|aof| !is_superseded(aof)) => DataFile::Aof,
+        _ if journal.is_some_and(FoundAof::is_newer_than_dump) => DataFile::Journal,
+        _ if aof.is_some_and(|aof| aof.is_runtime && aof.is_newer_than_dump()) => DataFile::Aof,
+        _ => DataFile::Dump,
     }
 }
 
@@ -70,37 +73,43 @@ pub(crate) fn decide(finding: Finding, configured: Persistence) -> Decision {
 mod tests {
     use super::*;
 
+    /// Parses the value of `current`, or `other-dump`, followed by `changed` and `runtime` if they apply.
+    fn found(text: &str) -> Option<FoundAof> {
+        let current = text.split_whitespace().next()?.parse().ok();
+        Some(FoundAof {
+            current,
+            is_unchanged: !text.contains("changed"),
+            is_runtime: text.contains("runtime"),
+        })
+    }
+
     #[test]
-    fn the_newest_file_is_loaded_and_the_other_is_preserved_if_it_has_writes_of_its_own() {
-        // The results are for `appendonly yes`, for save points, and for a cache. `+` preserves the other file.
-        for (finding, expected) in [
-            (Finding::NoAof, "dump dump dump"),
-            (Finding::NoManifest { has_equal_dump: false }, "refuse refuse dump"),
-            (Finding::NoManifest { has_equal_dump: true }, "refuse dump+ dump"),
-            (Finding::AofDamaged, "aof+ dump+ dump"),
-            (Finding::Recorded(Current::OpenAof), "aof aof aof"),
-            (Finding::Recorded(Current::Aof), "aof aof aof"),
-            (Finding::Recorded(Current::ClosedAof), "aof aof dump"),
-            (Finding::Recorded(Current::Both), "aof dump dump"),
-            (Finding::Recorded(Current::Dump), "dump dump dump"),
-            (Finding::DumpCopied { is_seed: false }, "refuse dump+ dump+"),
-            (Finding::DumpCopied { is_seed: true }, "aof dump+ dump+"),
-            (Finding::DumpRemoved, "aof dump+ dump+"),
-            (Finding::DumpSavedLater, "dump+ dump+ dump+"),
-            (Finding::AofWrittenLater, "aof aof dump"),
-            (Finding::DumpOfOtherServer, "aof aof dump"),
-            (Finding::AofChanged, "aof+ aof+ dump"),
-            (Finding::Unknown { may_be_copied: true }, "aof+ dump+ dump"),
-            (Finding::Unknown { may_be_copied: false }, "aof dump+ dump"),
+    fn the_configuration_picks_the_file_unless_a_record_knows_better() {
+        // The results are for `appendonly yes`, and for save points.
+        for (aof, journal, expected) in [
+            ("", "", "dump dump"),
+            ("", "open-aof", "journal journal"),
+            ("", "other-dump", "dump dump"),
+            ("", "dump", "dump dump"),
+            ("", "unknown", "dump dump"),
+            ("other-dump", "open-aof", "aof journal"),
+            ("dump", "aof", "journal journal"),
+            ("open-aof", "", "aof dump"),
+            ("open-aof runtime", "", "aof aof"),
+            ("open-aof runtime", "open-aof", "aof journal"),
+            ("other-dump runtime", "", "aof dump"),
+            ("both runtime", "", "aof dump"),
+            ("dump", "", "dump dump"),
+            ("dump changed", "", "aof dump"),
         ] {
-            let decisions = [Persistence::Aof, Persistence::Dump, Persistence::None].map(|configured| {
-                match decide(finding, configured) {
-                    Decision::Load(file) => format!("{file:?}"),
-                    Decision::LoadAndPreserve(file) => format!("{file:?}+"),
-                    Decision::Refuse => "refuse".to_owned(),
-                }
-            });
-            assert_eq!(decisions.join(" ").to_lowercase(), expected, "{finding:?}");
+            let loads =
+                |configured| format!("{:?}", choose(configured, found(aof), found(journal))).to_lowercase();
+            assert_eq!(
+                [Persistence::Aof, Persistence::Dump].map(loads).join(" "),
+                expected,
+                "{aof}; {journal}"
+            );
+            assert_eq!(loads(Persistence::None), "dump");
         }
     }
 }

@@ -6,7 +6,8 @@
 //! **Invariant:** a marker is removed before its files are loaded, so it applies to only one startup. A set is loaded in
 //! place, and replaces the node's data files only after it has loaded successfully.
 
-use super::sets_of;
+use super::{all_sets, families, sets_of};
+use crate::file_names::journal_names;
 use crate::{BACKUP_MARK, Disk, LoadError};
 use config::{Settings, strerror};
 use os::{clock, log};
@@ -28,7 +29,7 @@ impl Disk {
     /// Removes the marker from a marked set. Returns that marker and the directory from which to load the dataset.
     pub fn begin_revert(&self) -> Result<Option<(RestoreMarker, String)>, LoadError> {
         let settings = self.config.settings_shared();
-        let marked = self.change_sets(|_| marked_old_files(&settings)).map_err(LoadError::OldFiles)?;
+        let marked = self.change_sets(|| marked_old_files(&settings)).map_err(LoadError::OldFiles)?;
         let Some(set) = marked else { return Ok(None) };
         let path = settings.dir.join(&set);
         log::warning(&format!("Found {BACKUP_MARK} in {}: loading these files", path.display()));
@@ -39,7 +40,9 @@ impl Disk {
     ///
     /// Requires: the set is loaded, and no data file is open for writing.
     pub fn finish_revert(&self, set: &str) -> Result<(), LoadError> {
-        self.change_sets(|sets| {
+        let [by_port, unloaded] = families(&self.config.settings_shared());
+        let sets = if set.starts_with(&unloaded.newest) { unloaded } else { by_port };
+        self.change_sets(|| {
             if sets.revert(set).map_err(LoadError::OldFiles)? {
                 let path = sets.storage.path(&sets.newest);
                 log::warning(&format!("The files that they replace are kept in {}", path.display()));
@@ -62,7 +65,7 @@ pub fn require_data_files(settings: &Settings) -> Result<(), LoadError> {
 /// empty, or if `settings` would not load all of its files.
 pub fn marked_old_files(settings: &Settings) -> io::Result<Option<String>> {
     let sets = sets_of(settings);
-    let mut marked = sets.list().unwrap_or_default().into_iter().filter(|set| set.is_marked);
+    let mut marked = all_sets(settings).into_iter().filter(|set| set.is_marked);
     let Some(set) = marked.next().map(|set| set.dir) else { return Ok(None) };
     let (path, restored) = (settings.dir.join(&set), sets.data_files(&set)?);
     let problem = if let Some(other) = marked.next() {
@@ -86,7 +89,10 @@ pub fn marked_old_files(settings: &Settings) -> io::Result<Option<String>> {
 fn directive_for(settings: &Settings, name: &Path) -> String {
     match name.parent().filter(|dir| !dir.as_os_str().is_empty()) {
         None if name != Path::new(&settings.appendfilename) => format!("'dbfilename {}'", name.display()),
-        _ if !settings.appendonly => "'appendonly yes'".to_owned(),
+        Some(dir) if dir == Path::new(&journal_names(settings).dir) => {
+            "neither 'save' nor 'appendonly'".to_owned()
+        }
+        _ if !settings.aof_enabled => "'appendonly yes'".to_owned(),
         Some(dir) if dir != Path::new(&settings.appenddirname) => {
             format!("'appenddirname {}'", dir.display())
         }

@@ -5,7 +5,7 @@
 //! snapshot. If the disk is merely expected to fill up, only a superseded set (one for which the master has newer data)
 //! is deleted.
 
-use super::{Sets, metadata, sets_of};
+use super::{Sets, all_sets, families, metadata, sets_of};
 use crate::Disk;
 use crate::snapshot::{SnapshotFormat, SnapshotService};
 use config::Settings;
@@ -25,27 +25,34 @@ impl Disk {
     /// Deletes the sets that exceed the count, age or disk space limits.
     pub fn expire_old_files(&self) {
         let settings = &self.config.settings_shared();
-        if self.preserved().sets == 0 && !settings.dir.join(sets_of(settings).temporary()).exists() {
-            return;
+        for sets in &families(settings) {
+            if self.preserved().sets > 0 || settings.dir.join(sets.temporary()).exists() {
+                self.change_sets(|| self.expire(sets, settings));
+            }
         }
-        self.change_sets(|sets| {
-            // Remove any temporary directory left by a failure during the creation or deletion of a set.
-            let _ = sets.storage.remove_dir(&sets.temporary());
-            let (mut superseded, unique): (Vec<_>, Vec<_>) =
-                unmarked_sets(sets).into_iter().partition(|set| set.retention == FileRetention::Superseded);
-            for set in unique.iter().rev().skip(UNIQUE_SETS_MAX) {
-                delete(sets, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
-            }
-            let Some(newest) = superseded.pop() else { return };
-            for set in &superseded {
-                delete(sets, set, "there is a newer superseded set");
-            }
-            if age_seconds(sets, &newest) > SUPERSEDED_SECONDS {
-                delete(sets, &newest, "it is more than a week old");
-            } else if self.is_nearly_full(settings) && freed_bytes(sets, [&newest]) > 0 {
-                delete(sets, &newest, "the disk is nearly full");
-            }
-        });
+    }
+
+    fn expire(&self, sets: &Sets, settings: &Settings) {
+        // Remove any temporary directory left by a failure during the creation or deletion of a set.
+        let _ = sets.storage.remove_dir(&sets.temporary());
+        let (mut superseded, unique): (Vec<_>, Vec<_>) = sets
+            .list()
+            .into_iter()
+            .flatten()
+            .filter(|set| !set.is_marked)
+            .partition(|set| set.retention == FileRetention::Superseded);
+        for set in unique.iter().rev().skip(UNIQUE_SETS_MAX) {
+            delete(sets, set, &format!("there are {UNIQUE_SETS_MAX} newer sets with unique data"));
+        }
+        let Some(newest) = superseded.pop() else { return };
+        for set in &superseded {
+            delete(sets, set, "there is a newer superseded set");
+        }
+        if age_seconds(sets, &newest) > SUPERSEDED_SECONDS {
+            delete(sets, &newest, "it is more than a week old");
+        } else if self.is_nearly_full(settings) && freed_bytes(sets, [&newest]) > 0 {
+            delete(sets, &newest, "the disk is nearly full");
+        }
     }
 
     /// Whether the disk may lack space for the next save or AOF rewrite. Assumes that an AOF grows to twice the size of
@@ -61,14 +68,14 @@ impl Disk {
         let is_complete = || !self.data.is_incomplete();
         let settings = &self.config.settings_shared();
         let sets = &sets_of(settings);
-        if !is_complete() || freed_bytes(sets, &unmarked_sets(sets)) == 0 {
+        if !is_complete() || freed_bytes(sets, &unmarked_sets(settings)) == 0 {
             return;
         }
         // The dataset may have grown since the last save, so take a trial snapshot that only counts bytes.
         let measured = self.snapshots.take(format, is_complete, |()| Ok(ByteCounter(0)), |_| Ok(()));
         let Ok(ByteCounter(needed_bytes)) = measured else { return };
-        self.change_sets(|sets| {
-            for set in sets_to_free(sets, missing_bytes(settings, needed_bytes)) {
+        self.change_sets(|| {
+            for set in sets_to_free(sets, unmarked_sets(settings), missing_bytes(settings, needed_bytes)) {
                 delete(sets, &set, "the disk is full, and saving the dataset needs its space");
             }
         });
@@ -84,7 +91,7 @@ impl SnapshotService {
     }
 }
 
-struct ByteCounter(u64);
+pub(crate) struct ByteCounter(pub u64);
 
 impl Write for ByteCounter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -98,14 +105,13 @@ impl Write for ByteCounter {
 }
 
 /// Returns the sets that no operator has marked for restoring, the least valuable first.
-fn unmarked_sets(sets: &Sets) -> Vec<FileSet> {
-    sets.list().into_iter().flatten().filter(|set| !set.is_marked).collect()
+fn unmarked_sets(settings: &Settings) -> Vec<FileSet> {
+    all_sets(settings).into_iter().filter(|set| !set.is_marked).collect()
 }
 
 /// Chooses sets to delete in order to free at least `bytes`. Returns no sets if even deleting all of them is not
 /// enough.
-fn sets_to_free(sets: &Sets, bytes: u64) -> Vec<FileSet> {
-    let mut chosen = unmarked_sets(sets);
+fn sets_to_free(sets: &Sets, mut chosen: Vec<FileSet>, bytes: u64) -> Vec<FileSet> {
     if freed_bytes(sets, &chosen) < bytes {
         return Vec::new();
     }
@@ -132,7 +138,7 @@ fn freed_bytes<'a>(sets: &Sets, chosen: impl IntoIterator<Item = &'a FileSet>) -
 }
 
 /// Returns the amount by which `needed_bytes` exceeds the free disk space, or 0 if the free space is unknown.
-fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
+pub(crate) fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
     let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return 0 };
     let free_bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
     needed_bytes.saturating_sub(free_bytes.try_into().unwrap_or(u64::MAX))

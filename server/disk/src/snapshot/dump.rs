@@ -2,7 +2,9 @@
 
 use super::writer::SnapshotWriter;
 use super::{SnapshotFormat, SnapshotPurpose, SnapshotRecipient, SnapshotService};
+use crate::Disk;
 use crate::current::{CurrentFiles, Moment};
+use crate::old_files::{ByteCounter, missing_bytes};
 use crate::write_back::WriteBackFile;
 use config::{Settings, strerror};
 use os::{clock, log};
@@ -22,6 +24,47 @@ const DUMP: SnapshotFormat = SnapshotFormat {
     purpose: SnapshotPurpose::Dump,
     is_commands: false,
 };
+
+impl Disk {
+    /// Writes the RDB file for SAVE and at shutdown.
+    pub fn save(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
+        let (snapshots, changes) = (&self.snapshots, self.data.changes());
+        let mut result = snapshots.write_dump_alone(proof);
+        let measure = || {
+            let mut counter = ByteCounter(0);
+            snapshots.take_alone(&proof.into(), &DUMP, &mut counter).map(|()| counter)
+        };
+        if let Some(error) = result.as_ref().err().filter(|error| self.needs_space_of_journal(error, measure))
+        {
+            self.give_up_journal(proof, error);
+            result = snapshots.write_dump_alone(proof);
+        }
+        match &result {
+            Ok(()) => snapshots.note_saved(changes),
+            Err(error) => snapshots.note_failure(error),
+        }
+        result
+    }
+
+    /// Whether a save that has failed with `error` would fit if the journal were removed. `measure` takes a trial snapshot.
+    fn needs_space_of_journal(
+        &self,
+        error: &io::Error,
+        measure: impl FnOnce() -> io::Result<ByteCounter>,
+    ) -> bool {
+        let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        let freed_bytes = if is_full { self.current.journal_bytes() } else { 0 };
+        freed_bytes > 0
+            && measure().is_ok_and(|ByteCounter(bytes)| {
+                missing_bytes(&self.config.settings_shared(), bytes) <= freed_bytes
+            })
+    }
+
+    fn give_up_journal(&self, proof: ExclusiveProof<'_>, error: &io::Error) {
+        self.aof.suspend_journal(proof, error);
+        self.current.remove_journal();
+    }
+}
 
 impl SnapshotService {
     /// Prepares a BGSAVE, so that it appears in INFO and can be canceled even before the `snapshot` thread picks it up.
@@ -65,20 +108,28 @@ impl SnapshotService {
         }
     }
 
-    /// Writes the RDB file for SAVE and at shutdown.
-    pub fn save(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
-        let settings = self.config.settings_shared();
-        let (changes, current) = (self.data.changes(), &*self.saves.current);
+    /// Writes the RDB file while no command runs, without counting that as a save.
+    pub(crate) fn write_dump_alone(&self, proof: ExclusiveProof<'_>) -> io::Result<()> {
+        let current = &*self.saves.current;
         // Cancel any running BGSAVE, which would otherwise overwrite the new file with older data.
         self.cancel_save();
         let write =
             |file: &mut DumpWriter| self.take_alone(&proof.into(), &DUMP, file).map(|()| current.now());
-        let result = write_dump(&settings, current, &os::temporary_dump(), || Ok(()), write);
-        match &result {
-            Ok(()) => self.note_saved(changes),
-            Err(error) => self.note_failure(error),
+        write_dump(&self.config.settings_shared(), current, &os::temporary_dump(), || Ok(()), write)
+    }
+
+    /// Writes the RDB file that a journal needs, without counting that as a save. Runs on the `snapshot` thread.
+    pub(crate) fn save_for_journal(&self) -> io::Result<()> {
+        self.prepare_save();
+        let result = self.write_dump_in_background();
+        self.progress.end(false);
+        match result {
+            Ok(_) => self.saves.note_own_dump(&self.config.settings_shared(), self.data.history()),
+            // SAVE or FLUSHALL has written a newer file.
+            Err(_) if self.check_save().is_err() => {}
+            Err(error) => return Err(error),
         }
-        result
+        Ok(())
     }
 
     /// Writes the keys in `slots` as an RDB file. Each slot is locked while it is written.
@@ -104,6 +155,15 @@ impl SnapshotService {
 
     /// Starts a BGSAVE. Returns false if one is already running or queued.
     pub fn start_save(&self) -> bool {
+        self.queue_save(false)
+    }
+
+    /// Starts a BGSAVE that Redis would not make, so that its failure must not stop writes.
+    pub(crate) fn start_optional_save(&self) {
+        self.queue_save(true);
+    }
+
+    fn queue_save(&self, is_optional: bool) -> bool {
         if self.saves.saving.swap(true, Ordering::AcqRel) {
             return false;
         }
@@ -113,7 +173,7 @@ impl SnapshotService {
         if is_prepared {
             self.prepare_save();
         }
-        self.submit(move |disk| disk.snapshots.background_save(is_prepared));
+        self.submit(move |disk| disk.snapshots.background_save(disk, is_prepared, is_optional));
         true
     }
 
@@ -129,11 +189,9 @@ impl SnapshotService {
 
     /// Performs a BGSAVE on the `snapshot` thread. `is_prepared` indicates that [`SnapshotService::prepare_save`] has already
     /// been called.
-    fn background_save(&self, is_prepared: bool) {
+    fn background_save(&self, disk: &Disk, is_prepared: bool, is_optional: bool) {
         let pid = std::process::id();
         log::event!(Notice, "save_started", "Background saving started by pid {pid}");
-        let settings = self.config.settings_shared();
-        let mut changes = 0;
         if !is_prepared {
             self.prepare_save();
         }
@@ -141,9 +199,35 @@ impl SnapshotService {
         if is_withdrawn() {
             self.cancel_save();
         }
-        let temporary_name = os::temporary_background_dump();
+        let mut result = self.write_dump_in_background();
+        let measure = || self.take(&DUMP, || self.check_save().is_ok(), |()| Ok(ByteCounter(0)), |_| Ok(()));
+        if let Some(error) = result.as_ref().err().filter(|error| disk.needs_space_of_journal(error, measure))
+        {
+            disk.give_up_journal(self.gate.enter_exclusive().proof(), error);
+            result = self.write_dump_in_background();
+        }
+        self.progress.end(false);
+        let is_cancelled = self.save_cancelled.load(Ordering::Relaxed);
+        let (changes, result) = (*result.as_ref().unwrap_or(&0), result.map(drop));
+        if result.is_ok() || !is_cancelled && !is_optional {
+            self.note_background_save(&result, changes);
+        }
+        match &result {
+            Err(_) if is_withdrawn() => log::event!(Notice, "save_cancelled", "Background saving cancelled"),
+            Err(_) if is_cancelled => {
+                log::event!(Notice, "save_cancelled", "Background saving canceled: it was superseded")
+            }
+            Ok(()) => log::notice("Background saving terminated with success"),
+            Err(_) => log::warning("Background saving error"),
+        }
+        self.saves.saving.store(false, Ordering::Release);
+    }
+
+    /// Returns the dataset's change counter at the start of the snapshot.
+    fn write_dump_in_background(&self) -> io::Result<u64> {
+        let (settings, mut changes) = (self.config.settings_shared(), 0);
         let claim = || self.claim_save_file();
-        let result = write_dump(&settings, &self.saves.current, &temporary_name, claim, |file| {
+        write_dump(&settings, &self.saves.current, &os::temporary_background_dump(), claim, |file| {
             let mut moment = Moment::default();
             let begin = |_: &mut ExclusiveGuard<'_>| {
                 (changes, moment) = (self.data.changes(), self.saves.current.now());
@@ -156,21 +240,8 @@ impl SnapshotService {
             };
             self.take(&DUMP, || self.check_save().is_ok(), create, begin)?;
             Ok(moment)
-        });
-        self.progress.end(false);
-        let is_cancelled = self.save_cancelled.load(Ordering::Relaxed);
-        if result.is_ok() || !is_cancelled {
-            self.note_background_save(&result, changes);
-        }
-        match &result {
-            Err(_) if is_withdrawn() => log::event!(Notice, "save_cancelled", "Background saving cancelled"),
-            Err(_) if is_cancelled => {
-                log::event!(Notice, "save_cancelled", "Background saving canceled: it was superseded")
-            }
-            Ok(()) => log::notice("Background saving terminated with success"),
-            Err(_) => log::warning("Background saving error"),
-        }
-        self.saves.saving.store(false, Ordering::Release);
+        })?;
+        Ok(changes)
     }
 
     /// Records the result of a background save, for INFO and the save points. `changes` is the dataset's change counter
@@ -194,6 +265,7 @@ impl SnapshotService {
         let saves = &self.saves;
         saves.has_dump_failed.store(false, Ordering::Relaxed);
         saves.last_bgsave_ok.store(true, Ordering::Relaxed);
+        saves.has_saved.store(true, Ordering::Relaxed);
         saves.failures.store(0, Ordering::Relaxed);
         saves.saves.fetch_add(1, Ordering::Relaxed);
         saves.changes_at_save.store(changes, Ordering::Relaxed);

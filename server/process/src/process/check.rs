@@ -19,11 +19,11 @@ use super::config_file::{ConfigError, ConfigPurpose};
 use super::{load, prepare};
 use command_table::ProcessMode;
 use commands::DataDirLoader;
-use config::Settings;
-use disk::{DataFile, LoadError, StartPlan, aof_names};
+use disk::{DataFile, LoadError, StartPlan};
 use key_discarder::KeyDiscarder;
 use node::Server;
 use os::{complain, memory, say};
+use persistence::aof::AofFileNames;
 use persistence::aof::{PlanError, plan};
 use persistence::check::{EXIT_FAILURE, EXIT_OK};
 use persistence::storage::{DiskStorage, OverlayStorage};
@@ -114,10 +114,11 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
     if has_marker && marked.is_none() {
         disk::require_data_files(&settings)?;
     }
-    let plan = server.sentinel.is_none().then(|| load::plan_start(&server, has_marker)).transpose()?;
+    let plan_start = || load::plan_start(&server, server.disk.lock_files(|| ()), has_marker);
+    let plan = server.sentinel.is_none().then(plan_start).transpose()?;
     say!("The configuration is valid.");
     let Some(plan) = plan else { return Ok(()) };
-    if let Some(warning) = &plan.warning {
+    for warning in &plan.warnings {
         say!("WARNING: {warning}");
     }
     let settings = server.settings();
@@ -129,10 +130,9 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
         say!("A start brings back the files in {}.", settings.dir.join(set).display());
         std::env::set_current_dir(set)?;
     }
-    let view = if plan.loads == DataFile::Aof {
-        view_of_aof(&settings)?
-    } else {
-        OverlayStorage::of(DiskStorage::new("."))
+    let view = match plan.source.as_ref().map(view_of_aof) {
+        Some(view) if view.is_ok() || !plan.may_fall_back => view?,
+        _ => OverlayStorage::of(DiskStorage::new(".")),
     };
     let is_restore = has_marker || marked.is_some();
     let LoadSummary { files, freed_keys, freed_bytes } =
@@ -146,6 +146,7 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
             return Ok(());
         }
         StartupFiles::Dump { .. } => &settings.dbfilename,
+        StartupFiles::Aof { .. } if plan.loads == DataFile::Journal => "the journal",
         StartupFiles::Aof { .. } => "the AOF",
     };
     let keys = server.data.keyspace().len() as u64 + freed_keys;
@@ -164,13 +165,13 @@ fn dry_run(start: StartupOptions, loads: bool) -> Result<(), CheckFailure> {
 
 /// Returns a read-only view with the AOF manifest and all its files open. Retries if the running server's AOF rewrite
 /// removes a file in the meantime.
-fn view_of_aof(settings: &Settings) -> Result<OverlayStorage, LoadError> {
+fn view_of_aof(names: &AofFileNames) -> Result<OverlayStorage, LoadError> {
     const ATTEMPTS: usize = 10;
     let mut left = ATTEMPTS;
     loop {
         let view = OverlayStorage::of(DiskStorage::new("."));
         left -= 1;
-        match plan(&view, &aof_names(settings)) {
+        match plan(&view, names) {
             Err(PlanError::Missing { .. }) if left > 0 => {}
             planned => return Ok(planned.map(|_| view)?),
         }
@@ -193,15 +194,20 @@ fn load_data(
     give_up: fn(headroom::MemoryHeadroom) -> !,
 ) -> Result<LoadSummary, CheckFailure> {
     let settings = server.settings();
-    let aof = (plan.loads == DataFile::Aof).then(|| (view.clone(), aof_names(&settings)));
+    let aof = plan.source.clone().map(|names| (view.clone(), names));
     let key_discarder = Arc::new(KeyDiscarder::new(aof, server.disk.read_options()));
     let (for_loader, for_watch) = (key_discarder.clone(), key_discarder.clone());
     server.disk.key_filter.get_or_init(|| Box::new(move |entry| for_loader.filter(entry)));
     let _watch = headroom::MemoryWatchdog::start(move || for_watch.switch_on(), give_up)?;
     load::take_role(server, &settings);
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
-    let files =
-        load::load_files(server, &DataDirLoader::new(server, &sole, view, ""), plan, is_marked, &|| Ok(()))?;
+    let files = load::load_files(
+        server,
+        &DataDirLoader::new(server, &sole, view, "", plan.source.as_ref()),
+        plan,
+        is_marked,
+        &|| Ok(()),
+    )?;
     let (freed_keys, freed_bytes) = key_discarder.freed();
     let needed_bytes = memory::used_bytes() + freed_bytes;
     if needed_bytes > headroom::usable_bytes() {

@@ -354,7 +354,7 @@ impl ParsedConfig {
     pub fn adopt_defaults(&mut self) {
         self.values.adopt_defaults(|row| self.seen.contains(&row));
         if self.mode == ProcessMode::Server {
-            self.values.imply_aof(|row| self.seen.contains(&row));
+            self.values.imply_journal(|row| self.seen.contains(&row));
         }
     }
 

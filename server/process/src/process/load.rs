@@ -2,7 +2,7 @@
 
 use commands::DataDirLoader;
 use config::Settings;
-use disk::{BACKUP_MARK, DataFile, LoadError, RestoreMarker, StartKind, StartPlan};
+use disk::{BACKUP_MARK, DataFile, LoadError, RestoreMarker, StartKind, StartLocks, StartPlan};
 use node::Server;
 use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
@@ -12,8 +12,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Loads the dataset. Meanwhile, clients receive LOADING errors.
-pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), LoadError> {
+/// Loads the dataset. Meanwhile, clients receive LOADING errors. Calls `on_wait` if another process must release the data
+/// files first.
+pub fn load(
+    server: &Arc<Server>,
+    marker: Option<RestoreMarker>,
+    on_wait: impl FnOnce(),
+) -> Result<(), LoadError> {
+    let locks = server.disk.lock_files(on_wait);
     let _watch = server.disk.saves().loading().watch_this_thread();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let warn_of_restore = |_: &LoadError| {
@@ -21,14 +27,20 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
             "The restore has failed, and {BACKUP_MARK} was removed. To try again, create it again."
         ));
     };
-    let plan = plan_start(server, marker.is_some())
+    let plan = plan_start(server, locks, marker.is_some())
         .inspect_err(|error| marker.iter().for_each(|_| warn_of_restore(error)))?;
-    plan.warning.iter().for_each(|warning| os::log::warning(&format!("WARNING: {warning}")));
+    plan.warnings.iter().for_each(|warning| os::log::warning(&format!("WARNING: {warning}")));
     let settings = server.settings();
     let (marker, set) =
         server.disk.begin_revert()?.map_or((marker, None), |(own, set)| (Some(own), Some(set)));
     let dir = set.as_deref().unwrap_or_default();
-    let loader = DataDirLoader::new(server, &sole, DiskStorage::new(Path::new(".").join(dir)), dir);
+    let loader = DataDirLoader::new(
+        server,
+        &sole,
+        DiskStorage::new(Path::new(".").join(dir)),
+        dir,
+        plan.source.as_ref(),
+    );
     let files = if marker.is_some() {
         // Change no file until the dataset is accepted.
         let accept = || {
@@ -38,20 +50,19 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
         let found = if set.is_some() { Ok(()) } else { disk::require_data_files(&settings) };
         found.and_then(|()| load_files(server, &loader, &plan, true, &accept)).inspect_err(warn_of_restore)?
     } else {
-        match settings.appendonly.then(|| make_aof_dir(&settings)) {
-            Some(Err(error)) if settings.is_aof_implied => {
-                server.disk.give_up_implied_aof(server.gate.enter_exclusive().proof(), &error.to_string())
-            }
-            made => made.unwrap_or(Ok(()))?,
+        if settings.aof_enabled {
+            make_aof_dir(&settings)?;
         }
         load_files(server, &loader, &plan, false, &|| Ok(()))?
     };
     let is_other_shard = !server.replication.is_replica() && has_only_foreign_keys(server);
     let exclusive = server.gate.enter_exclusive();
-    server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard, plan.is_dump_replaced);
+    server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard, plan.dump_origin);
+    server.disk.finish_start(exclusive.proof(), &plan);
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.replication.record_start(exclusive.proof());
     server.data.loading().end_alone(exclusive.proof(), sole);
+    server.disk.saves().loading().end_holding();
     if let Some(cluster) = &server.cluster {
         cluster.note_loaded();
     }
@@ -65,14 +76,18 @@ pub fn load(server: &Arc<Server>, marker: Option<RestoreMarker>) -> Result<(), L
 /// Decides which file to load. `is_marked` means that the data directory has a restore marker.
 ///
 /// Requires: nothing is loaded yet.
-pub(super) fn plan_start(server: &Server, is_marked: bool) -> Result<StartPlan, LoadError> {
+pub(super) fn plan_start(
+    server: &Server,
+    locks: StartLocks,
+    is_marked: bool,
+) -> Result<StartPlan, LoadError> {
     let kind = match () {
         () if !matches!(disk::marked_old_files(&server.settings()), Ok(None)) => StartKind::Revert,
         () if server.replication.is_first_import() => StartKind::FirstImport,
         () if is_marked => StartKind::Restore,
         () => StartKind::Plain,
     };
-    let plan = server.disk.plan_start(server.gate.enter_exclusive().proof(), kind)?;
+    let plan = server.disk.plan_start(server.gate.enter_exclusive().proof(), locks, kind)?;
     if kind == StartKind::Plain
         && plan.loads == DataFile::Dump
         && server.replication.has_dump_for_former_master()
@@ -95,8 +110,8 @@ pub(super) fn load_files(
     let accept = |loaded| {
         accept().and_then(|()| server.disk.accept_start(server.gate.enter_exclusive().proof(), plan, loaded))
     };
-    let files = if plan.loads == DataFile::Aof {
-        loader.start_from_aof(&accept)?
+    let files = if plan.source.is_some() {
+        loader.start_from_aof(plan, &accept)?
     } else if !is_chosen && server.replication.has_leftover_dump() {
         os::log::warning(&format!(
             "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, \
@@ -141,11 +156,11 @@ fn has_only_foreign_keys(server: &Server) -> bool {
 /// errors. This matches Redis, which replies with LOADING only after it has read
 /// `loading-process-events-interval-bytes`.
 pub fn is_small(settings: &Settings) -> bool {
-    let aof = std::fs::read_dir(&settings.appenddirname).into_iter().flatten().flatten();
+    let aof = std::fs::read_dir(disk::aof_names(settings).dir).into_iter().flatten().flatten();
     let mut paths: Vec<PathBuf> = aof.map(|entry| entry.path()).filter(|_| settings.appendonly).collect();
     if paths.is_empty() {
         paths.push(PathBuf::from(&settings.dbfilename));
-        paths.extend(settings.appendonly.then(|| PathBuf::from(&settings.appendfilename)));
+        paths.extend(settings.aof_enabled.then(|| PathBuf::from(&settings.appendfilename)));
     }
     let sizes = paths.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len());
     sizes.sum::<u64>() <= settings.loading_interval_bytes

@@ -7,6 +7,7 @@
 //! ```
 
 use super::departure::{Departure, POLL_INTERVAL, wait_while};
+use disk::StopFacts;
 use node::Server;
 use os::{SaveMode, ShutdownOptions, clock, log, supervised};
 use protocol::ReplyError;
@@ -75,10 +76,12 @@ impl ShutdownAttempt<'_> {
             reply_with_failure(server);
             return None;
         }
-        if !self.how.force {
+        if !self.how.force && server.settings().aof_enabled {
             self.store_unlogged_writes();
             self.wait_for_first_aof_base();
         }
+        // NOSAVE is the only way to end a busy script, so it does not show that the other writes are unwanted.
+        let discards = self.how.saving == SaveMode::No && !server.data.busy().is_any();
         // If nothing will be saved, slow scripts can be aborted, because their partial writes do not matter.
         server.data.busy().set_ending(self.how.saving == SaveMode::No || !self.has_whole_dataset());
         // Stop all commands. If saving fails, dropping this guard lets the IO threads continue.
@@ -90,9 +93,13 @@ impl ShutdownAttempt<'_> {
         }
         departure.log_lagging();
         match self.check_safety().and_then(|()| self.write_to_disk(exclusive.proof())) {
-            Ok(saved) => {
+            Ok(mut saved) => {
                 if self.has_whole_dataset() {
-                    server.disk.current().note_stop(&server.settings(), saved.aof, saved.dump);
+                    let keeps_journal = !saved.dump && !discards && server.settings().persists();
+                    let stop =
+                        StopFacts { has_aof: saved.aof, has_dump: saved.dump, discards, keeps_journal };
+                    server.disk.note_stop(exclusive.proof(), stop);
+                    saved.aof &= server.settings().appendonly;
                 }
                 let has_handed_over = was_master && server.replication.is_replica();
                 server.replication.note_shutdown(exclusive.proof(), saved.aof || saved.dump, has_handed_over);
@@ -206,7 +213,7 @@ impl ShutdownAttempt<'_> {
         // If the AOF is incomplete, the RDB file takes its place, and the next start loads that.
         let lacks_aof = settings.appendonly && !has_aof && self.has_whole_dataset();
         let mut saved = SavedFiles { aof: has_aof, dump: false, has_failed: false };
-        let needs_aof = lacks_aof && !settings.is_aof_implied;
+        let needs_aof = lacks_aof && settings.aof_enabled;
         // As in Redis, a client must wait for the first rewrite. A signal cannot be answered, and is often followed by a kill.
         let must_wait = needs_aof && aof.writes_first_base() && !self.server.shutdown.is_by_signal();
         let mut problem = must_wait.then_some("Writing initial AOF");
@@ -214,7 +221,7 @@ impl ShutdownAttempt<'_> {
         if (self.saves_snapshot() || replaces_aof) && (!must_wait || self.how.force) {
             log::notice("Saving the final RDB snapshot before exiting.");
             supervised::notify("STATUS=Saving the final RDB snapshot\n");
-            saved.dump = self.server.disk.snapshots().save(proof).is_ok();
+            saved.dump = self.server.disk.save(proof).is_ok();
             problem = (!saved.dump).then_some("Error trying to save the DB");
         } else if needs_aof && !self.server.replication.is_replica() {
             problem = problem.or(Some("The AOF is incomplete"));
@@ -225,7 +232,9 @@ impl ShutdownAttempt<'_> {
                 return Err(format!("{problem}, can't exit."));
             }
             log::warning(&format!("{problem}. Exit anyway."));
-            saved.has_failed = !has_aof;
+            // The attempt to save may have given up the journal.
+            saved.aof &= aof.is_open();
+            saved.has_failed = !saved.aof;
         }
         if let Some(cluster) = &self.server.cluster
             && let Err(error) = cluster.save()

@@ -17,7 +17,7 @@ pub(super) fn changed(
         (is_replicated, "writes wait for nearby replicas", "replication-mode async"),
         (
             value("appendonly") == "no" && value("save") == "3600 1 300 100 60 10000",
-            "the AOF is on, unless the configuration names save or appendonly",
+            "writes also go to a journal, unless the configuration names save or appendonly",
             "appendonly no",
         ),
         (

@@ -38,10 +38,10 @@ pub struct DirectoryListing {
 }
 
 impl DirectoryListing {
-    /// Whether this is a data directory with an AOF, or the AOF's own directory.
+    /// Whether this is a data directory with an AOF or a journal, or the AOF's own directory.
     pub(crate) fn has_aof(&self) -> bool {
         self.files.keys().any(|name| name.ends_with(".aof") || name.ends_with(".aof.manifest"))
-            || self.directories.iter().any(|name| name == "appendonlydir")
+            || self.directories.iter().any(|name| name == "appendonlydir" || name.ends_with(".journal"))
     }
 }
 

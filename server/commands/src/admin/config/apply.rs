@@ -61,7 +61,7 @@ pub(crate) fn install<'c>(
         let _ = perform_all(cx, &reactions, &after, &before);
         return Err(failure);
     }
-    if cx.in_transaction && after.appendonly && !before.appendonly {
+    if cx.in_transaction && after.aof_enabled && !before.aof_enabled {
         log::notice(
             "AOF was enabled within a transaction. An AOF background was scheduled to start when that is \
              over.",
@@ -136,7 +136,10 @@ fn perform(
         })?,
         ApplyAction::TrackLatency => server.stats.track_times(new.latency_tracking),
         ApplyAction::CountGoodReplicas => server.replication.count_good(),
-        ApplyAction::SwitchAof => switch_aof(proof, &server.disk, old.appendonly && !moves, new)?,
+        ApplyAction::SwitchAof => server
+            .disk
+            .switch_aof(proof, old, new, moves)
+            .map_err(|_| failure("appendonly", "Unable to turn on AOF. Check server logs."))?,
         ApplyAction::ChangeFsync => server.disk.aof().fsync_changed(proof, old.appendfsync),
         ApplyAction::ReviewCommits => server.replication.reconfigure_commits(proof),
         ApplyAction::ResizeBacklog => server.data.log().set_backlog_bytes(new.repl_backlog_bytes),
@@ -169,13 +172,9 @@ fn change_directory(
 ) -> std::io::Result<()> {
     // Check access first, so that the AOF stays enabled if the directory cannot be entered.
     new.dir.join(".").metadata()?;
-    if old.appendonly {
-        // Close the existing AOF and leave it in the old directory. `switch_aof` then creates a new AOF in the new
-        // directory.
-        disk.aof().switch_off(proof);
-    }
+    // The AOF stays in the old directory. `SwitchAof` then creates a new AOF or journal in the new one.
+    disk.leave_directory(proof, old);
     std::env::set_current_dir(&new.dir)?;
-    disk.current().note_new_directory();
     // Save nodes.conf in the new directory, where the next startup looks for the node's ID and slots.
     cluster.map_or(Ok(()), Cluster::save)
 }
@@ -199,15 +198,4 @@ fn check_memory(config: &Config, data: &Dataset, maxmemory_bytes: u64) {
         ));
         data.eviction().set_unfinished(true);
     }
-}
-
-fn switch_aof(proof: ExclusiveProof<'_>, disk: &Disk, is_on: bool, new: &Settings) -> Result<(), ApplyError> {
-    match (is_on, new.appendonly) {
-        (false, true) => disk
-            .switch_aof_on(proof)
-            .map_err(|_| failure("appendonly", "Unable to turn on AOF. Check server logs."))?,
-        (true, false) => disk.aof().switch_off(proof),
-        (false, false) | (true, true) => {}
-    }
-    Ok(())
 }

@@ -88,7 +88,7 @@ fn load(path: &Path) -> Result<(), CheckFailure> {
         view.rename(&format!("{aof_dir}/{name}"), &format!("{aof_dir}/{name}.manifest"))?;
         view
     } else {
-        view_of_aof(&server.settings())?
+        view_of_aof(&disk::aof_names(&server.settings()))?
     };
-    load_data(&server, view, &disk::StartPlan::of_aof(), true, give_up).map(drop)
+    load_data(&server, view, &disk::StartPlan::of_aof(&server.settings()), true, give_up).map(drop)
 }

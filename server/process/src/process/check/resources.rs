@@ -36,7 +36,7 @@ fn check_data_files(settings: &Settings) -> io::Result<()> {
         let conf = settings.dir.join(&settings.cluster_config_file);
         writable(&conf).and_then(|()| replaceable(&conf))?;
     }
-    if settings.appendonly && !settings.is_aof_implied {
+    if settings.aof_enabled {
         let dir = settings.dir.join(&settings.appenddirname);
         if !dir.exists() {
             return writable(&dir);
