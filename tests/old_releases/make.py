@@ -9,6 +9,7 @@ import re
 import shlex
 import shutil
 import sys
+import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -231,11 +232,56 @@ def killed(group: Group) -> None:
     killed_without_settings(group, port + 3)
 
 
+def shared_directory(balas: Path, name: str, is_killed: bool, configs: dict[int, list[str]]) -> None:
+    """Each server has saved one key, and has then written its port to `owner`."""
+    with Group(balas) as group:
+        for port, lines in configs.items():
+            group.start(f"directories/{name}/{port}.conf", port, *lines, is_killed=is_killed)
+        for port in configs:
+            cli(f"-p {port} set first 1")
+            if "unsaved" not in name:
+                cli(f"-p {port} save")
+            cli(f"-p {port} set owner {port}")
+
+
+def overlapping_runs(balas: Path, name: str, *lines: str) -> None:
+    """Two runs with one port are killed. The second has the last write, which only the files' times show."""
+    folder = Path("directories", name)
+    with Group(balas) as group:
+        group.start(f"{folder}/6379.conf", 6379, "bind 127.0.0.1", *lines, is_killed=True)
+        cli("config set bind 127.0.0.2")
+        group.start(f"{folder}/6379.conf", 6379, "bind 127.0.0.1", *lines, is_killed=True)
+        cli("set first 1")
+        record = folder / "appendonly-2.aof.current"
+        wait_until("the second run has recorded its write", lambda: "idle" not in record.read_text())
+        cli("-h 127.0.0.2 set owner the-earlier-run")
+        time.sleep(0.05)
+        cli("set owner 6379")
+    times = [f"{path.stat().st_mtime_ns} {path.relative_to(folder)}\n" for path in sorted(folder.rglob("*"))]
+    (folder / "times.txt").write_text("".join(times))
+
+
+def directories(group: Group) -> None:
+    """Servers without persistence settings, and servers that share a directory. Each has the file PORT.conf."""
+    layouts: dict[str, dict[int, list[str]]] = {
+        "alone": {6379: []},
+        "alone-unsaved": {6379: []},
+        "two-dumps": {6379: [], 6380: ["dbfilename other.rdb"]},
+        "one-dump": {6379: [], 6380: []},
+        "two-aofs": {6379: ["appendonly yes"], 6380: ["appendonly yes"]},
+    }
+    for name, configs in layouts.items():
+        shared_directory(group.balas, f"{name}-stopped", False, configs)
+        shared_directory(group.balas, f"{name}-killed", True, configs)
+    overlapping_runs(group.balas, "overlapping")
+    overlapping_runs(group.balas, "overlapping-aofs", "appendonly yes")
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="tests/old_releases/make", description=__doc__)
     parser.add_argument("balas", type=lambda path: Path(path).resolve())
     parser.add_argument("name")
-    parts = {write.__name__: write for write in (server, cluster, sentinel, modules, killed)}
+    parts = {write.__name__: write for write in (server, cluster, sentinel, modules, killed, directories)}
     parser.add_argument("--only", choices=parts, help="add this part to an existing folder")
     options = parser.parse_args()
     if os.getpid() != 1:

@@ -1,9 +1,9 @@
-//! An RDB file that is copied beside an AOF prevents a start with `appendonly yes`. The server's own RDB file does not.
+//! An RDB file that is copied beside an AOF is reported and preserved under `appendonly yes`. The server's own RDB file is
+//! not.
 
 use balas_tests::operate::{fill, shut_down, wait_for};
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server};
-use balas_tests::wait::{SOON, wait_until};
 use std::fs::{self, File};
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
@@ -47,31 +47,29 @@ fn assert_no_report(server: &mut Server, keys: &str) {
 }
 
 #[test]
-fn a_copied_dump_is_refused_unless_it_was_loaded_before() {
+fn a_copied_dump_is_reported_and_preserved_once() {
     for is_killed in [false, true] {
         let (mut server, backup) = after_accident(Kind::Balas, &DIRECTIVES);
-        if is_killed {
-            server.kill();
-        } else {
-            server.terminate();
+        for _ in 0..2 {
+            if is_killed {
+                server.kill();
+            } else {
+                server.terminate();
+            }
+            put_dump(&server, &backup);
+            assert_output(check_config(&server), 0, REPORT);
+            server.restart();
+            server.ok(&["SAVE"]);
+            assert_eq!([server.ask_line("DBSIZE"), server.info("preserved_unique_sets")], ["1", "1"]);
         }
-        put_dump(&server, &backup);
-        assert_output(check_config(&server), 1, REPORT);
-        server.launch();
-        assert_eq!(server.wait_for_exit(), Some(1));
         assert!(
             server.log().contains("To restore dump.rdb, move appendonlydir elsewhere"),
             "{}",
             server.log()
         );
-
-        fs::rename(server.dir.join("appendonlydir"), server.dir.join("elsewhere")).expect("the AOF");
+        fs::write(server.dir.join("replaced-data-dump.rdb").join(MARKER), "").expect("the marker");
         server.restart();
-        server.ok(&["SET", "later", "1"]);
-        server.terminate();
-        put_dump(&server, &backup);
-        server.restart();
-        assert_eq!(server.ask_line("DBSIZE"), "11");
+        assert_eq!(server.ask_line("DBSIZE"), "10");
     }
 }
 
@@ -92,31 +90,6 @@ fn with_the_marker_a_copied_dump_is_refused_until_one_dataset_is_moved_away() {
         fs::rename(server.dir.join(moved), server.dir.join("elsewhere")).expect("a dataset");
         assert_no_report(&mut server, keys);
     }
-}
-
-#[test]
-fn the_last_save_is_reported_if_it_is_put_back() {
-    let (mut server, _) = after_accident(Kind::Balas, &["appendonly yes", "save \"\""]);
-    server.ok(&["SET", "later", "1"]);
-    server.terminate();
-    put_dump(&server, &fs::read(server.dir.join("dump.rdb")).expect("a dump"));
-    assert_output(check_config(&server), 1, REPORT);
-}
-
-#[test]
-fn the_record_of_a_killed_server_does_not_apply_to_another_aof() {
-    let (mut original, _) = after_accident(Kind::Balas, &DIRECTIVES);
-    original.ask_line("BGREWRITEAOF");
-    for field in ["aof_rewrite_scheduled", "aof_rewrite_in_progress"] {
-        wait_for(&original, field, "0");
-    }
-    original.terminate();
-    let mut copy = Server::start(Kind::Balas, &DIRECTIVES);
-    copy.kill();
-    let mut command = Command::new("cp");
-    command.args(["-R", "appendonlydir", "dump.rdb"]).arg(copy.dir.as_os_str()).current_dir(&original.dir);
-    assert!(command.status().expect("cp runs").success());
-    assert_no_report(&mut copy, "1");
 }
 
 #[test]
@@ -156,35 +129,17 @@ fn files_that_are_copied_together_are_not_reported() {
     let (mut original, _) = after_accident(Kind::Balas, &DIRECTIVES);
     original.terminate();
     let mut copy = Server::new(Kind::Balas, &DIRECTIVES);
-    for names in
-        [&["appendonlydir", "dump.rdb", "appendonly.aof.current"][..], &["appendonlydir", "dump.rdb"]]
-    {
-        let mut command = Command::new("cp");
-        command.arg("-R").args(names).arg(copy.dir.as_os_str()).current_dir(&original.dir);
-        assert!(command.status().expect("cp runs").success());
-        assert_no_report(&mut copy, "1");
-        copy.ok(&["SET", "later", "1"]);
-        copy.terminate();
-    }
+    let mut command = Command::new("cp");
+    command.args(["-R", "appendonlydir", "dump.rdb", "appendonly.aof.current"]).arg(copy.dir.as_os_str());
+    assert!(command.current_dir(&original.dir).status().expect("cp runs").success());
+    assert_no_report(&mut copy, "1");
 }
 
 #[test]
-fn the_dump_of_redis_is_reported_only_if_it_was_copied() {
-    let (mut server, _) = after_accident(Kind::Balas, &DIRECTIVES);
-    server.restart_as(Kind::Stock);
-    server.ok(&["SET", "by", "redis"]);
-    server.terminate();
-    assert_no_report(&mut server, "2");
-
-    let (mut server, backup) = after_accident(Kind::Stock, &DIRECTIVES);
-    server.terminate();
-    assert!(!check_config(&server).1.contains(REPORT));
-    if server.dir.metadata().and_then(|dir| dir.created()).is_err() {
-        return balas_tests::missing::leave_out_anywhere("a file system with creation times");
-    }
-    wait_until("the copy is clearly later than the files of Redis", SOON, || {
-        fs::remove_file(server.dir.join("dump.rdb")).expect("a dump");
-        put_dump(&server, &backup);
-        check_config(&server).1.contains(REPORT)
-    });
+fn the_dump_of_redis_is_kept_for_a_while_without_a_warning() {
+    let (mut server, _) = after_accident(Kind::Stock, &DIRECTIVES);
+    server.restart_as(Kind::Balas);
+    server.restart();
+    assert_eq!(["preserved_sets", "preserved_unique_sets"].map(|field| server.info(field)), ["1", "0"]);
+    assert!(!server.log().contains(REPORT), "{}", server.log());
 }

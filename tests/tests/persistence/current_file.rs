@@ -1,11 +1,10 @@
-//! The implied AOF, and the choice between the AOF and the RDB file after crashes, stops and changes of the settings.
+//! The choice between the AOF and the RDB file after crashes, stops and changes of the settings.
 
 use balas_tests::dir::TempDir;
-use balas_tests::operate::{fill, fill_with, preload, shut_down, wait_for};
+use balas_tests::operate::{fill, fill_with, preload, wait_for};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command;
 
@@ -37,72 +36,20 @@ pub(super) fn wait_until_idle(server: &Server) {
     for field in ["rdb_bgsave_in_progress", "aof_rewrite_scheduled", "aof_rewrite_in_progress"] {
         wait_for(server, field, "0");
     }
+    wait_until("the journal has a base", SOON, || server.info("journal_status") != "starting");
 }
 
-fn start(lines: &str) -> Server {
+pub(super) fn start(lines: &str) -> Server {
     let mut server = Server::new(Kind::Balas, &[]);
     choose(&server, lines);
     server.restart();
     server
 }
 
-fn keys_after_crash(server: &mut Server) -> String {
+pub(super) fn keys_after_crash(server: &mut Server) -> String {
     server.kill();
     server.restart();
     server.ask_line("DBSIZE")
-}
-
-#[test]
-fn the_aof_is_on_unless_the_configuration_chooses_and_a_rewrite_keeps_the_choice() {
-    for (lines, arguments, change, expected) in [
-        ("", "", "", "1"),
-        ("save 3600 1 300 100 60 10000", "", "", "0"),
-        ("save \"\"", "", "", "0"),
-        ("appendonly no", "", "", "0"),
-        ("", "appendonly no", "", "0"),
-        ("", "", "appendonly no", "0"),
-        ("", "", "save 900", "1"),
-        ("", "", "appendonly yes", "1"),
-    ] {
-        let mut server = Server::new(Kind::Balas, &[]);
-        choose(&server, lines);
-        server.restart_with(&Vec::from_iter(Some(arguments).filter(|line| !line.is_empty())));
-        if let Some((name, value)) = change.split_once(' ') {
-            server.ok(&["CONFIG", "SET", name, &value.replace("900", "900 1")]);
-        }
-        assert_eq!(server.info("aof_enabled"), expected, "{lines} {arguments} {change}");
-        server.ok(&["CONFIG", "REWRITE"]);
-        let conf = fs::read_to_string(server.dir.join("redis.conf")).expect("redis.conf");
-        assert_eq!(conf.contains("appendonly yes"), expected == "1" && !change.is_empty(), "{conf}");
-        server.restart();
-        assert_eq!(server.info("aof_enabled"), expected, "{conf}");
-    }
-}
-
-#[test]
-fn an_unconfigured_server_survives_a_crash_and_restores_a_copied_dump() {
-    let mut server = start("");
-    let dump = server.dir.join("dump.rdb");
-    fill(&server, 10);
-    server.ok(&["SAVE"]);
-    let backup = fs::read(&dump).expect("a dump");
-    for is_killed in [true, false] {
-        fill_with(&server, 50, "later");
-        assert_eq!(keys_after_crash(&mut server), "50");
-        if is_killed {
-            server.kill();
-        } else {
-            server.terminate();
-        }
-        fs::write(&dump, &backup).expect("a dump");
-        server.restart();
-        assert_eq!(keys_after_crash(&mut server), "10");
-        assert!(is_in_a_file(&server.dir.join(format!("replaced-data-{}", server.port)), "later"));
-    }
-    server.terminate();
-    fs::remove_file(&dump).expect("a dump");
-    server.restart();
-    assert_eq!(server.ask_line("DBSIZE"), "0");
 }
 
 #[test]
@@ -131,207 +78,6 @@ fn the_own_dump_is_recognized_after_a_crash_around_its_rename() {
         server.restart();
         assert_eq!(server.ask_line("DBSIZE"), "201", "{order}");
     }
-}
-
-#[test]
-fn unconfigured_servers_in_one_directory_keep_their_own_data() {
-    for names in [["dump.rdb", "dump.rdb"], ["dump.rdb", "other.rdb"]] {
-        let shared = TempDir::new();
-        let mut servers = names.map(|name| start(&format!("dir {}\ndbfilename {name}", shared.display())));
-        fill(&servers[0], 1);
-        fill(&servers[1], 2);
-        servers.iter_mut().for_each(Server::kill);
-        servers.iter_mut().rev().for_each(Server::restart);
-        assert_eq!(servers.each_ref().map(|server| server.ask_line("DBSIZE")), ["1", "2"], "{names:?}");
-    }
-}
-
-/// Starts a second run of `first`, as another container on its volume would be: with the same port at another address.
-fn start_twin(first: &Server) -> Server {
-    let (port, dir) = (first.port, first.dir.display());
-    let mut twin = Server::new(Kind::Balas, &[]);
-    choose(&twin, &format!("dir {dir}\nport {port}\nbind 127.0.0.2"));
-    twin.launch();
-    wait_until("the twin is ready", SOON, || twin.log().contains("Ready to accept"));
-    twin
-}
-
-#[test]
-fn a_second_run_on_the_same_volume_does_not_roll_the_first_back() {
-    balas_tests::missing::needs_linux("a second loopback address");
-    for is_killed in [false, true] {
-        let mut server = start("bind 127.0.0.1");
-        fill(&server, 1);
-        start_twin(&server).sigterm();
-        fill(&server, 10);
-        if is_killed {
-            server.kill();
-        }
-        server.restart();
-        assert_eq!(server.ask_line("DBSIZE"), "10");
-    }
-}
-
-#[test]
-fn a_second_run_without_writes_never_replaces_the_first() {
-    balas_tests::missing::needs_linux("a second loopback address");
-    for first_does in ["PING", "SAVE", "BGREWRITEAOF"] {
-        let mut server = start("bind 127.0.0.1");
-        fill(&server, 1);
-        server.ok(&["SAVE"]);
-        fill(&server, 10);
-        server.ask_line(first_does);
-        wait_until_idle(&server);
-        for stop in [Server::kill, |twin: &mut Server| _ = twin.terminate(), Server::kill] {
-            stop(&mut start_twin(&server));
-            assert_eq!(keys_after_crash(&mut server), "10", "{first_does}");
-        }
-    }
-}
-
-/// Runs a command with the reply OK on the twin of `first`, and waits until its file record shows a write.
-fn write_to_twin(first: &Server, line: &str) {
-    let mut client = std::net::TcpStream::connect(("127.0.0.2", first.port)).unwrap();
-    write!(client, "{line}\r\n").unwrap();
-    client.read_exact(&mut [0; 5]).unwrap();
-    wait_until("the twin has noted the write", SOON, || {
-        !fs::read_to_string(first.dir.join("appendonly-2.aof.current")).unwrap().contains("idle")
-    });
-}
-
-#[test]
-fn a_second_run_with_the_last_write_replaces_the_first() {
-    balas_tests::missing::needs_linux("a second loopback address");
-    let mut server = start("bind 127.0.0.1");
-    fill(&server, 10);
-    let mut twin = start_twin(&server);
-    server.kill();
-    write_to_twin(&server, "SET later 1");
-    twin.kill();
-    for _ in 0..2 {
-        assert_eq!(keys_after_crash(&mut server), "1");
-    }
-}
-
-#[test]
-fn a_second_run_does_not_become_newer_by_stopping_last() {
-    balas_tests::missing::needs_linux("a second loopback address");
-    let mut server = start("bind 127.0.0.1");
-    let mut twin = start_twin(&server);
-    write_to_twin(&server, "SET stray 1");
-    fill(&server, 10);
-    server.terminate();
-    twin.terminate();
-    server.restart();
-    assert_eq!(server.ask_line("DBSIZE"), "10");
-}
-
-#[test]
-fn a_second_run_does_not_become_newer_by_expiring_a_key() {
-    balas_tests::missing::needs_linux("a second loopback address");
-    let mut server = start("bind 127.0.0.1");
-    server.ok(&["SET", "short", "1", "PX", "3000"]);
-    server.ok(&["SAVE"]);
-    let mut twin = start_twin(&server);
-    server.ok(&["SET", "later", "1"]);
-    server.kill();
-    let mut client = std::net::TcpStream::connect(("127.0.0.2", server.port)).unwrap();
-    wait_until("the key has expired", SOON, || {
-        let mut reply = [0; 4];
-        client.write_all(b"EXISTS short\r\n").unwrap();
-        client.read_exact(&mut reply).unwrap();
-        reply == *b":0\r\n"
-    });
-    twin.kill();
-    server.restart();
-    assert_eq!(server.ask_line("GET later"), "1");
-}
-
-#[test]
-fn a_rolling_update_on_one_volume_loads_the_last_dump() {
-    balas_tests::missing::needs_linux("a second loopback address");
-    let mut server = start("bind 127.0.0.1");
-    let _twin = start_twin(&server);
-    server.terminate();
-    let mut twin = std::net::TcpStream::connect(("127.0.0.2", server.port)).unwrap();
-    twin.write_all(b"SET later 1\r\nSAVE\r\n").unwrap();
-    twin.read_exact(&mut [0; 10]).unwrap();
-    server.restart();
-    assert_eq!(server.ask_line("DBSIZE"), "1");
-}
-
-#[test]
-fn no_server_takes_over_the_aof_or_the_dump_of_its_neighbor() {
-    let shared = TempDir::new();
-    let dir = format!("dir {}", shared.display());
-    let mut first = start(&dir);
-    fill(&first, 3);
-    let explicit = start(&format!("{dir}\nappendonly yes\ndbfilename other.rdb"));
-    assert_eq!(explicit.ask_line("DBSIZE"), "0");
-    let moved = start("enable-protected-configs yes");
-    fill(&moved, 1);
-    moved.ok(&["CONFIG", "SET", "dir", &shared.display().to_string()]);
-    wait_until_idle(&moved);
-    moved.ok(&["SAVE"]);
-    assert_eq!(keys_after_crash(&mut first), "3");
-}
-
-#[test]
-fn after_a_clean_stop_an_unconfigured_server_loads_its_dump() {
-    let mut server = start("enable-debug-command yes");
-    fill(&server, 5);
-    server.ok(&["DEBUG", "POPULATE", "20", "unlogged"]);
-    server.restart();
-    assert_eq!(server.ask_line("DBSIZE"), "25");
-    server.terminate();
-    fs::remove_file(server.dir.join("appendonlydir/appendonly.aof.manifest")).expect("a manifest");
-    server.restart();
-    assert_eq!(keys_after_crash(&mut server), "25");
-}
-
-#[test]
-fn an_aof_that_a_new_configuration_passes_over_is_named() {
-    let mut server = start("");
-    fill(&server, 5);
-    server.kill();
-    server.restart_with(&["dbfilename renamed.rdb"]);
-    assert!(
-        server.log().contains("start with 'appendonly yes' and 'appendfilename appendonly.aof'"),
-        "{}",
-        server.log()
-    );
-    server.restart_with(&["dbfilename renamed.rdb", "appendonly yes", "appendfilename appendonly.aof"]);
-    assert_eq!(server.ask_line("DBSIZE"), "5");
-}
-
-#[test]
-fn the_implied_aof_leaves_the_aof_of_an_earlier_configuration_alone() {
-    let mut server = Server::start(Kind::Stock, &["appendonly yes"]);
-    fill_with(&server, 1, "old");
-    server.ok(&["CONFIG", "SET", "appendonly", "no"]);
-    fill(&server, 5);
-    shut_down(&mut server, &["SHUTDOWN", "SAVE"]);
-    choose(&server, "");
-    server.restart_as(Kind::Balas);
-    server.ok(&["SET", "new", "1"]);
-    assert_eq!(keys_after_crash(&mut server), "6");
-    assert!(is_in_a_file(&server.dir.join("appendonlydir"), "old"));
-    server.kill();
-    server.launch_with(&["appendonly yes"]);
-    assert_eq!(server.wait_for_exit(), Some(1));
-    assert!(server.log().contains("There are two AOFs"), "{}", server.log());
-}
-
-#[test]
-fn an_implied_aof_that_cannot_be_written_does_not_prevent_the_start() {
-    let mut server = start("save 3600 1");
-    fill(&server, 5);
-    server.terminate();
-    fs::write(server.dir.join("appendonlydir"), "").expect("a file");
-    choose(&server, "");
-    server.restart();
-    assert_eq!([server.ask_line("DBSIZE"), server.info("aof_enabled")], ["5", "0"]);
-    assert!(server.log().contains("The AOF stays off"), "{}", server.log());
 }
 
 #[test]
@@ -466,25 +212,4 @@ fn an_interrupted_load_does_not_change_the_choice() {
         server.try_call(&["PING"]).is_ok() && server.info_number("uptime_in_seconds") >= 3
     });
     assert_eq!(keys_after_crash(&mut server), "100");
-}
-
-#[test]
-fn the_last_dump_is_loaded_if_it_is_put_back_with_its_time() {
-    let mut server = start("");
-    fill(&server, 10);
-    server.ok(&["SAVE"]);
-    server.ok(&["MSET", "by", "1", "mistake", "1"]);
-    shut_down(&mut server, &["SHUTDOWN", "NOSAVE"]);
-    // File times have the resolution of the kernel's tick.
-    for (files, keys) in [("dump.rdb appendonlydir", "12"), ("dump.rdb", "10")] {
-        let script =
-            format!("sleep 0.05; for file in {files}; do cp -a $file copy; rm -r $file; mv copy $file; done");
-        assert!(
-            Command::new("sh").args(["-ec", &script]).current_dir(&server.dir).status().unwrap().success()
-        );
-        server.restart();
-        assert_eq!(server.ask_line("DBSIZE"), keys);
-        server.kill();
-    }
-    assert!(is_in_a_file(&server.dir.join(format!("replaced-data-{}", server.port)), "mistake"));
 }

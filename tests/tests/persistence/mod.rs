@@ -4,6 +4,8 @@ mod aof;
 mod background;
 mod copied_dump;
 mod current_file;
+mod journal;
+mod shared_directory;
 mod data_dirs;
 mod old_releases;
 mod replay;

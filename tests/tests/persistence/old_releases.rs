@@ -2,8 +2,10 @@
 //!
 //! `tests/old_releases/make` has written the directories. The expected data is what stock Redis has after the same writes.
 
+use super::current_file::is_in_a_file;
 use balas_tests::cluster::Cluster;
 use balas_tests::dataset::{Dataset, assert_same, cluster_dataset, dataset};
+use balas_tests::dir::TempDir;
 use balas_tests::output::{assert_output, text};
 use balas_tests::resp::Client;
 use balas_tests::sentinel;
@@ -11,6 +13,7 @@ use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server, free_port, run_ours};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/old_releases")
@@ -282,6 +285,59 @@ fn a_killed_server_with_other_settings_keeps_its_values() {
             }
             server.kill();
         }
+    }
+}
+
+/// Copies a directory that servers have shared. Returns them with free ports, each with its old one. They are not started.
+fn servers_sharing(dir: &Path, copy: &Path) -> Vec<(u16, Server)> {
+    copy_dir(dir, copy);
+    let old_ports = [6379, 6380].into_iter().filter(|port| dir.join(format!("{port}.conf")).exists());
+    let servers = Vec::from_iter(old_ports.map(|old| (old, Server::new(Kind::Balas, &[]))));
+    for (old, server) in &servers {
+        let conf = read(dir.join(format!("{old}.conf")));
+        fs::write(
+            server.dir.join("redis.conf"),
+            format!("{conf}port {}\ndir {}\n", server.port, copy.display()),
+        )
+        .expect("written");
+        for record in ["appendonly.aof.current", "appendonly-2.aof.current"].map(|name| copy.join(name)) {
+            if let Ok(text) = fs::read_to_string(&record) {
+                let text = text.replace(&format!("port {old}\n"), &format!("port {}\n", server.port));
+                fs::write(record, text).expect("written");
+            }
+        }
+    }
+    for line in fs::read_to_string(dir.join("times.txt")).unwrap_or_default().lines() {
+        let (nanos, name) = line.split_once(' ').expect("a time and a name");
+        let time = UNIX_EPOCH + Duration::from_nanos(nanos.parse().expect("a time"));
+        fs::File::open(copy.join(name)).and_then(|file| file.set_modified(time)).expect("a file");
+    }
+    servers
+}
+
+#[test]
+fn each_server_of_an_old_directory_finds_its_own_data() {
+    for entry in of_all_builds("directories").iter().flat_map(|dir| fs::read_dir(dir).expect("a folder")) {
+        let (dir, copy) = (entry.expect("an entry").path(), TempDir::new());
+        let name = dir.file_name().expect("a name").to_string_lossy();
+        let mut servers = servers_sharing(&dir, &copy);
+        // Unconfigured servers with one `dbfilename` have one journal, so only the conversion keeps them apart.
+        for start in 1..=if name.starts_with("one-dump") { 1 } else { 3 } {
+            for (old_port, server) in &mut servers {
+                server.restart();
+                assert_eq!(
+                    server.ask_line("MGET first owner"),
+                    format!("1\n{old_port}"),
+                    "{name}, start {start}"
+                );
+                assert_eq!(server.ask_line("INCR starts"), start.to_string(), "{name}");
+            }
+            // The second start follows a crash, and the third a stop.
+            servers.iter_mut().filter(|_| start == 1).for_each(|(_, server)| server.kill());
+        }
+        assert_eq!(copy.join("appendonlydir").exists(), name.contains("aofs"), "{name}");
+        let is_preserved = is_in_a_file(&copy.join("replaced-data-dump.rdb"), "the-earlier-run");
+        assert_eq!(is_preserved, name.starts_with("overlapping"), "{name}");
     }
 }
 

@@ -1,201 +1,345 @@
-//! A seeded walk through settings, saves, copied dumps, full disks, stops, crashes and other servers. Each start must load
-//! the newest data that was persisted.
+//! A seeded walk that takes the same steps on Balas and on Redis: settings, saves, copied and deleted dumps, changed file times,
+//! a small volume, stops, crashes, and other servers in the directory. Balas must start whenever Redis does, and must never
+//! serve older data.
 //!
-//! `BALAS_WALK_SEEDS=1000` tries more seeds. With `REDIS_BIN`, the other server can be an earlier release.
+//! Two steps are left out, because they differ on purpose: a second server cannot share an AOF, and BGREWRITEAOF creates no
+//! AOF while there is a journal.
+//!
+//! `BALAS_WALK_SEEDS=1000` tries more seeds.
 
-use super::current_file::{choose, is_in_a_file, limit_files, wait_until_idle};
+use super::current_file::wait_until_idle;
+use balas_tests::dir::TempDir;
+use balas_tests::missing;
+use balas_tests::operate::{shut_down, wait_for};
+use balas_tests::process::Process;
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use fastrand::Rng;
-use std::fs;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, UNIX_EPOCH};
 
-const CONFIGURATIONS: [&str; 4] =
-    ["", "save 3600 1", "appendonly yes\nsave \"\"", "appendonly yes\nsave 3600 1"];
-/// Larger than the file size limit of a full disk.
-const VALUE_BYTES: usize = 5000;
+const UNCONFIGURED: &str = "";
+/// Those with an AOF come last.
+const CONFIGURATIONS: [&str; 6] = [
+    UNCONFIGURED,
+    UNCONFIGURED,
+    "save 3600 1",
+    "save \"\"",
+    "appendonly yes\nsave \"\"",
+    "appendonly yes\nsave 3600 1",
+];
+const WITHOUT_AOF: usize = 4;
+const ROUNDS: usize = 20;
+
+/// A data directory.
+struct Volume {
+    dir: TempDir,
+    /// The process in whose mount namespace the directory is a file system of 1 MB.
+    holder: Option<Process>,
+}
+
+impl Volume {
+    fn new(is_small: bool) -> Volume {
+        let dir = TempDir::new();
+        fs::create_dir(dir.join("data")).expect("a directory");
+        let mount = |then: &str| {
+            let mut command = Command::new("unshare");
+            let script = format!("mount -n -t tmpfs -o size=1m data data && {then}");
+            command.args(["-rm", "sh", "-c", &script]).current_dir(&dir);
+            command
+        };
+        let can_mount =
+            is_small && mount("command -v nsenter").output().is_ok_and(|output| output.status.success());
+        if is_small && !can_mount {
+            missing::leave_out_anywhere("a mount namespace");
+        }
+        let holder = can_mount.then(|| {
+            let holder = Process::with_log(&mut mount("touch mounted && exec sleep 3600"), &dir.join("log"));
+            wait_until("the volume is mounted", SOON, || dir.join("mounted").exists());
+            holder.expect("unshare runs")
+        });
+        Volume { dir, holder }
+    }
+
+    /// Returns the path under which the test sees a file.
+    fn path(&self, name: &str) -> PathBuf {
+        let root =
+            self.holder.as_ref().map_or(String::new(), |holder| format!("/proc/{}/root", holder.pid()));
+        format!("{root}{}/data/{name}", self.dir.display()).into()
+    }
+
+    /// Returns a server that sees this volume, and is not running.
+    fn server(&self, kind: Kind) -> Server {
+        let Some(holder) = &self.holder else { return Server::new(kind, &[]) };
+        let enter = format!("exec nsenter -t {} -U -m --preserve-credentials \"$0\" \"$@\"", holder.pid());
+        let mut server = Server::start_after(&enter, kind, &[]);
+        server.kill();
+        server
+    }
+}
+
+/// The servers and the files of one program.
+struct Site {
+    main: Server,
+    other: Server,
+    volume: Volume,
+    backup: Vec<u8>,
+}
+
+impl Site {
+    fn new(kind: Kind, is_small: bool) -> Site {
+        let volume = Volume::new(is_small);
+        Site { main: volume.server(kind), other: volume.server(kind), volume, backup: Vec::new() }
+    }
+}
+
+fn launch(server: &mut Server, volume: &Volume, lines: &str) {
+    let text = format!("port {}\nbind 127.0.0.1\ndir {}/data\n{lines}\n", server.port, volume.dir.display());
+    fs::write(server.dir.join("redis.conf"), text).expect("redis.conf is written");
+    server.restart();
+}
+
+/// Returns the number of the last write that the server has.
+fn served(server: &Server) -> u32 {
+    wait_for(server, "loading", "0");
+    server.ask_line("GET key").parse().unwrap_or(0)
+}
+
+fn end(server: &mut Server, how: &str) {
+    match how {
+        "kill" => server.kill(),
+        command => shut_down(server, &Vec::from_iter(command.split(' '))),
+    }
+}
+
+fn scramble_times(path: &Path, rng: &mut Rng) {
+    let mut inside =
+        Vec::from_iter(fs::read_dir(path).into_iter().flatten().flatten().map(|file| file.path()));
+    inside.sort();
+    inside.iter().for_each(|path| scramble_times(path, rng));
+    let time = UNIX_EPOCH + Duration::from_secs(rng.u64(1..4_000_000_000));
+    File::open(path).and_then(|file| file.set_modified(time)).expect("a time");
+}
 
 struct Walk {
-    server: Server,
+    /// Balas, and then Redis.
+    sites: [Site; 2],
     rng: Rng,
+    /// The configuration with which the main server has started.
+    lines: &'static str,
+    /// The main server has locked the AOF.
+    owns_aof: bool,
     /// The number of the last write.
     written: u32,
-    /// The writes that a start may load: the newest one that is persisted, and all later ones.
-    allowed: Vec<u32>,
-    /// An RDB file, and its write.
-    backup: Option<(Vec<u8>, u32)>,
-    steps: Vec<String>,
+    /// The number of the write in the backup, or 0.
+    backed_up: u32,
+    /// The write that Balas must serve after its next start without `appendonly yes`, if the rules determine it.
+    exact: Option<u32>,
+    /// Another server has used the directory since the main server started.
+    was_shared: bool,
 }
 
 impl Walk {
-    fn note(&mut self, step: impl Into<String>) {
-        self.steps.push(step.into());
+    fn balas(&self) -> &Server {
+        &self.sites[0].main
     }
 
-    fn has_aof(&self) -> bool {
-        self.server.info("aof_enabled") == "1"
+    fn has_journal(&self) -> bool {
+        self.balas().info("journal_status") != "off"
     }
 
-    fn persists(&self) -> bool {
-        self.has_aof() || !self.server.call(&["CONFIG", "GET", "save"]).texts()[1].is_empty()
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.rng.usize(..choices.len())]
     }
 
-    fn loaded(&self) -> u32 {
-        self.server.ask_line("GETRANGE key 6 13").parse().unwrap_or(0)
+    fn pick_end(&mut self) -> &'static str {
+        self.pick(&["kill", "kill", "SHUTDOWN", "SHUTDOWN NOSAVE"])
+    }
+
+    fn run(&self, argv: &[&str]) {
+        println!("{argv:?}");
+        for site in &self.sites {
+            assert!(!site.main.call(argv).is_error(), "{:?}", site.main.kind);
+        }
+        self.sites.iter().for_each(|site| wait_until_idle(&site.main));
     }
 
     fn write(&mut self) {
         self.written += 1;
-        let has_aof = self.has_aof();
-        let value = format!("write-{:08}{}", self.written, ".".repeat(VALUE_BYTES));
-        let reply = self.server.ask(&["SET", "key", &value]);
-        self.note(format!("write {}: {reply}", self.written));
-        if reply == "OK" && has_aof {
-            self.allowed.clear();
-        }
-        self.allowed.push(self.written);
+        self.run(&["SET", "key", &self.written.to_string()]);
     }
 
-    /// Runs a command. `persists` means that it saves the whole dataset.
-    fn run(&mut self, argv: &[&str], persists: bool) {
-        self.note(argv.join(" "));
-        assert!(!self.server.call(argv).is_error(), "{:#?}", self.steps);
-        wait_until_idle(&self.server);
-        if persists {
-            self.allowed = vec![self.loaded()];
-        }
+    fn compare(&self, server: fn(&Site) -> &Server) -> u32 {
+        let [balas, redis] = self.sites.each_ref().map(|site| served(server(site)));
+        println!("Balas serves {balas}, and Redis {redis}");
+        assert!(balas >= redis, "Balas serves older data");
+        balas
+    }
+
+    /// Overwrites one key until the journal has filled the volume. No write may fail.
+    fn fill_volume(&self) {
+        println!("fill the volume");
+        let suspensions = || self.balas().log().matches("is suspended").count();
+        let (before, value) = (suspensions(), "x".repeat(20_000));
+        wait_until("the journal is suspended", SOON, || {
+            self.sites.iter().for_each(|site| site.main.ok(&["SET", "page", &value]));
+            suspensions() > before
+        });
+        wait_for(self.balas(), "journal_status", "on");
+        self.run(&["DEL", "page"]);
     }
 
     fn change_something(&mut self) {
-        match self.rng.u32(0..10) {
-            0 => self.run(&["BGSAVE"], true),
-            1 => self.run(&["BGREWRITEAOF"], true),
-            2 => self.run(&["CONFIG", "SET", "appendonly", "yes"], true),
-            3 => self.run(&["CONFIG", "SET", "appendonly", "no"], false),
+        match self.rng.u32(0..12) {
+            0 => self.run(&["BGSAVE"]),
+            1 if !self.has_journal() => {
+                self.owns_aof = true;
+                self.run(&["BGREWRITEAOF"]);
+            }
+            2 => {
+                self.owns_aof = true;
+                self.run(&["CONFIG", "SET", "appendonly", "yes"]);
+            }
+            3 => self.run(&["CONFIG", "SET", "appendonly", "no"]),
             4 => {
-                let points = if self.rng.bool() { "" } else { "3600 1" };
-                self.run(&["CONFIG", "SET", "save", points], false);
+                let points = self.pick(&["", "3600 1"]);
+                self.run(&["CONFIG", "SET", "save", points]);
             }
             5 => {
-                self.run(&["SAVE"], true);
-                self.backup =
-                    Some((fs::read(self.server.dir.join("dump.rdb")).expect("a dump"), self.loaded()));
+                self.write();
+                self.run(&["SAVE"]);
+                self.backed_up = self.written;
+                for site in &mut self.sites {
+                    site.backup = fs::read(site.volume.path("dump.rdb")).expect("a dump");
+                }
+            }
+            6 => self.run_other_server(),
+            7 | 8 if self.sites[0].volume.holder.is_some() && self.balas().info("journal_status") == "on" => {
+                self.fill_volume()
             }
             _ => self.write(),
         }
     }
 
-    /// Exit code 0 must mean that everything is saved. A server that refuses is killed.
-    fn stop(&mut self) {
-        let (persists, loaded) = (self.persists(), self.loaded());
-        let reply = self.server.try_call(&["SHUTDOWN"]);
-        self.note(format!("SHUTDOWN: {reply:?}"));
-        if reply.is_ok() {
-            return self.server.kill();
-        }
-        assert_eq!(self.server.wait_for_exit(), Some(0));
-        if persists {
-            self.allowed = vec![loaded];
-        }
-    }
-
-    fn end_process(&mut self) {
-        if self.rng.u32(0..5) == 0 {
-            self.note("the disk is full");
-            limit_files(&self.server, "2048");
-            self.write();
-        }
-        if self.rng.bool() {
-            self.stop();
-        } else {
-            self.note("kill");
-            self.server.kill();
-        }
-    }
-
-    fn configure(&mut self) -> &'static str {
-        let lines = CONFIGURATIONS[self.rng.usize(..CONFIGURATIONS.len())];
-        self.note(format!("configure {lines:?}"));
-        choose(&self.server, lines);
-        lines
-    }
-
-    /// The other server may load old data. Its own write is the newest afterward.
+    /// Runs a server with another port in the same directory.
     fn run_other_server(&mut self) {
-        self.configure();
-        self.note("another server runs");
-        self.server.restart_as(Kind::Stock);
-        self.write();
-        self.stop();
-        self.server.kind = Kind::Balas;
-    }
-
-    fn restore(&mut self, (bytes, write): (Vec<u8>, u32)) {
-        // The copy destroys the RDB file itself, but Balas must not lose the AOF.
-        let in_aof = format!("write-{:08}", self.allowed[0]);
-        let aof_dir = self.server.dir.join("appendonlydir");
-        let must_keep = is_in_a_file(&aof_dir, &in_aof) && self.allowed[0] != write;
-        fs::write(self.server.dir.join("dump.rdb"), bytes).expect("a dump");
-        self.note(format!("copy the dump of write {write}"));
-        let is_explicit = self.configure().contains("appendonly yes");
-        let refusals = |server: &Server| {
-            server.log().matches("To restore dump.rdb, move appendonlydir elsewhere").count()
-        };
-        let before = refusals(&self.server);
-        self.server.launch();
-        let is_loaded = |server: &Server| server.try_call(&["PING"]).is_ok_and(|reply| !reply.is_error());
-        wait_until("it starts or refuses", SOON, || {
-            refusals(&self.server) > before || is_loaded(&self.server)
-        });
-        if refusals(&self.server) > before {
-            assert!(is_explicit && self.server.wait_for_exit() == Some(1), "{:#?}", self.steps);
-            self.note("refused");
-            fs::rename(&aof_dir, self.server.dir.join(format!("moved-{}", self.steps.len())))
-                .expect("the AOF");
-            self.server.launch();
-            self.allowed.clear();
+        let choices = if self.owns_aof { &CONFIGURATIONS[..WITHOUT_AOF] } else { &CONFIGURATIONS };
+        let (lines, how, writes) = (self.pick(choices), self.pick_end(), self.rng.bool());
+        self.written += u32::from(writes);
+        println!("another server with {lines:?}, write {:?}, {how}", writes.then_some(self.written));
+        self.sites.iter_mut().for_each(|site| launch(&mut site.other, &site.volume, lines));
+        // The files of a running server may be locked, so that the other one cannot load them.
+        if !self.balas().is_running() {
+            self.compare(|site| &site.other);
         }
-        self.server.wait_until_ready();
-        assert!(!must_keep || is_in_a_file(&self.server.dir, &in_aof), "the AOF is lost: {:#?}", self.steps);
-        // With `appendonly yes`, a dump that the server has seen before is no restore.
-        self.allowed.retain(|_| is_explicit);
-        self.allowed.push(write);
-    }
-
-    fn start_again(&mut self) {
-        match (self.rng.u32(0..5), self.backup.clone()) {
-            (0, Some(backup)) => self.restore(backup),
-            (choice, _) => {
-                if choice == 1 {
-                    self.run_other_server();
-                }
-                self.configure();
-                self.server.restart();
+        for Site { other, .. } in &mut self.sites {
+            if writes {
+                other.ok(&["SET", "key", &self.written.to_string()]);
             }
+            end(other, how);
         }
-        let loaded = self.loaded();
-        assert!(
-            self.allowed.contains(&loaded),
-            "write {loaded} instead of {:?}: {:#?}",
-            self.allowed,
-            self.steps
-        );
-        self.allowed = vec![loaded];
+        (self.exact, self.was_shared) = (None, true);
+    }
+
+    /// Starts a second process with the same port, and then stops the first, as a rolling update does.
+    fn roll(&mut self) {
+        println!("a rolling update");
+        for Site { main, other, volume, .. } in &mut self.sites {
+            // The reply is lost if the server closes its connections.
+            let _ = main.try_call(&["CONFIG", "SET", "bind", "127.0.0.2"]);
+            let spare_port = std::mem::replace(&mut other.port, main.port);
+            launch(other, volume, self.lines);
+            assert_eq!(main.terminate(), Some(0));
+            main.port = spare_port;
+            std::mem::swap(main, other);
+        }
+    }
+
+    fn end_main(&mut self) {
+        let (how, had_journal) = (self.pick_end(), self.balas().info("journal_status") == "on");
+        let last = served(self.balas());
+        println!("{how}");
+        self.sites.iter_mut().for_each(|site| end(&mut site.main, how));
+        self.owns_aof = false;
+        self.exact = (had_journal && !self.was_shared && how != "SHUTDOWN NOSAVE").then_some(last);
+        assert!(!had_journal || self.sites[0].volume.path("dump.rdb.journal").exists() == (how == "kill"));
+    }
+
+    fn change_files(&mut self) {
+        match self.rng.u32(0..8) {
+            0 if self.backed_up > 0 => {
+                println!("copy the dump of write {}", self.backed_up);
+                // A copy of the present file looks like `touch`.
+                let is_new = fs::read(self.sites[0].volume.path("dump.rdb")).ok().as_ref()
+                    != Some(&self.sites[0].backup);
+                for site in &self.sites {
+                    fs::write(site.volume.path("copy"), &site.backup).expect("a dump");
+                    fs::rename(site.volume.path("copy"), site.volume.path("dump.rdb")).expect("a dump");
+                }
+                self.exact = is_new.then_some(self.backed_up).filter(|_| !self.was_shared);
+            }
+            1 => {
+                println!("delete the dump");
+                self.sites.iter().for_each(|site| _ = fs::remove_file(site.volume.path("dump.rdb")));
+                self.exact = Some(0);
+            }
+            2 | 3 => {
+                println!("scramble the file times");
+                self.sites
+                    .iter()
+                    .for_each(|site| scramble_times(&site.volume.path(""), &mut self.rng.clone()));
+            }
+            4 => self.run_other_server(),
+            _ => {}
+        }
+    }
+
+    fn start_main(&mut self) {
+        self.lines = self.pick(&CONFIGURATIONS);
+        println!("start with {:?}", self.lines);
+        self.sites.iter_mut().for_each(|site| launch(&mut site.main, &site.volume, self.lines));
+    }
+
+    fn check_start(&mut self) {
+        let loaded = self.compare(|site| &site.main);
+        self.owns_aof = self.lines.contains("appendonly yes");
+        if let Some(exact) = self.exact.take().filter(|_| !self.owns_aof && self.lines != "save \"\"") {
+            assert_eq!(loaded, exact);
+        }
+        self.was_shared = false;
+        self.write();
     }
 }
 
+/// A failed test prints the steps.
 #[test]
-fn each_start_loads_the_newest_data() {
+fn balas_starts_whenever_redis_does_and_never_serves_older_data() {
+    missing::needs_linux("a second loopback address");
     for seed in 0..std::env::var("BALAS_WALK_SEEDS").map_or(4, |seeds| seeds.parse().expect("a number")) {
-        let mut server = Server::new(Kind::Balas, &[]);
-        choose(&server, "");
-        server.restart();
-        let steps = vec![format!("seed {seed}")];
-        let mut walk =
-            Walk { server, rng: Rng::with_seed(seed), written: 0, allowed: vec![0], backup: None, steps };
-        for _ in 0..25 {
+        println!("seed {seed}");
+        let mut walk = Walk {
+            sites: [Kind::Balas, Kind::Stock].map(|kind| Site::new(kind, seed % 2 == 1)),
+            rng: Rng::with_seed(seed),
+            lines: UNCONFIGURED,
+            owns_aof: false,
+            written: 0,
+            backed_up: 0,
+            exact: None,
+            was_shared: false,
+        };
+        walk.start_main();
+        for _ in 0..ROUNDS {
+            walk.check_start();
             (0..walk.rng.u32(0..6)).for_each(|_| walk.change_something());
-            walk.end_process();
-            walk.start_again();
+            if walk.rng.u32(0..6) == 0 {
+                walk.roll();
+            } else {
+                walk.end_main();
+                walk.change_files();
+                walk.start_main();
+            }
         }
     }
 }

@@ -172,15 +172,17 @@ fn other_users_can_read_no_file_but_process_ids_and_certificates() {
 }
 
 #[test]
-fn a_replaced_file_keeps_its_mode_unless_it_gains_a_secret() {
-    let server = Server::start(Kind::Balas, &[]);
+fn a_replaced_file_keeps_only_a_suitable_mode() {
+    let server = Server::start_after("umask 007", Kind::Balas, &[]);
     let (dump, conf) = (server.dir.join("dump.rdb"), server.dir.join("redis.conf"));
     server.ok(&["SAVE"]);
-    for mode in [0o600, 0o644] {
-        for (path, command) in [(&dump, &["SAVE"][..]), (&conf, &["CONFIG", "REWRITE"])] {
+    for (mode, of_dump) in [(0o600, 0o660), (0o640, 0o640), (0o644, 0o660)] {
+        for (path, command, expected) in
+            [(&dump, &["SAVE"][..], of_dump), (&conf, &["CONFIG", "REWRITE"], mode)]
+        {
             fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
             server.ok(command);
-            assert_eq!(mode_of(path), mode);
+            assert_eq!(mode_of(path), expected);
         }
     }
     server.ok(&["ACL", "SETUSER", "app", "on", ">secret"]);
