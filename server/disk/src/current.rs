@@ -17,7 +17,7 @@ pub(crate) mod record;
 
 pub use choice::DataFile;
 
-use crate::{StopFacts, digest_of};
+use crate::digest_of;
 use config::Settings;
 use os::log;
 use parking_lot::Mutex;
@@ -35,6 +35,18 @@ pub struct Moment {
     tick: u64,
     /// The number of writes that have bypassed the write log so far.
     unlogged_writes: u64,
+}
+
+/// What a shutdown leaves behind.
+#[derive(Clone, Copy)]
+pub struct StopFacts {
+    /// The AOF or the journal has all writes.
+    pub has_aof: bool,
+    /// The RDB file has all writes.
+    pub has_dump: bool,
+    /// The operator has given up the unsaved writes, unless the configuration file has `appendonly yes`.
+    pub discards: bool,
+    pub keeps_journal: bool,
 }
 
 /// Which data an AOF or a journal has.
@@ -101,8 +113,8 @@ pub(crate) struct OwnedFiles {
     /// The digest of the RDB file that this process has loaded, saved or preserved.
     pub dump: Option<String>,
     pub dump_at: Moment,
-    /// The RDB file is empty, and exists only for the journal's sake.
-    pub is_dump_placeholder: bool,
+    /// The name of the RDB file, if it is empty and exists only for the journal's sake.
+    pub placeholder: Option<String>,
     /// The RDB file that is about to be installed.
     pub next: Option<(String, Moment)>,
 }
@@ -149,6 +161,10 @@ impl OwnedFiles {
         // The record goes last, because it has the lock. After a crash before that, it shows that the rest is obsolete.
         let obsolete = FileRecord { current: Current::Dump, dump: self.dump.clone(), next: None, ..record };
         warn_of(file.write(&obsolete).and_then(|()| file.sync()));
+        // Without the lock, the placeholder could be the dump of the next process. An AOF's record needs it too.
+        let is_unused =
+            |name: &String| self.aof.is_none() && self.next.is_none() && digest_of(name) == self.dump;
+        warn_of(self.placeholder.take().filter(is_unused).map_or(Ok(()), fs::remove_file));
         warn_of(aof_files::remove(&names).and_then(|()| fs::remove_file(&file.path)));
         // Ignore errors: the next process may have created its record already.
         let _ = fs::remove_dir(&names.dir);
@@ -275,7 +291,7 @@ impl CurrentFiles {
         let is_installed =
             |(digest, _): &mut (String, Moment)| digest_of(&settings.dbfilename).as_ref() == Some(digest);
         if let Some((digest, at)) = state.next.take_if(is_installed) {
-            (state.dump, state.dump_at, state.is_dump_placeholder) = (Some(digest), at, false);
+            (state.dump, state.dump_at, state.placeholder) = (Some(digest), at, None);
             self.unlogged_in_dump.store(at.unlogged_writes, Relaxed);
         }
     }
@@ -291,7 +307,7 @@ impl CurrentFiles {
             self.confirm_dump(state, settings);
             let found = digest_of(&settings.dbfilename);
             if state.dump != found {
-                (state.dump, state.dump_at, state.is_dump_placeholder) = (found, Moment::default(), false);
+                (state.dump, state.dump_at, state.placeholder) = (found, Moment::default(), None);
             }
         });
     }
@@ -304,13 +320,8 @@ impl CurrentFiles {
     }
 
     /// Records which files have all writes at a shutdown.
-    pub(crate) fn note_stop(
-        &self,
-        settings: &Settings,
-        StopFacts { has_aof, has_dump, discards, .. }: StopFacts,
-    ) {
+    pub(crate) fn note_stop(&self, StopFacts { has_aof, has_dump, discards, .. }: StopFacts) {
         let mut state = self.state.lock();
-        let mut needs_dump = state.journal.is_some();
         let dump = state.dump.clone();
         if let Some(OwnedAof { names, file, record, coverage }) = &mut state.aof {
             if has_aof && *coverage == Coverage::Open {
@@ -321,12 +332,7 @@ impl CurrentFiles {
                     (Current::Dump, aof_files::id_of(names), dump.clone());
             }
             record.is_runtime &= !discards;
-            needs_dump |= record.is_runtime;
             warn_of(file.write(record).and_then(|()| file.sync()));
-        }
-        if state.is_dump_placeholder && !needs_dump && digest_of(&settings.dbfilename) == dump {
-            // Ignore errors: the file is empty.
-            let _ = fs::remove_file(&settings.dbfilename);
         }
         // The locks last until the process exits, and the records do not change any more.
         std::mem::forget(std::mem::take(&mut *state));

@@ -12,6 +12,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod write_back;
+mod space;
 mod dialect;
 mod error;
 mod file_names;
@@ -27,7 +28,7 @@ mod start;
 mod switch;
 
 pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark};
-pub use current::{CurrentFiles, DataFile};
+pub use current::{CurrentFiles, DataFile, StopFacts};
 pub use dialect::warn_if_ambiguous;
 pub use dump_file::{has_data, saved_at};
 pub use error::LoadError;
@@ -43,7 +44,6 @@ pub use snapshot::{
     SnapshotPurpose, SnapshotRecipient, StagedDataset, log_caveats,
 };
 pub use start::{DumpOrigin, StartKind, StartPlan};
-pub use switch::StopFacts;
 
 use config::Config;
 use dialect::DirDialect;

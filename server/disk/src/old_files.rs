@@ -8,7 +8,6 @@ mod marker;
 mod retention;
 
 pub use marker::{RestoreMarker, marked_old_files, require_data_files, take_marker};
-pub(crate) use retention::{ByteCounter, missing_bytes};
 
 use crate::current::aof_files;
 use crate::{BACKUP_MARK, Disk, FileId, aof_names, digest_of};

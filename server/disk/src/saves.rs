@@ -22,7 +22,7 @@ pub struct SaveState {
     /// Whether a BGSAVE has hit a disk error since the last successful save. A save aborted for lack of memory does not
     /// count.
     pub(crate) has_dump_failed: AtomicBool,
-    /// Whether a save has succeeded since the journal was suspended.
+    /// Whether an RDB file has been installed since the journal was suspended.
     pub(crate) has_saved: AtomicBool,
     pub(crate) aof_write_ok: AtomicBool,
     /// The system error of the last failed AOF write.
@@ -171,6 +171,7 @@ impl SaveState {
     /// Records the identity and the replication position of the RDB file that this process has just written.
     pub fn note_own_dump(&self, settings: &Settings, history: &ReplicationHistory) {
         self.current.note_new_dump(settings);
+        self.has_saved.store(true, Ordering::Relaxed);
         let point = point_in(&settings.dbfilename);
         self.set_dump_point(point.unwrap_or_else(|| history.get().uncounted_point()));
     }

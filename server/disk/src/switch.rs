@@ -8,7 +8,7 @@
 //! ```
 
 use crate::current::record::RecordFile;
-use crate::current::{Coverage, Moment, OwnedAof, aof_files};
+use crate::current::{Coverage, Moment, OwnedAof, StopFacts, aof_files};
 use crate::start::{examine, has_own_writes};
 use crate::{Disk, LoadError, aof_names, digest_of};
 use config::{JournalState, ParamValues, Settings};
@@ -145,18 +145,6 @@ impl Disk {
             }
             self.current.remove_journal();
         }
-        self.current.note_stop(&self.config.settings_shared(), stop);
+        self.current.note_stop(stop);
     }
-}
-
-/// What a shutdown leaves behind.
-#[derive(Clone, Copy)]
-pub struct StopFacts {
-    /// The AOF or the journal has all writes.
-    pub has_aof: bool,
-    /// The RDB file has all writes.
-    pub has_dump: bool,
-    /// The operator has given up the unsaved writes, unless the configuration file has `appendonly yes`.
-    pub discards: bool,
-    pub keeps_journal: bool,
 }

@@ -87,7 +87,8 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     server.stats.startup_memory_bytes.store(memory::used_bytes(), Ordering::Relaxed);
     web::start_if_needed(&server)?;
     // Look at the files before the bus starts. Once it answers, only the loader may wait for the disk.
-    let is_small = server.sentinel.is_none() && load::is_small(&settings);
+    let is_small = server.sentinel.is_none()
+        && load::is_small(&settings, settings.aof_enabled.then(|| disk::aof_names(&settings)).as_ref());
     let (loading, is_loaded) = mpsc::channel::<()>();
     if let Some(sentinel) = &server.sentinel {
         // A Sentinel has no dataset to load.
@@ -102,7 +103,7 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     spawn("cron", move || cron::run(&cron, pool))?;
     let acceptor = server.clone();
     spawn("acceptor", move || {
-        // The loader sends if it must wait for the data files, and closes the channel when the dataset has been loaded.
+        // The loader sends if it needs longer than expected, and closes the channel when the dataset has been loaded.
         let _ = is_loaded.recv_timeout(if is_small { Duration::MAX } else { ACCEPT_DELAY_WHILE_LOADING });
         if let Err(error) = accept_forever(&acceptor, poll) {
             panic!("the acceptor cannot go on: {error}");

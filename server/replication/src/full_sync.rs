@@ -281,6 +281,7 @@ impl Replication {
         let running = self.full_syncs.running.lock().take();
         if let Err(error) = result {
             log::event!(Warning, "snapshot_not_sent", "SYNC failed: {error}", %error);
+            self.disk.make_room_for_sync(&error);
             // Disconnect this snapshot's replicas, so that they reconnect and request another full sync.
             running.into_iter().flat_map(|running| running.clients).for_each(|client| self.kill(client));
         }

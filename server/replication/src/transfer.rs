@@ -99,7 +99,13 @@ impl MasterLinkAttempt<'_> {
             if directly {
                 return self.load_stream(wire, payload_end, sync);
             }
-            let file = self.receive(wire, payload_end)?;
+            let file = self.receive(wire, payload_end).inspect_err(|error| {
+                if let Some(SnapshotFileError::Write(cause)) =
+                    error.get_ref().and_then(|error| error.downcast_ref())
+                {
+                    self.replication.disk.make_room_for_sync(cause);
+                }
+            })?;
             file.file().sync_all().map_err(SnapshotFileError::Write)?;
             self.check_file(file.path(), sync)?;
             self.load(file, sync).map(|()| Vec::new())

@@ -47,6 +47,17 @@ fn servers_with_their_own_file_names_keep_their_own_data() {
 }
 
 #[test]
+fn a_server_that_has_ended_its_journal_does_not_delete_the_dump_of_the_next() {
+    let mut first = start("");
+    first.ok(&["CONFIG", "SET", "save", ""]);
+    let mut second = beside(&first, "");
+    second.restart();
+    first.terminate();
+    fill(&second, 3);
+    assert_eq!(keys_after_crash(&mut second), "3");
+}
+
+#[test]
 fn a_server_with_another_port_writes_no_locked_file() {
     let mut first = start("");
     fill(&first, 3);

@@ -246,6 +246,8 @@ impl Walk {
     /// Starts a second process with the same port, and then stops the first, as a rolling update does.
     fn roll(&mut self) {
         println!("a rolling update");
+        // Without a journal, the first process may save after the second has started.
+        self.was_shared = !self.has_journal();
         for Site { main, other, volume, .. } in &mut self.sites {
             // The reply is lost if the server closes its connections.
             let _ = main.try_call(&["CONFIG", "SET", "bind", "127.0.0.2"]);
@@ -297,7 +299,7 @@ impl Walk {
     }
 
     fn start_main(&mut self) {
-        self.lines = self.pick(&CONFIGURATIONS);
+        (self.lines, self.was_shared) = (self.pick(&CONFIGURATIONS), false);
         println!("start with {:?}", self.lines);
         self.sites.iter_mut().for_each(|site| launch(&mut site.main, &site.volume, self.lines));
     }
@@ -308,8 +310,25 @@ impl Walk {
         if let Some(exact) = self.exact.take().filter(|_| !self.owns_aof && self.lines != "save \"\"") {
             assert_eq!(loaded, exact);
         }
-        self.was_shared = false;
         self.write();
+    }
+}
+
+#[test]
+fn a_save_gets_the_space_of_the_journal() {
+    let value = "x".repeat(400_000);
+    for command in ["SAVE", "BGSAVE"] {
+        let Site { main: mut server, volume, .. } = Site::new(Kind::Balas, true);
+        if volume.holder.is_none() {
+            return;
+        }
+        launch(&mut server, &volume, "rdbcompression no");
+        server.ok(&["SET", "key", &value]);
+        server.ok(&["SAVE"]);
+        assert!(!server.ask_line(command).starts_with('-'), "{command}");
+        wait_until("the journal has made room", SOON, || server.log().contains("is suspended"));
+        wait_for(&server, "journal_status", "on");
+        assert_eq!(server.info("rdb_last_bgsave_status"), "ok", "{command}");
     }
 }
 

@@ -8,13 +8,14 @@
 use super::{Sets, all_sets, families, metadata, sets_of};
 use crate::Disk;
 use crate::snapshot::{SnapshotFormat, SnapshotService};
+use crate::space::{ByteCounter, missing_bytes};
 use config::Settings;
 use os::{clock, log};
 use persistence::file_sets::{FileRetention, FileSet, SUPERSEDED_MARK};
 use persistence::storage::LinkStorage;
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::sync::atomic::Ordering;
 
@@ -91,19 +92,6 @@ impl SnapshotService {
     }
 }
 
-pub(crate) struct ByteCounter(pub u64);
-
-impl Write for ByteCounter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len() as u64;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
 /// Returns the sets that no operator has marked for restoring, the least valuable first.
 fn unmarked_sets(settings: &Settings) -> Vec<FileSet> {
     all_sets(settings).into_iter().filter(|set| !set.is_marked).collect()
@@ -135,13 +123,6 @@ fn freed_bytes<'a>(sets: &Sets, chosen: impl IntoIterator<Item = &'a FileSet>) -
         }
     }
     bytes
-}
-
-/// Returns the amount by which `needed_bytes` exceeds the free disk space, or 0 if the free space is unknown.
-pub(crate) fn missing_bytes(settings: &Settings, needed_bytes: u64) -> u64 {
-    let Ok(disk) = nix::sys::statvfs::statvfs(&settings.dir) else { return 0 };
-    let free_bytes = u128::from(disk.blocks_available()) * u128::from(disk.fragment_size());
-    needed_bytes.saturating_sub(free_bytes.try_into().unwrap_or(u64::MAX))
 }
 
 fn age_seconds(sets: &Sets, superseded: &FileSet) -> i64 {

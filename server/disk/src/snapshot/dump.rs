@@ -4,7 +4,7 @@ use super::writer::SnapshotWriter;
 use super::{SnapshotFormat, SnapshotPurpose, SnapshotRecipient, SnapshotService};
 use crate::Disk;
 use crate::current::{CurrentFiles, Moment};
-use crate::old_files::{ByteCounter, missing_bytes};
+use crate::space::{ByteCounter, is_full, missing_bytes};
 use crate::write_back::WriteBackFile;
 use config::{Settings, strerror};
 use os::{clock, log};
@@ -52,12 +52,19 @@ impl Disk {
         error: &io::Error,
         measure: impl FnOnce() -> io::Result<ByteCounter>,
     ) -> bool {
-        let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-        let freed_bytes = if is_full { self.current.journal_bytes() } else { 0 };
+        let freed_bytes = if is_full(error) { self.current.journal_bytes() } else { 0 };
         freed_bytes > 0
             && measure().is_ok_and(|ByteCounter(bytes)| {
                 missing_bytes(&self.config.settings_shared(), bytes) <= freed_bytes
             })
+    }
+
+    /// Removes the journal if the file of a full sync has failed with `error` for lack of space, so that the next attempt
+    /// has as much as in Redis. Requires: the caller holds no lock.
+    pub fn make_room_for_sync(&self, error: &io::Error) {
+        if is_full(error) && self.current.journal_bytes() > 0 {
+            self.give_up_journal(self.gate.enter_exclusive().proof(), error);
+        }
     }
 
     fn give_up_journal(&self, proof: ExclusiveProof<'_>, error: &io::Error) {
@@ -265,7 +272,6 @@ impl SnapshotService {
         let saves = &self.saves;
         saves.has_dump_failed.store(false, Ordering::Relaxed);
         saves.last_bgsave_ok.store(true, Ordering::Relaxed);
-        saves.has_saved.store(true, Ordering::Relaxed);
         saves.failures.store(0, Ordering::Relaxed);
         saves.saves.fetch_add(1, Ordering::Relaxed);
         saves.changes_at_save.store(changes, Ordering::Relaxed);

@@ -4,6 +4,7 @@ use commands::DataDirLoader;
 use config::Settings;
 use disk::{BACKUP_MARK, DataFile, LoadError, RestoreMarker, StartKind, StartLocks, StartPlan};
 use node::Server;
+use persistence::aof::AofFileNames;
 use persistence::storage::{DiskStorage, Storage};
 use protocol::Slot;
 use recovery::StartupFiles;
@@ -12,14 +13,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Loads the dataset. Meanwhile, clients receive LOADING errors. Calls `on_wait` if another process must release the data
-/// files first.
+/// Loads the dataset. Meanwhile, clients receive LOADING errors. Calls `admit_clients` if that takes longer than
+/// [`is_small`] has predicted.
 pub fn load(
     server: &Arc<Server>,
     marker: Option<RestoreMarker>,
-    on_wait: impl FnOnce(),
+    admit_clients: impl Fn(),
 ) -> Result<(), LoadError> {
-    let locks = server.disk.lock_files(on_wait);
+    let locks = server.disk.lock_files(&admit_clients);
     let _watch = server.disk.saves().loading().watch_this_thread();
     let sole = server.data.loading().begin_alone(server.gate.enter_exclusive().proof());
     let warn_of_restore = |_: &LoadError| {
@@ -31,6 +32,9 @@ pub fn load(
         .inspect_err(|error| marker.iter().for_each(|_| warn_of_restore(error)))?;
     plan.warnings.iter().for_each(|warning| os::log::warning(&format!("WARNING: {warning}")));
     let settings = server.settings();
+    if !is_small(&settings, plan.source.as_ref()) {
+        admit_clients();
+    }
     let (marker, set) =
         server.disk.begin_revert()?.map_or((marker, None), |(own, set)| (Some(own), Some(set)));
     let dir = set.as_deref().unwrap_or_default();
@@ -154,13 +158,13 @@ fn has_only_foreign_keys(server: &Server) -> bool {
 
 /// Whether the data files are small enough that clients should wait for loading to end rather than receive LOADING
 /// errors. This matches Redis, which replies with LOADING only after it has read
-/// `loading-process-events-interval-bytes`.
-pub fn is_small(settings: &Settings) -> bool {
-    let aof = std::fs::read_dir(disk::aof_names(settings).dir).into_iter().flatten().flatten();
-    let mut paths: Vec<PathBuf> = aof.map(|entry| entry.path()).filter(|_| settings.appendonly).collect();
+/// `loading-process-events-interval-bytes`. `aof` is the AOF or the journal to load.
+pub fn is_small(settings: &Settings, aof: Option<&AofFileNames>) -> bool {
+    let files = aof.and_then(|aof| std::fs::read_dir(&aof.dir).ok()).into_iter().flatten().flatten();
+    let mut paths = Vec::from_iter(files.map(|entry| entry.path()));
     if paths.is_empty() {
         paths.push(PathBuf::from(&settings.dbfilename));
-        paths.extend(settings.aof_enabled.then(|| PathBuf::from(&settings.appendfilename)));
+        paths.extend(aof.map(|aof| PathBuf::from(&aof.file)));
     }
     let sizes = paths.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len());
     sizes.sum::<u64>() <= settings.loading_interval_bytes
