@@ -103,7 +103,7 @@ fn the_repairs_of_a_start_are_only_rehearsed() {
     assert_output(load(&server, ""), 1, "Bad file format");
     assert_output(load(&server, "--aof-load-corrupt-tail-max-size 100"), 0, "2 keys from the AOF");
     assert_output(load(&server, "--appenddirname other --replicaof 127.0.0.1 1"), 0, "2 keys from dump.rdb");
-    assert_output(load(&server, "--appendonly no"), 1, "To do without it, move appendonlydir elsewhere");
+    assert_output(load(&server, "--appendonly no"), 0, "has an AOF that may be newer than dump.rdb");
     assert_output(load(&server, "--appenddirname other --maxmemory 1"), 0, "exceeds maxmemory");
 
     let set = format!("replaced-data-{}", server.port);
