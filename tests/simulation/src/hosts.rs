@@ -15,6 +15,14 @@ pub(crate) trait Host: Send + Sync {
     /// Ends the process as `kill -9` does.
     fn kill(&self);
 
+    /// Ends the process without closing its connections, and disconnects the host. Only a simulation can do this.
+    fn cut_power(&self) {
+        self.kill();
+    }
+
+    /// Connects a host whose power was cut.
+    fn set_online(&self) {}
+
     fn state(&self) -> ProcessState;
 
     /// Lets the process stand still. Returns when it continues.

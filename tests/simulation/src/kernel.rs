@@ -6,6 +6,7 @@
 
 mod disk;
 mod poll;
+mod power;
 mod sockets;
 mod threads;
 
@@ -133,8 +134,10 @@ struct Entry {
 enum Event {
     /// Packets reach this socket.
     Deliver(ObjectId),
-    /// The request for a connection reaches the other host.
-    Connect(ObjectId, Address),
+    /// The request for a connection reaches the other host. If that is offline, the next one follows after this pause.
+    Connect(ObjectId, Address, u64),
+    /// The data of a half-open socket is sent again. If it is lost, the next attempt follows after this pause.
+    Retransmit(ObjectId, u64),
     /// A deadline of a thread, a stopped process that continues: the threads are looked at again.
     Look,
 }
@@ -147,6 +150,8 @@ pub(crate) struct Kernel {
     disk: Disk,
     /// The rules of all firewalls, with the sender and the receiver of the packets.
     filters: Vec<(Ipv4Addr, Ipv4Addr, Filter)>,
+    /// The hosts that have no power, or no network yet.
+    offline: BTreeSet<Ipv4Addr>,
     threads: Vec<Thread>,
     /// The threads that have not ended.
     alive: Vec<ThreadId>,
@@ -173,6 +178,7 @@ impl Kernel {
             processes: Vec::new(),
             disk: Disk::default(),
             filters: Vec::new(),
+            offline: BTreeSet::new(),
             threads: Vec::new(),
             alive: Vec::new(),
             ending: None,
@@ -270,7 +276,8 @@ impl Kernel {
         while self.events.peek().is_some_and(|Reverse((at_ns, ..))| *at_ns <= self.now_ns) {
             match self.events.pop().expect("just seen").0.2 {
                 Event::Deliver(id) => self.deliver(id),
-                Event::Connect(id, to) => self.arrive(id, to),
+                Event::Connect(id, to, pause_ns) => self.arrive(id, to, pause_ns),
+                Event::Retransmit(id, pause_ns) => self.retransmit(id, pause_ns),
                 Event::Look => {}
             }
         }

@@ -5,11 +5,10 @@
 
 mod writes;
 
-use crate::kernel::Filter;
 use crate::operators::files;
 use crate::operators::shard::{Running, Shard};
 use crate::plan::one_failure::{Direction, Failure, FailureKind, Files};
-use crate::plan::{Cause, Fault, Plan};
+use crate::plan::{Fault, Plan};
 use crate::report::{self, note, violation};
 use crate::servers::{Servers, fail, wait_at_most, wait_for};
 use fastrand::Rng;
@@ -58,7 +57,7 @@ fn run_round(shard: &mut Shard, writes: &Writes, master: usize, failure: &Failur
     let replicas = nodes.iter().copied().filter(|node| *node != master);
     let positions = Vec::from_iter([master].into_iter().chain(replicas).chain(shard.voters.clone()));
     note(&format!("the positions are {positions:?}"));
-    if let FailureKind::Restart { files: Files::Old, .. } = failure.kind {
+    if failure.kind.files() == Some(Files::Old) {
         take_snapshot(shard, positions[failure.victims[0]]);
     }
     // Long failures would otherwise take most of the time.
@@ -72,8 +71,7 @@ fn run_round(shard: &mut Shard, writes: &Writes, master: usize, failure: &Failur
         sleep(COOL_DOWN);
     });
     // Without its record, a master does not know that it has Sentinels. It acknowledges writes until one of them tells it.
-    let has_lost_record = matches!(failure.kind, FailureKind::Restart { files: Files::NoRecord, .. });
-    if has_lost_record && failure.victims[0] == 0 && !shard.is_cluster() {
+    if failure.kind.files() == Some(Files::NoRecord) && failure.victims[0] == 0 && !shard.is_cluster() {
         writes.forget_since(master, repaired);
     }
     let is_only_replica = matches!(failure.victims[..], [position] if position != 0);
@@ -108,28 +106,41 @@ fn cause(shard: &mut Shard, failure: &Failure, positions: &[usize]) -> Duration 
             servers.filter(&ways(&victims, &at(peers), direction), filter, duration);
         }
         FailureKind::Restart { cause, files } => {
-            // A host without power closes no connections.
-            let peers = if cause == Cause::PowerFailure { positions } else { &[] };
-            servers.filter_during(&ways(&victims, peers, Direction::Both), Filter::Drop, || {
-                victims.iter().for_each(|victim| shard.stop(*victim, cause));
-                sleep(duration);
-            });
-            let dir = servers.dir(victims[0]);
-            match files {
-                Files::Intact => {}
-                Files::Old => {
-                    files::copy(&dir.with_extension("snapshot"), dir);
-                    files::sync(dir);
-                }
-                Files::NoData => files::empty(dir, &["nodes.", "replication-"]),
-                Files::NoRecord => files::empty(dir, &["nodes."]),
+            victims.iter().for_each(|victim| shard.stop(*victim, cause));
+            sleep(duration);
+            return start_again(shard, &victims, files);
+        }
+        FailureKind::Reboot { files, offline_ms } => {
+            victims.iter().for_each(|victim| shard.cut_power(*victim));
+            sleep(duration);
+            let connect = || victims.iter().for_each(|victim| servers.host(*victim).set_online());
+            if offline_ms == 0 {
+                connect();
             }
-            let started = report::elapsed();
-            victims.iter().for_each(|victim| shard.start(*victim));
+            let started = start_again(shard, &victims, files);
+            sleep(Duration::from_millis(offline_ms));
+            connect();
             return started;
         }
     }
     report::elapsed()
+}
+
+/// Gives the first victim these files, and starts all victims. Returns the time before the first start.
+fn start_again(shard: &mut Shard, victims: &[usize], files: Files) -> Duration {
+    let dir = shard.servers.dir(victims[0]);
+    match files {
+        Files::Intact => {}
+        Files::Old => {
+            files::copy(&dir.with_extension("snapshot"), dir);
+            files::sync(dir);
+        }
+        Files::NoData => files::empty(dir, &["nodes.", "replication-"]),
+        Files::NoRecord => files::empty(dir, &["nodes."]),
+    }
+    let started = report::elapsed();
+    victims.iter().for_each(|victim| shard.start(*victim));
+    started
 }
 
 /// Returns the sender and the receiver of each link that a partition cuts.

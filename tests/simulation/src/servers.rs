@@ -190,12 +190,8 @@ impl Servers {
 
     /// Stops the packets from the first server of each pair to the second one.
     pub(crate) fn filter(&self, ways: &[(usize, usize)], filter: Filter, duration: Duration) {
-        self.filter_during(ways, filter, || sleep(duration));
-    }
-
-    pub(crate) fn filter_during(&self, ways: &[(usize, usize)], filter: Filter, action: impl FnOnce()) {
         ways.iter().for_each(|&(from, to)| self.host(to).add_filter(hosts::ip(from), filter));
-        action();
+        sleep(duration);
         ways.iter().for_each(|&(from, to)| self.host(to).remove_filter(hosts::ip(from), filter));
     }
 

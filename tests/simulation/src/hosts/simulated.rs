@@ -79,6 +79,14 @@ impl Host for SimulatedHost {
         self.with_process(|kernel, process| kernel.end_process(process, ProcessState::Killed));
     }
 
+    fn cut_power(&self) {
+        self.with_process(Kernel::cut_power);
+    }
+
+    fn set_online(&self) {
+        kernel::now(|kernel, _| kernel.set_online(self.ip()));
+    }
+
     fn state(&self) -> ProcessState {
         self.with_process(|kernel, process| kernel.processes[process].state)
     }

@@ -6,6 +6,7 @@
 //! ```
 
 use super::poll::Ready;
+use super::power::RETRANSMIT_NS;
 use super::{
     Defect, Entry, Event, Filter, Kernel, Object, ObjectId, ProcessId, ProcessState, Result, SECOND,
 };
@@ -30,6 +31,8 @@ enum Packet {
 enum Phase {
     Connecting,
     Connected,
+    /// The other host has lost its power. This many bytes were written since.
+    HalfOpen(usize),
     /// A packet of the other side said that the connection is gone.
     Broken,
 }
@@ -194,7 +197,7 @@ impl Kernel {
         self.objects.get_mut(&id).expect("it is open").object =
             Object::Stream(Stream::new(local, to, Phase::Connecting, window));
         let at = self.now_ns + self.latency();
-        self.schedule(at, Event::Connect(id, to));
+        self.schedule(at, Event::Connect(id, to, SECOND));
         Ok(())
     }
 
@@ -232,15 +235,18 @@ impl Kernel {
     }
 
     /// The request for a connection reaches its host.
-    pub(super) fn arrive(&mut self, id: ObjectId, to: Address) {
+    pub(super) fn arrive(&mut self, id: ObjectId, to: Address, pause_ns: u64) {
         let Some(&Entry { process: from, .. }) = self.objects.get(&id) else { return };
         let Ok(Phase::Connecting) = self.stream(id).map(|stream| stream.phase) else { return };
+        if self.is_offline(self.processes[from].ip, *to.ip()) {
+            return self.schedule(self.now_ns + pause_ns, Event::Connect(id, to, 2 * pause_ns));
+        }
         let host = self.process_at(*to.ip(), from);
         let filter = self.filter(self.processes[from].ip, *to.ip());
         if filter == Some(Filter::Drop) || host.is_none() {
             // It is sent again, as TCP does.
             let at = self.now_ns + SECOND;
-            return self.schedule(at, Event::Connect(id, to));
+            return self.schedule(at, Event::Connect(id, to, pause_ns));
         }
         let host = host.expect("checked above");
         let is_running = self.processes[host].state == ProcessState::Running;
@@ -263,6 +269,34 @@ impl Kernel {
             None => Packet::Refused,
         };
         self.send(id, reply);
+    }
+
+    /// Separates a socket from its other end, which gets no further packets.
+    pub(super) fn abandon(&mut self, id: ObjectId) {
+        let stream = self.stream(id).expect("a connection");
+        let peer = stream.other_end();
+        stream.peer = None;
+        stream.on_their_way.clear();
+        let Some(peer) = peer else { return };
+        let Ok(other) = self.stream(peer) else { return };
+        // The reply to a request for a connection still arrives.
+        other.edges += u64::from(other.phase == Phase::Connecting);
+        if other.phase != Phase::Broken {
+            (other.phase, other.peer) = (Phase::HalfOpen(0), None);
+            other.on_their_way.clear();
+        }
+        self.woke(self.objects[&peer].process);
+    }
+
+    /// Sends the data of a half-open socket. A host that is back replies with a reset.
+    pub(super) fn retransmit(&mut self, id: ObjectId, pause_ns: u64) {
+        let Ok(&mut Stream { local, remote, .. }) = self.stream(id) else { return };
+        if self.is_offline(*local.ip(), *remote.ip()) {
+            let next = Event::Retransmit(id, (2 * pause_ns).min(RETRANSMIT_NS.1));
+            self.schedule(self.now_ns + pause_ns, next);
+        } else {
+            self.send(id, Packet::Reset);
+        }
     }
 
     /// Returns what happens to the packets from one host to another one.
@@ -395,6 +429,14 @@ impl Kernel {
         if stream.phase == Phase::Connecting {
             return Err(Errno::EAGAIN);
         }
+        if let Phase::HalfOpen(unacknowledged) = stream.phase {
+            let count = bytes.len().min(stream.window - unacknowledged);
+            stream.phase = Phase::HalfOpen(unacknowledged + count);
+            if unacknowledged == 0 {
+                self.retransmit(id, RETRANSMIT_NS.0);
+            }
+            return if count == 0 && !bytes.is_empty() { Err(Errno::EAGAIN) } else { Ok(count) };
+        }
         let peer = stream.peer.filter(|&peer| self.objects.contains_key(&peer));
         let Some(peer) = peer else {
             // The other side has closed its socket, so its host replies with a reset.
@@ -466,7 +508,7 @@ impl Kernel {
         let ip = self.processes[process].ip;
         match &self.entry(process, fd)?.object {
             Object::Stream(stream) => {
-                let is_connected = stream.phase == Phase::Connected;
+                let is_connected = matches!(stream.phase, Phase::Connected | Phase::HalfOpen(_));
                 Ok((stream.local, is_connected.then_some(stream.remote)))
             }
             Object::Listener { address, .. } => Ok((*address, None)),
@@ -488,7 +530,8 @@ impl Kernel {
                 let has_space = stream.peer.and_then(|peer| self.objects.get(&peer)).is_none_or(|peer| {
                     matches!(&peer.object, Object::Stream(peer) if peer.used_window() * 3 <= peer.window * 2)
                 });
-                ready.set(Ready::OUT, stream.phase != Phase::Connecting && has_space || is_over);
+                let is_stuck = [Phase::Connecting, Phase::HalfOpen(stream.window)].contains(&stream.phase);
+                ready.set(Ready::OUT, !is_stuck && has_space || is_over);
                 stream.edges
             }
             Object::Listener { queue, edges, .. } => {

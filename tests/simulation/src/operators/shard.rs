@@ -247,6 +247,14 @@ impl<'s, 'e> Shard<'s, 'e> {
         }
     }
 
+    /// Ends a process as a loss of power does: its peers keep their connections, and its unsynced data is lost.
+    pub(crate) fn cut_power(&self, node: usize) {
+        lock(self.running).remove(&node);
+        note(&format!("server {node} loses its power"));
+        self.servers.host(node).cut_power();
+        self.servers.host(node).lose_unsynced_data();
+    }
+
     /// Ends all processes, and so the threads that watch them. Checks their logs.
     pub(crate) fn end(&self) {
         self.servers.all().for_each(|node| self.stop(node, Cause::Crash));

@@ -9,6 +9,10 @@ use crate::kernel::{Filter, MS};
 use fastrand::Rng;
 
 const ROUNDS: u64 = 3;
+/// With such a timeout, a machine can boot before it is replaced. Only that is simulated, because it takes long.
+const LONG_TIMEOUT_MS: u64 = 15_000;
+const FILES: [Files; 6] =
+    [Files::Intact, Files::Intact, Files::Intact, Files::Old, Files::NoData, Files::NoRecord];
 /// Longer than any time after which a server gives up on its replicas or Sentinels.
 const LONGEST_FAILURE_MS: u64 = 70_000;
 
@@ -27,6 +31,11 @@ pub(crate) enum FailureKind {
         cause: Cause,
         files: Files,
     },
+    /// A machine loses its power, and forgets its connections. Its processes start `offline_ms` before its network works.
+    Reboot {
+        files: Files,
+        offline_ms: u64,
+    },
     Pause,
     /// A firewall stops the packets between the victims and these positions.
     Partition {
@@ -34,6 +43,15 @@ pub(crate) enum FailureKind {
         direction: Direction,
         filter: Filter,
     },
+}
+
+impl FailureKind {
+    pub(crate) fn files(&self) -> Option<Files> {
+        match *self {
+            FailureKind::Restart { files, .. } | FailureKind::Reboot { files, .. } => Some(files),
+            FailureKind::Pause | FailureKind::Partition { .. } => None,
+        }
+    }
 }
 
 /// The files with which a node starts again.
@@ -62,7 +80,8 @@ pub(crate) fn plan(seed: u64) -> Plan {
     let nodes = pick(rng, &[2, 2, 3]);
     // Five Sentinels have a quorum of 2, too.
     let voters = pick(rng, &[2, 2, 4]) + usize::from(kind == Kind::Group);
-    let timeout = pick(rng, &["1000", "2000", "5000"]);
+    let timeout =
+        pick(rng, &["1000", "1000", "2000", "2000", "5000", "5000", "15000", "15000", "30000", "60000"]);
     let mut server = settings(rng, Kind::Cluster, promise);
     // Sentinels get the timeout as `down-after-milliseconds`.
     server.extend([("cluster-node-timeout", timeout), ("save", pick(rng, &["", "3600 1"]))]);
@@ -82,7 +101,14 @@ pub(crate) fn plan(seed: u64) -> Plan {
     // A master waits only for replicas with a round trip of less than 5 ms.
     tuning.latency_ns.1 = tuning.latency_ns.1.min(2 * MS);
     let timeout_ms = timeout.parse().expect("a number");
-    let round = |at_ms| Timed { at_ms, fault: Fault::Single(failure(rng, nodes, voters, timeout_ms)) };
+    let round = |at_ms| {
+        let failure = if timeout_ms >= LONG_TIMEOUT_MS || rng.u32(0..6) == 0 {
+            reboot(rng, kind, nodes, voters, timeout_ms)
+        } else {
+            failure(rng, nodes, voters, timeout_ms)
+        };
+        Timed { at_ms, fault: Fault::Single(failure) }
+    };
     Plan {
         seed,
         kind,
@@ -99,16 +125,29 @@ pub(crate) fn plan(seed: u64) -> Plan {
     }
 }
 
+/// A node's machine, which may also run a voter, is away for about the timeout or less.
+fn reboot(rng: &mut Rng, kind: Kind, nodes: usize, voters: usize, timeout_ms: u64) -> Failure {
+    let victim = if rng.u32(0..5) == 0 { rng.usize(1..nodes) } else { 0 };
+    // Two of a cluster's three masters on one machine would be its majority.
+    let may_have_voter = victim != 0 || kind == Kind::Group || voters > 2;
+    let voter = (may_have_voter && rng.bool()).then(|| nodes + rng.usize(0..voters));
+    let away_ms = rng.u64(1000..timeout_ms.min(30_000) * 3 / 2 + 1000);
+    // A network that stays down for the whole timeout is a second failure.
+    let offline_ms = if rng.u32(0..3) == 0 { rng.u64(0..away_ms).min(timeout_ms - 1000) } else { 0 };
+    Failure {
+        kind: FailureKind::Reboot { files: pick(rng, &FILES), offline_ms },
+        victims: [victim].into_iter().chain(voter).collect(),
+        ms: away_ms - offline_ms,
+    }
+}
+
 fn failure(rng: &mut Rng, nodes: usize, voters: usize, timeout_ms: u64) -> Failure {
     let victim = if rng.u32(0..3) == 0 { rng.usize(1..nodes) } else { 0 };
     let mut victims = vec![victim];
     let kind = match rng.u32(0..10) {
         0..4 => FailureKind::Restart {
-            cause: pick(
-                rng,
-                &[Cause::Crash, Cause::Crash, Cause::PowerFailure, Cause::PowerFailure, Cause::Shutdown],
-            ),
-            files: pick(rng, &[Files::Intact, Files::Intact, Files::Old, Files::NoData, Files::NoRecord]),
+            cause: pick(rng, &[Cause::Crash, Cause::Crash, Cause::PowerFailure, Cause::Shutdown]),
+            files: pick(rng, &FILES),
         },
         4 => FailureKind::Pause,
         _ => partition(rng, &mut victims, nodes + voters),
