@@ -4,7 +4,7 @@ use crate::id::{NodeId, NodeIp};
 use protocol::Slot;
 use protocol::link::EndpointsDigest;
 pub use recovery::DatasetOrigin;
-use recovery::Recovery;
+use recovery::{MissingWrites, Recovery};
 use std::fmt;
 use std::sync::Arc;
 
@@ -82,6 +82,8 @@ pub enum BusEvent<'a> {
     /// [`BusStateMachine::wants_polling`](super::BusStateMachine::wants_polling) returns true, also send it whenever the offset
     /// changes.
     Replication(ReplicationStatus),
+    /// Lists the connected replicas that have named their node ID. Send it before each tick.
+    Replicas(&'a [NodeId]),
     /// The response to [`BusAction::PauseWrites`]: all running writes have finished, and `repl_offset` is final.
     WritesPaused { repl_offset: u64 },
     /// nodes.conf is on disk. `set_changes` is the value of [`BusStateMachine::set_changes`](super::BusStateMachine::set_changes) when
@@ -101,8 +103,10 @@ pub struct ReplicationStatus {
     pub connected_replicas: usize,
     /// The server is still loading its files at startup.
     pub is_starting: bool,
-    /// On a master: the files loaded at startup were empty, or predate its last writes.
+    /// On a master: the files loaded at startup may lack [any](MissingWrites::Any) of its writes.
     pub may_lack_data: bool,
+    /// On a master: they may lack only [the latest](MissingWrites::Latest) ones.
+    pub may_lack_latest: bool,
     /// On a master that may lack data: the previous master and the replication offset at which it was replaced. Set
     /// only for a failover that followed a process exit and happened less than a node timeout earlier.
     pub predecessor: Option<(NodeId, u64)>,
@@ -137,6 +141,7 @@ impl ReplicationStatus {
         let predecessor = recovery.predecessor();
         ReplicationStatus {
             may_lack_data: recovery.may_lack_data(),
+            may_lack_latest: recovery.missing_writes() == MissingWrites::Latest,
             predecessor: predecessor.and_then(|(id, offset)| Some((NodeId::parse(id.as_bytes())?, offset))),
             is_stopped_cache: recovery.is_stopped_cache(),
             provenance: recovery.origin(steady_ms),

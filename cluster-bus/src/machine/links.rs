@@ -7,9 +7,10 @@
 use super::node::NodeIdx;
 use super::{BusAction, BusStateMachine, Cx, LinkId, LogLevel, log};
 use crate::flags::NodeFlags;
-use crate::id::NodeIp;
+use crate::id::{NodeId, NodeIp};
 use crate::wire::{HeartbeatKind, MessageHeader, MessageType};
 use protocol::link::{CloseKind, EndpointsDigest, indicates_peer_exit};
+use recovery::Run;
 use std::collections::HashMap;
 
 /// A connection to another node.
@@ -182,6 +183,18 @@ impl BusStateMachine {
         let has_same_run =
             |other: &LinkId| self.links.get(*other).is_some_and(|it| it.peer_run == entry.peer_run);
         self.answered_links(entry.node?).filter(|other| *other != link).find(has_same_run)
+    }
+
+    /// Returns this replica's master, and the process that answers for it.
+    pub fn master_run(&self) -> Option<(NodeId, Run)> {
+        let master = self.me().master?;
+        let run = self.answered_links(master).find_map(|link| self.links.get(link)?.peer_run)?;
+        Some((self.nodes[master].id, Run(run)))
+    }
+
+    /// Sets the run ID in this node's messages. Requires: none has been sent.
+    pub fn set_run(&mut self, run: Run) {
+        self.run_id = run.0;
     }
 
     /// Returns this node's replicas that run Balas, and therefore understand `ShortMessage`.

@@ -220,6 +220,7 @@ impl BusStateMachine {
             BusEvent::Resolved { ip, bus_port } => self.probe(cx, ip, bus_port),
             BusEvent::Packet { link, frame } => self.process_packet(cx, link, frame),
             BusEvent::Replication(facts) => self.set_replication(cx, facts),
+            BusEvent::Replicas(ids) => ids.clone_into(&mut self.state.connected_replicas),
             BusEvent::WritesPaused { repl_offset } => self.writes_paused(cx, repl_offset),
             BusEvent::Saved { set_changes } => self.sets_saved(cx, set_changes),
         }

@@ -5,6 +5,7 @@
 use super::node::{Node, NodeIdx};
 use super::{BusStateMachine, Cx, LogLevel, log};
 use crate::flags::NodeFlags;
+use crate::id::NodeId;
 use recovery::RestartWaitReason;
 
 /// How long a master waits after startup before serving clients, because a replica may have replaced it.
@@ -31,6 +32,8 @@ pub(super) struct ClusterHealth {
     pub is_restarted_master: bool,
     /// This node restarted as a master that may lack data. The flag stays set even after the node accepts new writes.
     pub has_lacked_data: bool,
+    /// The connected replicas that have named their node ID. Each has accepted this process's data.
+    pub connected_replicas: Vec<NodeId>,
     /// This process was assigned its epoch as part of creating a cluster; see [`ClusterHealth::found_cluster`].
     is_founder: bool,
     /// When this node last saw only a minority of the masters.
@@ -84,14 +87,18 @@ impl BusStateMachine {
             () if !is_late || self.state.ok || !self.me().is_master() => None,
             () if self.awaits_predecessor() => Some(RestartWaitReason::FormerMaster),
             () if self.awaits_loading_copy() => Some(RestartWaitReason::LoadingNode),
-            () if self.waits_after_start(cx) => Some(RestartWaitReason::Replicas),
+            () if self.waits_after_start(cx) && self.state.ready_ms.is_some() => {
+                Some(RestartWaitReason::Replicas)
+            }
             () => self.state.without_lease_since_ms.map(|_| RestartWaitReason::Masters),
         }
     }
 
     fn decide_state(&mut self, cx: &mut Cx<'_>) {
         self.log_missing_masters(cx);
-        if self.awaits_predecessor() || self.awaits_loading_copy() {
+        // A machine's network can come up after its services, and the replicas cannot compare their data before that.
+        let is_offline = self.awaits_comparison() && !self.has_heard_majority();
+        if self.awaits_predecessor() || self.awaits_loading_copy() || is_offline {
             // The regular startup delay begins only after this wait.
             self.state.ready_ms = None;
         } else if !self.replication.is_starting {
@@ -137,16 +144,14 @@ impl BusStateMachine {
     /// Whether this master must keep waiting after startup, because a replica may have replaced it or may have more
     /// data.
     ///
-    /// The wait ends early once the master has a lease and its replicas are connected. A master that may have lost data
+    /// The wait ends early once the master has a lease and its replicas are connected. A master that may have lost writes
     /// waits up to the node timeout for its replicas.
     fn waits_after_start(&self, cx: &Cx<'_>) -> bool {
         let Some(ready_ms) = self.state.ready_ms.filter(|_| !self.is_in_doubt()) else { return true };
         let awaits_replicas = self.awaits_replicas();
         let delay_ms = match () {
             () if !self.state.is_restarted_master => WRITABLE_DELAY_MS,
-            () if awaits_replicas && self.replication.may_lack_data => {
-                self.config.node_timeout_ms.max(WRITABLE_DELAY_MS)
-            }
+            () if self.awaits_comparison() => self.config.node_timeout_ms.max(WRITABLE_DELAY_MS),
             // This master shut down cleanly in a shard without persistence, so only a replica that kept running can
             // still have the data. Give such replicas time to make contact.
             () if self.replication.is_stopped_cache && self.shard_peers().any(|node| !node.seen_alive) => {
@@ -179,12 +184,38 @@ impl BusStateMachine {
         self.nodes.iter().filter(is_peer).map(|(_, node)| node)
     }
 
-    /// Whether another node in this shard may have data, and has not yet connected as this master's replica.
+    /// Whether a node in this shard that `is_awaited` may have data, and has not yet connected as this master's replica.
+    fn misses_peer(&self, is_awaited: impl Fn(&Node) -> bool) -> bool {
+        let connected = &self.state.connected_replicas;
+        let (stock, others): (Vec<_>, Vec<_>) = self
+            .shard_peers()
+            .filter(|node| is_awaited(node) && (node.seen_alive || !self.replication.is_stopped_cache))
+            .filter(|node| !connected.contains(&node.id))
+            .partition(|node| node.abilities.is_stock);
+        // Redis replicas do not name their node ID.
+        !others.is_empty()
+            || connected.len() + stock.len() > self.replication.connected_replicas.max(connected.len())
+    }
+
     fn awaits_replicas(&self) -> bool {
-        let may_have_data = |node: &&Node| {
-            !node.has(NodeFlags::FAILING) && (node.seen_alive || !self.replication.is_stopped_cache)
-        };
-        self.replication.connected_replicas < self.shard_peers().filter(may_have_data).count()
+        self.misses_peer(|node| !node.has(NodeFlags::FAILING))
+    }
+
+    /// Whether this master may have lost writes in its restart, and a node that could have them has yet to compare its
+    /// data. Each such node counts, because a stale one may answer first.
+    fn awaits_comparison(&self) -> bool {
+        let may_lack_latest = self.replication.may_lack_latest && !self.is_synchronous();
+        let can_refuse = |node: &Node| !node.abilities.is_stock && !node.has(NodeFlags::NOFAILOVER);
+        let may_have_more =
+            |node: &Node| self.replication.may_lack_data || may_lack_latest && can_refuse(node);
+        self.state.is_restarted_master && self.misses_peer(|node| !node.is_failed() && may_have_more(node))
+    }
+
+    /// Whether most masters have sent a message to this process.
+    fn has_heard_majority(&self) -> bool {
+        let heard =
+            self.nodes.iter().filter(|(idx, node)| node.is_voter() && (node.seen_alive || *idx == self.me));
+        heard.count() >= self.quorum()
     }
 
     /// Whether this master may have lost data that another node of its shard is loading.

@@ -570,6 +570,9 @@ impl World {
             return;
         }
         self.serve(host);
+        let replicas =
+            Vec::from_iter(self.linked_replicas(host).into_iter().map(|replica| self.nodes[replica].id));
+        self.step(host, BusEvent::Replicas(&replicas));
         self.step(host, BusEvent::Replication(self.facts(host)));
         self.step(host, BusEvent::Tick);
         self.push(self.config.tick_ms, SimEvent::Tick { host, process });

@@ -4,10 +4,12 @@ use crate::address::Address;
 use crate::lineage::{Lineage, LineageTerm};
 use crate::record::StartupFiles;
 use crate::rules::RestartRules;
+use crate::run::Run;
 
 /// What the server observes when an event occurs. Client writes are no events: they show in `changes` and `offset`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Facts {
+    pub run: Run,
     /// The monotonic clock.
     pub now_ms: i64,
     /// Unix time, for the times that are saved or compared with those of other nodes.
@@ -28,8 +30,9 @@ pub struct Facts {
     pub rules: Option<RestartRules>,
     /// The other masters or the Sentinels let this node accept writes.
     pub is_confirmed: bool,
-    /// Writes are paused until the Sentinels confirm the role.
-    pub is_held: bool,
+    /// The replicas have had their chance to compare data with this process, or get it before any write. False while a
+    /// master accepts writes without knowing whether it has Sentinels.
+    pub has_waited: bool,
     /// This cluster master has a lease.
     pub has_lease: bool,
 }
@@ -70,7 +73,7 @@ pub enum Event<'a> {
     Resumed(&'a LineageTerm),
     /// The dataset is loaded, and no command has used it.
     Loaded(&'a Startup),
-    /// Occurs about once a second, and before each save of the record.
+    /// Occurs about once a second, and before each report and each save of the record.
     Tick,
     /// The dataset no longer continues its history, as after CLUSTER RESET.
     HistoryReset,
@@ -85,10 +88,6 @@ pub enum Event<'a> {
     ConfirmationChecked,
     /// A Sentinel has sent REPLICAOF NO ONE.
     Elected,
-    /// A replica, whose replication ID is `replid`, asks for the [report](super::Recovery::report).
-    HistoryAsked {
-        replid: &'a str,
-    },
     ReplicaConnected {
         address: &'a str,
         may_persist: bool,
@@ -127,10 +126,12 @@ pub enum Event<'a> {
     Connected,
     /// The master has sent its [report](super::Recovery::report).
     MasterReported(&'a str),
-    /// The master's lineage is known. `replid` identifies a Redis or Valkey master, whose lineage is inferred.
+    /// The master's lineage is known. `replid` identifies a Redis or Valkey master, whose lineage is inferred, and `run` a
+    /// Balas one.
     MasterChecked {
         lineage: &'a Lineage,
         replid: &'a str,
+        run: Option<Run>,
     },
     /// The dataset is about to be emptied for a full sync.
     Discarding,

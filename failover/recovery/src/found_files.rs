@@ -2,7 +2,7 @@
 
 use crate::event::{Facts, Startup};
 use crate::lineage::{FileOrigin, LineageTerm};
-use crate::record::{RestartAssessment, RestartRecord, StartupFiles};
+use crate::record::{MissingWrites, RestartAssessment, RestartRecord, StartupFiles};
 
 /// Whose files a process has loaded, according to the previous process's record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +52,7 @@ impl FoundFiles {
         FoundFiles {
             kind: if startup.marker_ms.is_some() { FileKind::Marked } else { recorded },
             is_known: point.as_ref().is_some_and(|point| last.lineage.find(&point.replid).is_some()),
-            is_intact: recorded == FileKind::Own && last.is_intact && restart.is_complete,
+            is_intact: recorded == FileKind::Own && last.is_intact && restart.missing != MissingWrites::Any,
             point,
             restart,
         }

@@ -31,8 +31,8 @@
 //!
 //! The boxes are the node's [`Standing`]. A dataset's [`Lineage`] lists its *terms*: the replication IDs that it has had.
 //! A master that may have lost writes in a restart begins a *provisional* term. Until that term is *settled*, a replica
-//! with newer data can *object*: it refuses to sync, so that it can take over. A dataset is *blank* if its shard has never
-//! had any data.
+//! with newer data refuses to sync, so that it can take over. The first write after the master has waited for its replicas
+//! settles the term. A dataset is *blank* if its shard has never had any data.
 //!
 //! **Invariants**, checked after each event in every build:
 //!
@@ -48,6 +48,7 @@
 mod address;
 mod confirmation;
 mod rules;
+mod run;
 mod restart_wait;
 mod lineage;
 mod peers;
@@ -70,12 +71,13 @@ pub use confirmation::DropConfirmation;
 pub use event::{Decision, Event, Facts, Startup};
 pub use history::{History, ReplicationIds};
 pub use lineage::{FileOrigin, Lineage, LineageRelation, LineageTerm};
-pub use master::{OBJECTION_MS, PERSISTS_NOTHING};
+pub use master::PERSISTS_NOTHING;
 pub use peers::Peers;
 pub use preserve::{PreservePlan, PreserveReason};
-pub use record::{RestartRecord, StartupFiles};
+pub use record::{MissingWrites, RestartRecord, StartupFiles};
 pub use replica::DatasetOrigin;
 pub use restart_wait::RestartWaitReason;
 pub use rules::{PLANNED_START_MS, RestartRules};
+pub use run::Run;
 pub use save::FileFacts;
 pub use state::{Recovery, Standing};

@@ -35,7 +35,8 @@ pub enum FileOrigin {
     /// The node wrote the files itself.
     #[default]
     Own,
-    /// The files may be a backup: they have no lineage record, or the last process was stopped without saving.
+    /// The files may be a backup: they have no lineage record, or the last process was stopped without saving. Also the
+    /// origin of a dataset that has been in use without any Sentinel.
     Unknown,
     /// The node's files were replaced externally.
     Replaced,
@@ -147,7 +148,11 @@ impl Lineage {
                     && (was_linked || !master.may_be_backup_of(its))
             }
             // Every history starts empty, so a master without keys may be behind even without a common term.
-            None => counts(&self.terms) && !master.has_keys,
+            None => {
+                counts(&self.terms)
+                    && !master.has_keys
+                    && (was_linked || master.origin != FileOrigin::Unknown)
+            }
         }
     }
 

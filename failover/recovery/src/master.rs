@@ -3,39 +3,30 @@
 use crate::address::Address;
 use crate::event::{Cx, Decision, Facts};
 use crate::lineage::{FileOrigin, LineageTerm};
+use crate::record::MissingWrites;
+use crate::run::Run;
 use crate::state::{Master, OperatorOverride, Recovery, Role, Standing};
 
-/// How long after a provisional term's first write a replica can still object.
-pub const OBJECTION_MS: i64 = 5000;
 /// Announced by a replica that has neither save points nor an AOF, and reported by a master whose whole shard has none.
 pub const PERSISTS_NOTHING: &str = "balas-no-files";
 /// Begins the word that gives the age of a master's last [`OperatorOverride`]. An age needs no synchronized clocks.
 pub(crate) const AGE_PREFIX: &str = "recovered-ms-ago=";
 
 impl Recovery {
-    /// Returns the report for a replica whose replication ID is `replid`: `LOSS OFFSET LINEAGE`, followed by
+    /// Returns the report for a replica whose replication ID is `replid`: `- OFFSET LINEAGE run=RUN`, followed by
     /// [`PERSISTS_NOTHING`] and the age of the last override, if they apply.
     ///
-    /// OFFSET is where the term `replid` ended here, or `-`. Replicas skip LOSS, but 0.6.0 finds the other words by position.
+    /// OFFSET is where the term `replid` ended here, or `-`. Replicas find the first words by position.
     pub fn report(&self, facts: &Facts, replid: &str) -> String {
         let lineage = self.lineage(facts);
         let ended = lineage.find(replid).filter(|at| at + 1 < lineage.terms.len());
         let left_at = ended.map_or("-".to_owned(), |at| lineage.terms[at].end.to_string());
-        let loss = if self.is_intact(facts, replid) { "intact" } else { "lost" };
-        let mut words = vec![loss.to_owned(), left_at, lineage.to_string()];
+        let mut words = vec![format!("- {left_at} {lineage} {}{}", Run::PREFIX, facts.run)];
         if !facts.persists() && self.has_persistent_peer != Some(true) {
             words.push(PERSISTS_NOTHING.to_owned());
         }
         words.extend(self.last_override.age_ms(facts).map(|age_ms| format!("{AGE_PREFIX}{age_ms}")));
         words.join(" ")
-    }
-
-    /// Whether this node cannot have lost writes of the term `replid`.
-    fn is_intact(&self, facts: &Facts, replid: &str) -> bool {
-        let lineage = self.lineage(facts);
-        let was_left_on_purpose = |at: usize| lineage.terms[at + 1..].iter().any(|term| !term.is_provisional);
-        !lineage.is_provisional()
-            || lineage.find(replid).is_some_and(|at| at + 1 == lineage.terms.len() || was_left_on_purpose(at))
     }
 
     /// Returns the master that this node replaced, and the offset of that promotion. Returns `None` unless this node lost
@@ -49,14 +40,6 @@ impl Recovery {
         Some((master.predecessor.as_deref().filter(|_| self.may_lack_data())?, master.promoted_at))
     }
 
-    /// An objecting replica keeps asking, which keeps the term provisional.
-    pub(crate) fn history_asked(&mut self, cx: &mut Cx<'_>, replid: &str) {
-        self.settle_if_due(cx);
-        if !self.is_intact(cx.facts, replid) {
-            self.objected_ms = Some(cx.facts.now_ms);
-        }
-    }
-
     /// Settles this master's term once it has its own writes, which would be lost if a replica took over.
     pub(crate) fn settle_if_due(&mut self, cx: &mut Cx<'_>) {
         let facts = cx.facts;
@@ -65,22 +48,19 @@ impl Recovery {
                 self.save_restored(cx);
                 self.history.settle();
             }
-            Standing::Provisional => self.settle_unless_objected(facts),
-            Standing::Chosen | Standing::Settled | Standing::Undecided | Standing::Refusing => {}
-        }
-    }
-
-    fn settle_unless_objected(&mut self, facts: &Facts) {
-        // Skip the objection period if this master already waited for its replicas or Sentinels before its first write.
-        let has_waited = self.is_cluster || self.last.rules.is_some() && self.loaded.is_complete;
-        let objection_ms = if has_waited { 0 } else { OBJECTION_MS };
-        // While writes are held, this node's role is still undecided.
-        if self.has_written(facts.changes)
-            && !facts.is_held
-            && facts.now_ms - *self.first_write_ms.get_or_insert(facts.now_ms) >= objection_ms
-            && self.objected_ms.is_none_or(|objected_ms| facts.now_ms - objected_ms > objection_ms)
-        {
-            self.history.settle();
+            Standing::Provisional if self.has_written(facts.changes) => {
+                if facts.has_waited {
+                    self.history.settle();
+                } else if facts.is_confirmed {
+                    // No Sentinel has shown up, so an operator may have started this master afresh on purpose.
+                    self.history.past.origin = FileOrigin::Unknown;
+                }
+            }
+            Standing::Provisional
+            | Standing::Chosen
+            | Standing::Settled
+            | Standing::Undecided
+            | Standing::Refusing => {}
         }
     }
 
@@ -105,7 +85,10 @@ impl Recovery {
         }
         // The loaded dataset counts as complete once all replicas have accepted it, because none of them has newer writes.
         let has_all = facts.rules.is_some_and(|rules| (1..=facts.synced_replicas).contains(&rules.replicas));
-        self.loaded.is_complete |= has_all && facts.is_confirmed;
+        let has_waited = self.loaded.missing == MissingWrites::Latest && facts.has_waited;
+        if (has_all || has_waited) && self.is_confirmed_master(facts) {
+            self.loaded.missing = MissingWrites::None;
+        }
         if !facts.has_aof && self.empty.as_ref().is_none_or(|(_, changes)| *changes != facts.changes) {
             self.note_empty(facts, 0);
         }
@@ -176,7 +159,7 @@ impl Recovery {
     pub(crate) fn roll_back(&mut self, facts: &Facts) {
         self.history.past.has_keys = facts.has_data;
         self.history.is_provisional = true;
-        self.loaded.is_complete = false;
+        self.loaded.missing = MissingWrites::Any;
         self.loaded.is_intact = false;
         self.loaded.claim.as_master = facts.has_data;
         *self.source() = None;
@@ -188,7 +171,7 @@ impl Recovery {
         self.history.past.origin = FileOrigin::Restored;
         self.last_override = OperatorOverride::Epoch(facts.now_ms);
         self.loaded.changes = facts.changes;
-        self.loaded.is_complete = true;
+        self.loaded.missing = MissingWrites::None;
         self.blank_until = None;
         *self.source() = None;
         self.peers.overruled =

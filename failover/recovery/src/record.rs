@@ -42,6 +42,18 @@ impl StartupFiles {
     }
 }
 
+/// Which writes of the previous process the loaded files may lack.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub enum MissingWrites {
+    /// The process has stopped cleanly.
+    #[default]
+    None,
+    /// The files are the AOF of a process that has not, so a power failure may have removed what was not synced.
+    Latest,
+    /// The files are older than that, or are missing.
+    Any,
+}
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct RestartRecord {
     /// The dataset's lineage. The newest term's end is stored as 0, because only the data files have the real offset.
@@ -53,9 +65,9 @@ pub struct RestartRecord {
     pub source: Option<String>,
     /// The offset at which this node was promoted. Meaningful only if there is a predecessor.
     pub promoted_at: u64,
-    /// This master has restarted from old files, and may still lack writes. Saving the dataset does not clear the flag,
-    /// because the new files would lack the same writes.
-    pub may_lack_data: bool,
+    /// What this master may still lack after its own restart. Saving the dataset does not clear it, because the new files
+    /// would lack the same writes.
+    pub missing: MissingWrites,
     /// The files contain every write that this node acknowledged in its synchronous shard, even after a power failure.
     pub is_intact: bool,
     /// The replication ID and offset of the data files. `None` for an AOF that is still being written.
@@ -111,8 +123,7 @@ pub(crate) struct RestartAssessment {
     /// The node may have lost writes by accident, so its new term is *provisional*: a replica that is ahead of the
     /// files may refuse to sync and take over.
     pub is_provisional: bool,
-    /// The files contain all of the previous process's writes, unless there was a power failure.
-    pub is_complete: bool,
+    pub missing: MissingWrites,
 }
 
 impl RestartRecord {
@@ -161,18 +172,18 @@ impl RestartRecord {
             FileOrigin::Own | FileOrigin::Unknown => true,
         };
         let is_saved = self.shutdown == ShutdownKind::Saved && point == self.files_at;
-        let is_complete = is_saved || has_keys && !is_recorded || is_aof && (has_keys || point.is_some());
-        // Treat files that end before the promotion offset as incomplete. A power failure just after a promotion can
-        // lose writes that the previous master still has.
+        // A power failure just after a promotion can lose writes that the previous master still has.
         let ends_before_promotion = self.source.is_some()
             && self.shutdown == ShutdownKind::Open
             && !self.is_intact
-            && point.is_some_and(|point| point.end < self.promoted_at);
-        RestartAssessment {
-            lineage,
-            is_provisional,
-            is_complete: is_complete && !self.may_lack_data && !ends_before_promotion,
-        }
+            && point.as_ref().is_some_and(|point| point.end < self.promoted_at);
+        let missing = match () {
+            () if ends_before_promotion => MissingWrites::Any,
+            () if is_saved || has_keys && !is_recorded => MissingWrites::None,
+            () if is_aof && (has_keys || point.is_some()) => MissingWrites::Latest,
+            () => MissingWrites::Any,
+        };
+        RestartAssessment { lineage, is_provisional, missing: missing.max(self.missing) }
     }
 
     /// Whether these files, which have keys, have replaced those of a shard that has had data.
@@ -267,7 +278,11 @@ impl RestartRecord {
             resumed: field("resumed").map(str::to_owned),
             source: field("source").map(str::to_owned),
             promoted_at: field("promoted-at").and_then(|offset| offset.parse().ok()).unwrap_or(0),
-            may_lack_data: field("may-lack-data").is_some(),
+            missing: match field("may-lack-data") {
+                None => MissingWrites::None,
+                Some("latest") => MissingWrites::Latest,
+                Some(_) => MissingWrites::Any,
+            },
             is_intact: field("intact").is_some(),
             files_at: field("files-at").and_then(LineageTerm::parse),
             shutdown: match field("stopped") {
@@ -324,13 +339,18 @@ impl fmt::Display for RestartRecord {
             ShutdownKind::Saved => Some("saved".to_owned()),
             ShutdownKind::Unsaved => Some("unsaved".to_owned()),
         };
+        let missing = match self.missing {
+            MissingWrites::None => None,
+            MissingWrites::Latest => Some("latest".to_owned()),
+            MissingWrites::Any => Some("1".to_owned()),
+        };
         let flag = |is_set: bool| is_set.then(|| "1".to_owned());
         let fields = [
             ("lineage", Some(self.lineage.to_string())),
             ("resumed", self.resumed.clone()),
             ("source", self.source.as_ref().map(|name| name.escape_debug().to_string())),
             ("promoted-at", (self.promoted_at > 0).then(|| self.promoted_at.to_string())),
-            ("may-lack-data", flag(self.may_lack_data)),
+            ("may-lack-data", missing),
             ("intact", flag(self.is_intact)),
             ("files-at", self.files_at.as_ref().map(LineageTerm::to_string)),
             ("stopped", stopped),
@@ -438,7 +458,7 @@ pub(crate) mod tests {
 
     #[test]
     fn saving_old_files_again_does_not_make_them_complete() {
-        let is_complete = |lines| record(lines).restart(&dump("a:3"), true).is_complete;
+        let is_complete = |lines| record(lines).restart(&dump("a:3"), true).missing == MissingWrites::None;
         assert!(is_complete("lineage own 1 a:0; files-at a:3; stopped saved"));
         assert!(!is_complete("lineage own 1 a:3,b:0?; may-lack-data 1; files-at a:3; stopped saved"));
     }
@@ -458,11 +478,24 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn an_aof_that_ends_before_the_promotion_is_not_complete() {
+    fn only_a_clean_stop_leaves_a_complete_aof() {
+        for (lines, expected) in [
+            ("", MissingWrites::Latest),
+            ("; files-at a:3; stopped saved", MissingWrites::None),
+            ("; may-lack-data latest; files-at a:3; stopped saved", MissingWrites::Latest),
+            ("; may-lack-data 1", MissingWrites::Any),
+        ] {
+            let record = record(&format!("lineage own 1 a:0{lines}"));
+            assert_eq!(record.restart(&aof("a:3", true), true).missing, expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn an_aof_that_ends_before_the_promotion_may_lack_any_write() {
         let promoted = record("lineage own 1 a:5,b:0; source m; promoted-at 5");
         assert_eq!(
-            ["a:3", "b:7"].map(|point| promoted.restart(&aof(point, true), true).is_complete),
-            [false, true]
+            ["a:3", "b:7"].map(|point| promoted.restart(&aof(point, true), true).missing),
+            [MissingWrites::Any, MissingWrites::Latest]
         );
     }
 

@@ -4,7 +4,11 @@ use crate::event::{Cx, Decision, Facts};
 use crate::history::Position;
 use crate::lineage::{FileOrigin, Lineage};
 use crate::master::{AGE_PREFIX, PERSISTS_NOTHING};
+use crate::run::Run;
 use crate::state::{Consent, FileClaim, Recovery, Replica, Role};
+
+/// Voters can be late in reporting a process, so a replica remembers this many.
+const MASTER_RUNS_MAX: usize = 8;
 
 /// Where a replica's dataset came from, relative to its current master. Times are Unix time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -69,6 +73,25 @@ impl Recovery {
     /// If this replica refuses to sync, returns the `replid` of the refused [check](super::Event::MasterChecked).
     pub fn refused(&self) -> Option<&str> {
         if let Consent::Refused { replid } = &self.replica()?.consent { Some(replid) } else { None }
+    }
+
+    /// Returns the process of the master whose dataset this replica has accepted.
+    pub fn accepted_run(&self) -> Option<Run> {
+        self.replica()?.accepted
+    }
+
+    /// Records that the master runs as this process. Returns whether the link, or an attempt that `is_connecting`, must be
+    /// abandoned. A machine that reboots closes no connections, and TCP can take a minute to find that out.
+    pub fn master_runs_as(&mut self, run: Run, is_connecting: bool) -> bool {
+        self.is_replica() && self.remember_run(run) && (is_connecting || self.accepted_run().is_some())
+    }
+
+    /// Returns whether the process is new.
+    fn remember_run(&mut self, run: Run) -> bool {
+        let is_new = !self.master_runs.contains(&run);
+        self.master_runs.extend(is_new.then_some(run));
+        self.master_runs.drain(..self.master_runs.len().saturating_sub(MASTER_RUNS_MAX));
+        is_new
     }
 
     pub(crate) fn change_replica(&mut self, change: impl FnOnce(&mut Replica)) {
@@ -140,9 +163,11 @@ impl Recovery {
     }
 
     /// Refuses the master if this node's data [outranks](Lineage::outranks) it.
-    pub(crate) fn check_master(&mut self, cx: &mut Cx<'_>, master: &Lineage, replid: &str) {
+    pub(crate) fn check_master(&mut self, cx: &mut Cx<'_>, master: &Lineage, replid: &str, run: Option<Run>) {
         let own = self.lineage(cx.facts);
+        run.inspect(|&run| _ = self.remember_run(run));
         let Role::Replica(replica) = &mut self.role else { return };
+        replica.accepted = None;
         if replica.consent != Consent::Given {
             let can_take_over = match self.is_cluster {
                 true => !cx.facts.never_fails_over,
@@ -159,6 +184,7 @@ impl Recovery {
             }
             replica.consent = Consent::Undecided;
         }
+        replica.accepted = run;
         self.was_master = false;
     }
 

@@ -46,7 +46,7 @@ impl Recovery {
             resumed: self.history.resumed.clone(),
             source,
             promoted_at,
-            may_lack_data: self.may_lack_own_writes(),
+            missing: self.missing_own_writes(),
             is_intact: files.is_intact,
             files_at: files.dump_point.filter(|_| !facts.has_aof),
             rules: facts.rules,

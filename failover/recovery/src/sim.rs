@@ -2,7 +2,7 @@
 //! decision of its own. The caller owns the dataset and its files, and keeps [`Facts`] current.
 
 use crate::{
-    Address, Decision, Event, Facts, FileFacts, History, Lineage, LineageTerm, Recovery, RestartRecord,
+    Address, Decision, Event, Facts, FileFacts, History, Lineage, LineageTerm, Recovery, RestartRecord, Run,
     Startup, StartupFiles,
 };
 
@@ -61,7 +61,9 @@ impl SimulatedServer {
         let master = if let StartAs::ReplicaOf(master) = role { Some(master) } else { None };
         let Facts { now_ms, wall_ms, has_aof, has_save_points, .. } = self.facts;
         let rules = last.rules;
-        self.facts = Facts { now_ms, wall_ms, has_aof, has_save_points, rules, ..Facts::default() };
+        let (run, has_waited) = (Run((self.seed << 32 | self.ids_used) as u64), self.recovery.is_cluster);
+        self.facts =
+            Facts { run, now_ms, wall_ms, has_aof, has_save_points, rules, has_waited, ..Facts::default() };
         let history = History::new(Self::new_id(self.seed, &mut self.ids_used));
         self.recovery =
             Recovery::new(history, self.recovery.is_cluster, last, master.and_then(Address::parse));
@@ -124,11 +126,11 @@ impl SimulatedServer {
     pub fn check(&mut self, master: &mut SimulatedServer) -> Option<Lineage> {
         self.step(Event::Connected);
         let replid = self.recovery.history().ids.replid.clone();
-        master.step(Event::HistoryAsked { replid: &replid });
+        master.step(Event::Tick);
         let report = master.recovery.report(&master.facts, &replid);
         self.step(Event::MasterReported(&report));
         let lineage = report.splitn(3, ' ').nth(2).and_then(Lineage::parse).expect("a lineage");
-        self.step(Event::MasterChecked { lineage: &lineage, replid: "" });
+        self.step(Event::MasterChecked { lineage: &lineage, replid: "", run: Run::in_report(&report) });
         self.recovery.refused().is_none().then_some(lineage)
     }
 

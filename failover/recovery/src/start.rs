@@ -5,7 +5,7 @@ use crate::event::{Cx, Decision, Facts, Startup};
 use crate::found_files::{FileKind, FoundFiles};
 use crate::history::Position;
 use crate::lineage::{FileOrigin, LineageTerm};
-use crate::record::{RestartAssessment, StartupFiles};
+use crate::record::{MissingWrites, RestartAssessment, StartupFiles};
 use crate::state::{FileClaim, LoadedFiles, Master, OperatorOverride, Recovery, Replica, Role};
 
 impl Recovery {
@@ -25,7 +25,8 @@ impl Recovery {
         if self.last.is_cache || self.history.is_restored() {
             return Some(Vec::new());
         }
-        (self.last.has_final_replicas && self.loaded.is_complete).then(|| self.last.peers.replicas.clone())
+        (self.last.has_final_replicas && self.loaded.missing == MissingWrites::None)
+            .then(|| self.last.peers.replicas.clone())
     }
 
     pub(crate) fn begin_loading(&mut self, is_replica: bool) {
@@ -68,7 +69,7 @@ impl Recovery {
         self.loaded = LoadedFiles {
             at_ms: Some(facts.now_ms),
             changes: facts.changes,
-            is_complete: restart.is_complete,
+            missing: if is_intact { MissingWrites::None } else { restart.missing },
             is_intact: is_intact || is_restored_master,
             claim: FileClaim {
                 as_master: facts.has_data && (!self.is_replica() || last.was_master && facts.persists()),
@@ -108,7 +109,7 @@ impl Recovery {
             restart.lineage.push(LineageTerm::new((cx.new_id)(), 0));
         }
         // The master that this node replaced may still have the lost data, unless the shard has no persistence.
-        let may_lack_data = restart.is_provisional && !restart.is_complete;
+        let may_lack_data = restart.is_provisional && restart.missing == MissingWrites::Any;
         let predecessor = last.source.clone().filter(|_| may_lack_data && self.is_cluster && !last.is_cache);
         cx.out.extend(predecessor.clone().map(Decision::AwaitPredecessor));
         self.role =
@@ -185,6 +186,7 @@ mod tests {
         let LoadedFiles { is_intact, claim, .. } = recovery.loaded;
         let flags = [
             (recovery.may_lack_data(), "; may lack data"),
+            (recovery.missing_writes() == MissingWrites::Latest, "; crashed"),
             (is_intact, "; intact"),
             (claim.as_master, "; as master"),
             (claim.are_foreign, "; foreign"),
@@ -213,13 +215,13 @@ mod tests {
             (master, dump("a:3"), "replica", "own 1 a:3; as master"),
             (stopped, dump("a:3"), "", "own 1 a:3,n:3?; intact; as master"),
             (stopped, dump("a:1"), "", "replaced 1 a:1,n:1; as master"),
-            (promoted, aof("b:7", true), "", "own 1 a:5,b:7,n:7?; as master"),
+            (promoted, aof("b:7", true), "", "own 1 a:5,b:7,n:7?; crashed; as master"),
             (promoted, aof("a:4", true), "", "own 1 a:4,n:4?; may lack data; as master; source"),
             (replica, dump("a:3"), "replica", "own 1 a:3; source"),
             (replica, dump("a:3"), "replica cache", "own 1 a:3"),
             (replica, dump("z:9"), "replica", "own 1 z:9; foreign"),
             (replica, dump("z:9"), "replica marker", "restored 1 z:9; foreign"),
-            (replica, aof("a:3", false), "", "own 1 a:3,x:0,n:0?; as master"),
+            (replica, aof("a:3", false), "", "own 1 a:3,x:0,n:0?; crashed; as master"),
             (restored, dump("a:3"), "", "restored 1 a:3,n:3; intact; as master"),
             (restored, dump("a:3"), "replica", "replaced 1 a:3; as master"),
         ] {

@@ -5,8 +5,9 @@ use crate::event::Facts;
 use crate::history::History;
 use crate::lineage::{Lineage, LineageTerm};
 use crate::peers::Peers;
-use crate::record::{RestartRecord, ShutdownKind};
+use crate::record::{MissingWrites, RestartRecord, ShutdownKind};
 use crate::rules::PLANNED_START_MS;
+use crate::run::Run;
 
 /// What one process knows about the origin of its dataset.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -27,9 +28,8 @@ pub struct Recovery {
     pub(crate) linked_ms: Option<i64>,
     /// This process has served the slots of a cluster.
     pub(crate) has_served: bool,
-    /// When the provisional term's first write was noticed, and when a replica last objected to the term.
-    pub(crate) first_write_ms: Option<i64>,
-    pub(crate) objected_ms: Option<i64>,
+    /// The latest processes that this node has known as its master, oldest first.
+    pub(crate) master_runs: Vec<Run>,
     /// The last position at which this master's dataset was seen to be empty, and [`Facts::changes`] at that position.
     pub(crate) empty: Option<(LineageTerm, u64)>,
     /// The dataset is blank until [`Facts::changes`] exceeds this value.
@@ -43,7 +43,7 @@ pub struct Recovery {
 /// The states of the diagram on the crate's front page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// A restarted master, whose term a replica with newer data can still object to.
+    /// A restarted master, that a replica with newer data can still refuse.
     Provisional,
     /// A master with files that an operator has chosen, and that no client or replica has used yet.
     Chosen,
@@ -82,6 +82,8 @@ pub(crate) struct Replica {
     /// The master whose dataset this node has a copy of: the one that it synced from, or that master's successor.
     pub source: Option<String>,
     pub consent: Consent,
+    /// The master's process whose dataset this node has accepted in the last comparison.
+    pub accepted: Option<Run>,
     /// This process has synced with the current master, and has not discarded that dataset since.
     pub was_linked: bool,
 }
@@ -111,8 +113,8 @@ pub(crate) struct LoadedFiles {
     pub at_ms: Option<i64>,
     /// The value of [`Facts::changes`] before the first client write.
     pub changes: u64,
-    /// The files contained all of the previous process's writes, or the dataset has been accepted as if they had.
-    pub is_complete: bool,
+    /// `None` once the dataset has been accepted as if the files had all writes.
+    pub missing: MissingWrites,
     /// The files contained every write that the previous process acknowledged under synchronous replication, or an
     /// operator has declared them authoritative.
     pub is_intact: bool,
@@ -265,9 +267,14 @@ impl Recovery {
         self.is_cluster && self.standing() == Standing::Provisional && !self.has_served
     }
 
-    /// Whether this master restarted from files that may predate its last writes, and its term is still provisional.
+    /// Returns the writes that this master may have lost in its restart, while its term is provisional.
+    pub fn missing_writes(&self) -> MissingWrites {
+        if self.standing() == Standing::Provisional { self.loaded.missing } else { MissingWrites::None }
+    }
+
+    /// Whether this master may lack more than its latest writes. Only then does it wait for other nodes without a limit.
     pub fn may_lack_data(&self) -> bool {
-        self.standing() == Standing::Provisional && !self.loaded.is_complete
+        self.missing_writes() == MissingWrites::Any
     }
 
     /// Whether this replica is a former master that has not accepted another master's data.
@@ -275,9 +282,9 @@ impl Recovery {
         self.is_replica() && self.was_master
     }
 
-    /// Whether this master or former master may have lost writes that it accepted before its restart.
-    pub fn may_lack_own_writes(&self) -> bool {
-        self.may_lack_data() || self.is_former_master() && !self.loaded.is_complete
+    /// Like [`Recovery::missing_writes`], but also for a former master.
+    pub fn missing_own_writes(&self) -> MissingWrites {
+        if self.is_former_master() { self.loaded.missing } else { self.missing_writes() }
     }
 
     pub fn has_intact_files(&self) -> bool {

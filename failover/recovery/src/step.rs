@@ -38,7 +38,6 @@ impl Recovery {
             Event::Serving => self.begin_serving(facts),
             Event::ConfirmationChecked => self.use_marker(cx),
             Event::Elected => self.history.settle(),
-            Event::HistoryAsked { replid } => self.history_asked(cx, replid),
             Event::ReplicaConnected { address, may_persist } => {
                 self.share(cx);
                 *self.has_persistent_peer.get_or_insert(false) |= may_persist;
@@ -59,7 +58,7 @@ impl Recovery {
             Event::SharesPassword(is_shared) => self.shares_password = is_shared,
             Event::Connected => self.drop_unused_term(cx),
             Event::MasterReported(report) => self.read_report(cx, report),
-            Event::MasterChecked { lineage, replid } => self.check_master(cx, lineage, replid),
+            Event::MasterChecked { lineage, replid, run } => self.check_master(cx, lineage, replid, run),
             Event::Discarding => self.discard(cx),
             Event::Synced { master, replid, lineage, is_full, has_dump } => {
                 self.take_history(cx, replid, lineage, is_full);

@@ -145,6 +145,7 @@ impl Node {
 
     fn confirm(&mut self, is_cluster: bool) {
         (self.server.facts.is_confirmed, self.server.facts.has_lease) = (true, is_cluster);
+        self.server.facts.has_waited = true;
         self.server.step(Event::Serving);
         self.server.step(Event::ConfirmationChecked);
         (self.has_unused_marker, self.awaits_restore) = (false, false);
@@ -220,7 +221,7 @@ impl Shard {
         }
     }
 
-    /// Lets more time pass than any objection takes. Returns the new time.
+    /// Advances the clocks, and returns the new time.
     fn pass_time(&mut self) -> i64 {
         self.nodes.iter_mut().for_each(|node| node.server.facts.now_ms += 10_000);
         self.nodes[0].server.facts.now_ms
@@ -239,7 +240,6 @@ impl Shard {
                 node.server.write(1);
                 node.lead();
                 node.server.step(Event::Tick);
-                self.pass_time();
             }
             Action::Confirm => node.confirm(self.is_cluster),
             Action::Save => node.save(),

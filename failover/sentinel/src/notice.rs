@@ -9,6 +9,7 @@
 use crate::hello::HelloMessage;
 use crate::settings::SentinelId;
 use protocol::link::EndpointsDigest;
+use recovery::Run;
 use std::fmt;
 use std::str::FromStr;
 
@@ -92,6 +93,8 @@ pub struct SentinelNotice {
     pub can_confirm: bool,
     /// The last [`MonitoredServerStatus::drops`] seen on this connection, if the Sentinel confirms the master.
     pub confirmed_drops: Option<u64>,
+    /// For a replica: the process of its master that answers this Sentinel.
+    pub master_run: Option<Run>,
     /// The endpoints of the Sentinel's Pub/Sub connection to the master, as the Sentinel sees them.
     pub link: Option<EndpointsDigest>,
 }
@@ -114,6 +117,7 @@ impl SentinelNotice {
             awaits_loading: fields.flag("predecessor"),
             can_confirm: fields.flag("confirms"),
             confirmed_drops: fields.number("drops"),
+            master_run: fields.number("run"),
             link: fields.link(),
         })
     }
@@ -134,6 +138,7 @@ impl fmt::Display for SentinelNotice {
             write!(f, ",confirms=1")?;
         }
         self.confirmed_drops.map_or(Ok(()), |drops| write!(f, ",drops={drops}"))?;
+        self.master_run.map_or(Ok(()), |run| write!(f, ",run={run}"))?;
         write_link(f, self.link)
     }
 }
@@ -162,8 +167,12 @@ pub struct MonitoredServerStatus {
     pub role: MasterConfirmation,
     /// The server has held back all writes since startup.
     pub is_holding: bool,
-    /// The RDB or AOF that this master (or former master) loaded may be missing its last writes.
+    /// This master (or former master) may lack [any](recovery::MissingWrites::Any) of its writes.
     pub may_lack_data: bool,
+    /// It may lack only [the latest](recovery::MissingWrites::Latest) ones.
+    pub may_lack_latest: bool,
+    /// The process of this replica's master that it has compared its data with, and has accepted.
+    pub accepted: Option<Run>,
     /// `may_lack_data` is set, and the files contained no keys.
     pub started_empty: bool,
     /// The server was shut down cleanly, and neither it nor its replicas persist their data.
@@ -206,6 +215,8 @@ impl MonitoredServerStatus {
             role: fields.one_of("role", &ROLE_STATES)?,
             is_holding: fields.flag("holding"),
             may_lack_data: fields.flag("may_lack_data"),
+            may_lack_latest: fields.flag("may_lack_latest"),
+            accepted: fields.number("accepted"),
             started_empty: fields.flag("started_empty"),
             is_stopped_cache: fields.flag("stopped_cache"),
             is_planned_start: fields.flag("planned_start"),
@@ -236,6 +247,7 @@ impl fmt::Display for MonitoredServerStatus {
         write!(f, ",early_failover={early},leaving={leaving},offset={}", self.offset)?;
         let optional = [
             ("may_lack_data", usize::from(self.may_lack_data)),
+            ("may_lack_latest", usize::from(self.may_lack_latest)),
             ("stopped_cache", usize::from(self.is_stopped_cache)),
             ("planned_start", usize::from(self.is_planned_start)),
             ("was_master", usize::from(self.was_master)),
@@ -245,6 +257,7 @@ impl fmt::Display for MonitoredServerStatus {
             write!(f, ",{name}={value}")?;
         }
         self.drops.map_or(Ok(()), |drops| write!(f, ",drops={drops}"))?;
+        self.accepted.map_or(Ok(()), |run| write!(f, ",accepted={run}"))?;
         self.stream_ended_ms.map_or(Ok(()), |ms| write!(f, ",stream_ended_ms={ms}"))?;
         write_link(f, self.link)
     }
@@ -308,11 +321,12 @@ mod tests {
             (AssignedRole::Wait, 2, false)
         );
         assert_eq!((notice.replicas, notice.down_after_ms, notice.link), (0, 0, None));
-        let text = format!("{text},replicas=2,down_after_ms=5000,confirms=1,drops=0,link=77");
+        let text =
+            format!("{text},replicas=2,down_after_ms=5000,confirms=1,drops=0,run=00000000000000af,link=77");
         assert_eq!(SentinelNotice::parse(&text).expect("a notice").to_string(), text);
         assert_eq!(SentinelNotice::parse("10.0.0.9,26379,0123abc,7,mymaster,10.0.0.1,6379,5"), None);
 
-        let text = "role=replaced,holding=1,started_empty=0,early_failover=1,leaving=0,offset=7,drops=0,stream_ended_ms=20,link=77";
+        let text = "role=replaced,holding=1,started_empty=0,early_failover=1,leaving=0,offset=7,may_lack_latest=1,drops=0,accepted=00000000000000af,stream_ended_ms=20,link=77";
         let watch_state = MonitoredServerStatus::parse(text).expect("a state");
         assert_eq!((watch_state.role, watch_state.stream_ended_ms), (MasterConfirmation::Replaced, Some(20)));
         assert_eq!(watch_state.to_string(), text);

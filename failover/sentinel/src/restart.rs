@@ -2,7 +2,7 @@
 
 use crate::notice::MonitoredServerStatus;
 use crate::watch::StartRole;
-use recovery::{Facts, Recovery};
+use recovery::{Facts, MissingWrites, Recovery};
 
 impl StartRole {
     /// Requires: the dataset is loaded.
@@ -10,7 +10,10 @@ impl StartRole {
         if recovery.is_replica() {
             StartRole::Replica
         } else {
-            StartRole::Master { candidates: recovery.possible_successors() }
+            StartRole::Master {
+                candidates: recovery.possible_successors(),
+                may_lack_writes: recovery.missing_writes() != MissingWrites::None,
+            }
         }
     }
 }
@@ -21,8 +24,10 @@ impl MonitoredServerStatus {
         self.was_master = recovery.is_former_master();
         self.is_stopped_cache = recovery.is_stopped_cache();
         self.is_planned_start = recovery.is_planned_start(facts.now_ms);
-        self.may_lack_data =
-            recovery.may_lack_own_writes() || is_loading && !recovery.is_replica() && !facts.has_aof;
+        self.accepted = recovery.accepted_run();
+        self.may_lack_latest = recovery.missing_own_writes() == MissingWrites::Latest;
+        self.may_lack_data = recovery.missing_own_writes() == MissingWrites::Any
+            || is_loading && !recovery.is_replica() && !facts.has_aof;
         self.started_empty = self.may_lack_data && !is_loading && !recovery.lineage(facts).has_keys;
         self.offset = facts.offset;
     }

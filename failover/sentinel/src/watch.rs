@@ -12,6 +12,9 @@
 //!      └───────────────────────────────────── loaded as a replica ─────────────────────────────────────┘
 //! ```
 //!
+//! A master without a record does not know that it has Sentinels, so it accepts writes until one tells it to wait. If none
+//! shows up, it is `Unmonitored`, and becomes `Unconfirmed` again with the first notice.
+//!
 //! **Invariant:** any set of Sentinels that can confirm a master overlaps any set that can elect its successor.
 //!
 //! Every hold has a time limit, so a server whose Sentinels are gone works like one that never had any. The wait for
@@ -58,6 +61,7 @@ pub enum StartRole {
     /// `candidates` lists the replicas whose files may have writes that this server lacks. `None` means all replicas.
     Master {
         candidates: Option<Vec<Address>>,
+        may_lack_writes: bool,
     },
     Replica,
 }
@@ -66,6 +70,7 @@ pub enum StartRole {
 enum ConfirmationPhase {
     Loading,
     Unconfirmed(WriteHold),
+    Unmonitored,
     Settled,
 }
 
@@ -157,6 +162,8 @@ struct ReceivedNotice {
 #[derive(Debug)]
 pub struct SentinelWatch {
     phase: ConfirmationPhase,
+    /// This process began with a hold, so no write precedes its wait.
+    began_with_hold: bool,
     is_leaving: bool,
     notices: BTreeMap<SentinelId, ReceivedNotice>,
     /// The Sentinels that have named this server as the master since its role was set.
@@ -186,6 +193,7 @@ impl SentinelWatch {
     pub fn new(rules: Option<RestartRules>) -> SentinelWatch {
         SentinelWatch {
             phase: ConfirmationPhase::Loading,
+            began_with_hold: false,
             is_leaving: false,
             notices: BTreeMap::new(),
             named_by: BTreeSet::new(),
@@ -206,20 +214,23 @@ impl SentinelWatch {
     pub fn loaded(&mut self, now_ms: i64, role: StartRole) {
         debug_assert_eq!(self.phase, ConfirmationPhase::Loading);
         self.rules_ms = now_ms;
-        self.phase = match role {
-            StartRole::Master { candidates } => ConfirmationPhase::Unconfirmed(WriteHold {
-                start_until_ms: if candidates.as_ref().is_none_or(|list| !list.is_empty())
-                    && self.rules.is_some()
-                {
-                    now_ms + PLANNED_START_MS
-                } else {
-                    0
-                },
-                candidates,
-                ..WriteHold::new(now_ms, self.rules, true)
-            }),
-            StartRole::Replica => ConfirmationPhase::Settled,
+        let StartRole::Master { candidates, may_lack_writes } = role else {
+            self.phase = ConfirmationPhase::Settled;
+            return;
         };
+        // Without `crash-detection`, the rules ask for no hold. A replica may still have writes that this server has lost.
+        let rules = self.rules.map(|rules| RestartRules {
+            confirmations: rules.confirmations.max(usize::from(may_lack_writes && rules.replicas > 0)),
+            ..rules
+        });
+        let may_have_successor = rules.is_some() && candidates.as_ref().is_none_or(|list| !list.is_empty());
+        let hold = WriteHold {
+            start_until_ms: if may_have_successor { now_ms + PLANNED_START_MS } else { 0 },
+            candidates,
+            ..WriteHold::new(now_ms, rules, true)
+        };
+        self.began_with_hold = hold.is_unbroken;
+        self.phase = ConfirmationPhase::Unconfirmed(hold);
     }
 
     /// Records that REPLICAOF has set the role, which ends any hold.
@@ -266,6 +277,11 @@ impl SentinelWatch {
     /// Returns whether this server is a master whose role is not confirmed.
     pub fn is_unconfirmed(&self) -> bool {
         matches!(self.phase, ConfirmationPhase::Unconfirmed(_))
+    }
+
+    /// Returns whether the replicas have had their chance to compare data with this process, or get it before any write.
+    pub fn has_waited(&self) -> bool {
+        self.began_with_hold || self.phase == ConfirmationPhase::Settled
     }
 
     /// Returns whether this server is monitored, but has recently heard from fewer Sentinels than an election needs.
@@ -356,6 +372,10 @@ impl SentinelWatch {
         if self.phase == ConfirmationPhase::Loading || is_full || is_outdated || is_stale {
             return None;
         }
+        if self.phase == ConfirmationPhase::Unmonitored {
+            self.phase = ConfirmationPhase::Unconfirmed(WriteHold::new(now_ms, None, false));
+        }
+        let votes_needed = notice.votes_needed;
         let verdict = notice.verdict;
         let link = notice.link;
         let awaits_loading = notice.awaits_loading;
@@ -366,9 +386,13 @@ impl SentinelWatch {
             .insert(notice.sentinel.clone(), ReceivedNotice { notice, at_ms: now_ms, has_evidence: false });
         self.derive_rules(now_ms);
         self.lost_data_since_ms.take_if(|_| awaits_loading);
-        // Require at least as many confirmations as before the restart, because a Sentinel that has lost its
-        // sentinel.conf reports too few Sentinels until it rediscovers its peers.
-        let is_confirmed = self.supporters(now_ms) >= self.confirmations().max(self.inherited_confirmations);
+        // A Sentinel that has lost its sentinel.conf knows neither its peers nor the replicas. So require as many
+        // confirmations as before the restart or, if that is unknown, as an election needs votes.
+        let at_least = match self.inherited_confirmations {
+            0 if !self.has_waited() => votes_needed,
+            inherited => inherited,
+        };
+        let is_confirmed = self.supporters(now_ms) >= self.confirmations().max(at_least);
         if is_confirmed {
             self.phase = ConfirmationPhase::Settled;
         } else if let ConfirmationPhase::Unconfirmed(hold) = &mut self.phase
@@ -410,7 +434,7 @@ impl SentinelWatch {
     pub fn awaited_replicas(&self, now_ms: i64) -> usize {
         match &self.phase {
             ConfirmationPhase::Unconfirmed(hold) => hold.awaited_replicas(now_ms),
-            ConfirmationPhase::Loading | ConfirmationPhase::Settled => 0,
+            ConfirmationPhase::Loading | ConfirmationPhase::Unmonitored | ConfirmationPhase::Settled => 0,
         }
     }
 
@@ -462,7 +486,9 @@ impl SentinelWatch {
         match &self.phase {
             ConfirmationPhase::Loading => return,
             ConfirmationPhase::Unconfirmed(hold) if now_ms >= hold.limit_ms() => {
-                self.phase = ConfirmationPhase::Settled
+                let is_monitored = self.rules.is_some() || !self.notices.is_empty();
+                self.phase =
+                    if is_monitored { ConfirmationPhase::Settled } else { ConfirmationPhase::Unmonitored };
             }
             _ => {}
         }
@@ -481,7 +507,7 @@ impl SentinelWatch {
     pub fn holds_until_ms(&self) -> i64 {
         match &self.phase {
             ConfirmationPhase::Unconfirmed(hold) => hold.until_ms(),
-            ConfirmationPhase::Loading | ConfirmationPhase::Settled => 0,
+            ConfirmationPhase::Loading | ConfirmationPhase::Unmonitored | ConfirmationPhase::Settled => 0,
         }
     }
 
@@ -525,6 +551,7 @@ impl SentinelWatch {
                     if is_replaced { MasterConfirmation::Replaced } else { MasterConfirmation::Unconfirmed };
                 (role, hold.has_held_all(now_ms))
             }
+            ConfirmationPhase::Unmonitored => (MasterConfirmation::Unconfirmed, false),
             ConfirmationPhase::Settled if is_replaced => (MasterConfirmation::Replaced, false),
             ConfirmationPhase::Settled => (MasterConfirmation::Settled, false),
         };
@@ -533,6 +560,8 @@ impl SentinelWatch {
             is_holding,
             started_empty: false,
             may_lack_data: false,
+            may_lack_latest: false,
+            accepted: None,
             is_stopped_cache: false,
             is_planned_start: false,
             was_master: false,

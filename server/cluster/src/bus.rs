@@ -172,6 +172,7 @@ impl<'s> BusEventLoop<'s> {
                     self.save_conf();
                     self.renew_links();
                     self.cluster.review_foreign_keys();
+                    self.cluster.exchange_peers();
                     self.cluster.event(BusEvent::Replication(self.cluster.facts()));
                     self.cluster.event(BusEvent::Tick);
                 }

@@ -1,11 +1,19 @@
 //! Collects the replication and dataset status for the bus state machine.
 
 use crate::Cluster;
-use cluster_bus::ReplicationStatus;
+use cluster_bus::{BusEvent, ReplicationStatus};
 use replication::LinkState;
 use std::sync::atomic::Ordering;
 
 impl Cluster {
+    /// Tells the state machine which replicas are connected, and the replication link which process its master is.
+    pub(crate) fn exchange_peers(&self) {
+        self.event(BusEvent::Replicas(&self.replication.replica_ids()));
+        if let Some((master, run)) = self.view(|machine| machine.master_run()) {
+            self.replication.master_runs_as(Some(&master.to_string()), run);
+        }
+    }
+
     /// Returns the replication state, which elections depend on.
     pub(crate) fn facts(&self) -> ReplicationStatus {
         // Read `is_starting` first, because the values below are valid only once startup has finished.

@@ -149,13 +149,14 @@ impl Cluster {
         let mut actions = Vec::new();
         let mut cx = BusCx { now_ms, steady_ms: clock::steady_ms(), rng: &mut rng, out: &mut actions };
         let identities = Arc::new(IdentityStore::open(&conf.path)?);
-        let machine = if bytes.is_empty() {
+        let mut machine = if bytes.is_empty() {
             BusStateMachine::with_id(&mut cx, bus_config(settings, bus_port), identities.own_id())
         } else {
             let conf = NodesConf::parse(&bytes, settings.tls.cluster)
                 .map_err(|error| conf_file::corrupted(&conf.path, error))?;
             BusStateMachine::restore(&mut cx, bus_config(settings, bus_port), &conf)
         };
+        machine.set_run(replication.run());
         let (to_bus, bus_end) = tokio_mpsc::unbounded_channel();
         let routing = machine.routing();
         let has_transfers = machine.transfers().count() > 0;

@@ -15,12 +15,12 @@
 //!
 //! A replica whose data [outranks](Lineage::outranks) its master's refuses to sync, and waits to be promoted.
 
-use crate::Replication;
 use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::target::MasterEndpoint;
+use crate::{LinkState, Replication};
 use os::log;
 use peers::PeerConnection;
-use recovery::{Decision, Event, FileOrigin, Lineage, LineageTerm, OBJECTION_MS};
+use recovery::{Decision, Event, FileOrigin, Lineage, LineageTerm, Run};
 use std::io::{self, Read};
 
 /// The capability announced by a replica that supports REPLCONF HISTORY.
@@ -38,6 +38,8 @@ pub const RUN_ID_PREFIX: &str = "balas-run-";
 pub const CAPABLE_REPLY: &str = "OK balas";
 /// The maximum length, in bytes, of the master's reply to INFO or CLUSTER MYID.
 const REPLY_MAX: u64 = 64 * 1024;
+/// A Redis or Valkey master that has loaded no keys counts as having lost them for this long, even if it has new ones.
+const YOUNG_SECONDS: u64 = 5;
 
 /// The result of checking the master's dataset before PSYNC.
 #[derive(Clone, PartialEq, Eq)]
@@ -65,13 +67,30 @@ impl Replication {
     /// Returns the reply to REPLCONF HISTORY.
     pub fn report_lineage(&self, replid: &[u8], node_id: Option<&str>) -> String {
         let replid = &String::from_utf8_lossy(replid);
-        self.step(Event::HistoryAsked { replid });
+        self.step(Event::Tick);
         format!("{} {}", node_id.unwrap_or("-"), self.ask(|recovery, facts| recovery.report(facts, replid)))
     }
 
     /// Whether this replica refuses to sync, because its data is newer than its master's.
     pub fn master_lost_data(&self) -> bool {
         self.recovery().refused().is_some()
+    }
+
+    /// Abandons a link or a connection attempt that leads to an earlier process of the master. `node_id` names the master in
+    /// a cluster.
+    pub fn master_runs_as(&self, node_id: Option<&str>, run: Run) {
+        let mut target = self.target.lock();
+        let is_own = target.master.as_ref().is_some_and(|master| master.node_id.as_deref() == node_id);
+        let is_connecting = self.link_state() == LinkState::Connecting;
+        if !is_own || !self.recovery.lock().master_runs_as(run, is_connecting) {
+            return;
+        }
+        target.generation += 1;
+        self.target_changed.notify_all();
+        if !self.is_link(0) {
+            log::notice("The master has restarted without closing its connection.");
+            self.kill(self.link());
+        }
     }
 
     /// Allows the next full sync to replace the dataset, even if the master's data is older. Does nothing if the link
@@ -107,7 +126,7 @@ impl MasterLinkAttempt<'_> {
             sync_error(format!("Unexpected reply to REPLCONF history from master: {reply}"))
         })?;
         left_at.parse().map_or(Ok(()), |offset| self.go_back_to(offset))?;
-        self.decide(&lineage, "").map(|()| MasterCheckResult::Acceptable(lineage))
+        self.decide(&lineage, "", Run::in_report(rest)).map(|()| MasterCheckResult::Acceptable(lineage))
     }
 
     /// Checks a Redis or Valkey master, as far as the replication user's permissions allow.
@@ -119,13 +138,13 @@ impl MasterLinkAttempt<'_> {
         }
         let own = self.replication.lineage();
         if own.origin == FileOrigin::Restored {
-            self.decide(&Lineage::default(), "")?;
+            self.decide(&Lineage::default(), "", None)?;
         } else if own.has_keys
             && self.replication.ask(|recovery, facts| recovery.is_member(facts) && recovery.has_history())
         {
             let info = self.inquire(wire, "INFO")?;
             match info.and_then(|info| self.lineage_in(&info)) {
-                Some((lineage, replid)) => self.decide(&lineage, &replid)?,
+                Some((lineage, replid)) => self.decide(&lineage, &replid, None)?,
                 None => return Ok(MasterCheckResult::Unknown),
             }
         }
@@ -155,8 +174,7 @@ impl MasterLinkAttempt<'_> {
         let has_keys = info.lines().any(|line| line.starts_with("db") && line.contains(":keys="));
         let has_loaded_none =
             number("aof_enabled") == Some(0) && number("rdb_last_load_keys_loaded") == Some(0);
-        let is_young =
-            number("uptime_in_seconds").is_some_and(|seconds| seconds <= OBJECTION_MS as u64 / 1000);
+        let is_young = number("uptime_in_seconds").is_some_and(|seconds| seconds <= YOUNG_SECONDS);
         // A promoted replica, recognizable by its secondary replication ID, does not count as having started empty: it
         // may have received its keys through replication.
         let previous =
@@ -183,7 +201,7 @@ impl MasterLinkAttempt<'_> {
     /// `has_keys` is false if the snapshot is known to be empty.
     pub(crate) fn check_snapshot(&self, replid: &str, offset: u64, has_keys: bool) -> io::Result<()> {
         let is_lost = self.was_refused(replid) || !has_keys && self.is_new_history(replid, offset, true);
-        if is_lost { self.decide(&empty_start_lineage(replid), replid) } else { Ok(()) }
+        if is_lost { self.decide(&empty_start_lineage(replid), replid, None) } else { Ok(()) }
     }
 
     /// Whether a server with this replication ID and offset has started from scratch. A different ID is not enough: a
@@ -205,9 +223,9 @@ impl MasterLinkAttempt<'_> {
     /// Fails if this node refuses to sync because its data is newer than the master's. For a Redis or Valkey master,
     /// pass its `replid` so that the refusal is remembered: a later check may no longer show that the master started
     /// empty.
-    fn decide(&self, master: &Lineage, replid: &str) -> io::Result<()> {
+    fn decide(&self, master: &Lineage, replid: &str, run: Option<Run>) -> io::Result<()> {
         let _target = self.lock_target()?;
-        let decisions = self.replication.step(Event::MasterChecked { lineage: master, replid });
+        let decisions = self.replication.step(Event::MasterChecked { lineage: master, replid, run });
         let [Decision::Refuse { is_new }, ..] = decisions[..] else { return Ok(()) };
         if is_new {
             self.log_refusal(master);

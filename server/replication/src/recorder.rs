@@ -7,7 +7,7 @@ use crate::record_file::{self, RecordFile};
 use config::Config;
 use disk::FileId;
 use parking_lot::Mutex;
-use recovery::{Event, FileFacts, Recovery, RestartRecord, RestartRules};
+use recovery::{Event, FileFacts, Recovery, RestartRecord, RestartRules, Standing};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use threads::{ExclusiveProof, WakeSignal};
@@ -75,8 +75,8 @@ impl Replication {
         loop {
             self.update_record();
             self.disk.expire_old_files();
-            let is_idle =
-                self.ask(|recovery, facts| !recovery.is_member(facts) && recovery.history().is_settled());
+            let is_idle = self
+                .ask(|recovery, facts| !recovery.is_member(facts) && recovery.standing() != Standing::Chosen);
             self.recorder.wakeup.wait(if is_idle { IDLE_PERIOD } else { PERIOD });
         }
     }

@@ -1,11 +1,11 @@
 //! Drives the [`Recovery`] state machine: collects its facts, sends it events, and carries out its decisions.
 
 use crate::Replication;
-use cluster_bus::ReplicationStatus;
+use cluster_bus::{NodeId, ReplicationStatus};
 use config::NoFailoverMode;
 use disk::{DumpOrigin, RestoreMarker};
 use os::{clock, log, random};
-use recovery::{Decision, Event, Facts, Lineage, Recovery, Startup, StartupFiles};
+use recovery::{Decision, Event, Facts, Lineage, Recovery, Run, Startup, StartupFiles};
 use session::PauseOwner;
 use std::ops::Deref;
 use std::path::Path;
@@ -44,11 +44,17 @@ impl Replication {
         decisions
     }
 
+    /// Identifies this process.
+    pub fn run(&self) -> Run {
+        Run::of(&self.run_id).unwrap_or_default()
+    }
+
     fn facts(&self) -> Facts {
         let settings = self.config.settings();
         let holds = self.data.holds();
         let has_lease = holds.is_deferred(PauseOwner::Lease);
         Facts {
+            run: self.run(),
             now_ms: clock::steady_ms(),
             wall_ms: clock::stable_wall_ms(),
             offset: self.data.log().end(),
@@ -65,7 +71,7 @@ impl Replication {
                 true => has_lease && holds.is_deferred(PauseOwner::Members),
                 false => !self.is_unconfirmed(),
             },
-            is_held: holds.has(PauseOwner::Sentinels),
+            has_waited: self.watched.as_ref().is_none_or(|watch| watch.lock().has_waited()),
             has_lease,
         }
     }
@@ -122,9 +128,12 @@ impl Replication {
     pub fn recovery_status(&self) -> ReplicationStatus {
         let changes = self.data.changes();
         let status = ReplicationStatus::of(&self.recovery(), clock::steady_ms(), changes);
-        status.with_replicas(|id| {
-            self.replicas.lock().values().any(|replica| replica.name.as_bytes() == id.as_bytes())
-        })
+        status.with_replicas(|id| self.replica_ids().contains(&id))
+    }
+
+    /// Returns the node IDs that the connected replicas have named.
+    pub fn replica_ids(&self) -> Vec<NodeId> {
+        self.replicas.lock().values().filter_map(|replica| NodeId::parse(replica.name.as_bytes())).collect()
     }
 
     /// See [`Recovery::is_leftover_dump`].

@@ -195,6 +195,9 @@ impl SentinelWatchHandle<'_> {
         if !self.replication.is_replica() && !self.replication.failover.is_under_way() {
             self.note_login(session);
         }
+        if let Some(run) = notice.master_run.filter(|_| !self.replication.failover.is_under_way()) {
+            self.replication.master_runs_as(None, run);
+        }
         let link = self.change(|watch| watch.notice(clock::steady_ms(), notice, session.endpoints()));
         self.state(acl).for_sentinel(link)
     }

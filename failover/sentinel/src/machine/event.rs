@@ -78,6 +78,8 @@ pub enum LinkPurpose {
     /// a TCP reset, even if this process is killed. A Balas master that sees a graceful close assumes that a proxy
     /// closed both ends and that this Sentinel now believes the master has exited, so it may pause writes.
     Subscription,
+    /// A short connection that asks a silent server for its run ID.
+    Probe,
 }
 
 /// A task for the caller, who must carry out the actions in the given order.

@@ -25,6 +25,8 @@ pub(super) enum ExpectedReply {
     Subscribed,
     Ping,
     Info,
+    /// The reply to INFO on a [probe](InstanceLink::probe_if_silent).
+    Probe,
     /// The reply to a [`SentinelNotice`](crate::SentinelNotice).
     WatchState,
     /// The reply to the EXEC of the transaction that contains FAILOVER.
@@ -50,7 +52,7 @@ impl ExpectedReply {
             ExpectedReply::Logged(command) => command,
             ExpectedReply::Subscribed => "SUBSCRIBE",
             ExpectedReply::Ping => "PING",
-            ExpectedReply::Info => "INFO",
+            ExpectedReply::Info | ExpectedReply::Probe => "INFO",
             ExpectedReply::WatchState => "PUBLISH",
             ExpectedReply::Handover => "the transaction with FAILOVER",
             ExpectedReply::Abort => "FAILOVER ABORT",
@@ -75,11 +77,35 @@ pub(super) struct LinkConnection {
     expected: VecDeque<ExpectedReply>,
 }
 
+impl LinkConnection {
+    fn open(cx: &mut Cx<'_>, id: LinkId, address: &Address, purpose: LinkPurpose) -> LinkConnection {
+        cx.out.push(SentinelAction::Connect { link: id, address: address.clone(), purpose });
+        LinkConnection {
+            id,
+            is_up: false,
+            opened_ms: cx.steady_ms,
+            local_ip: String::new(),
+            endpoints: None,
+            peers_endpoints: None,
+            expected: VecDeque::new(),
+        }
+    }
+
+    /// Sends the setup commands. `last` identifies the reply to the last one.
+    fn begin(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>, last: ExpectedReply) {
+        self.expected.extend(vec![GREETING; commands.len() - 1]);
+        self.expected.push_back(last);
+        cx.out.extend(commands.into_iter().map(|command| SentinelAction::Send { link: self.id, command }));
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct InstanceLink {
     pub commands: Option<LinkConnection>,
     /// The Pub/Sub connection. Links to other Sentinels have none, because those send hellos directly with PUBLISH.
     pub subscription: Option<LinkConnection>,
+    probe: Option<LinkConnection>,
+    probed_ms: Option<i64>,
     subscribes: bool,
     attempted_ms: Option<i64>,
     last_message_ms: i64,
@@ -109,6 +135,8 @@ impl InstanceLink {
         InstanceLink {
             commands: None,
             subscription: None,
+            probe: None,
+            probed_ms: None,
             subscribes,
             attempted_ms: None,
             last_message_ms: now_ms,
@@ -149,6 +177,7 @@ impl InstanceLink {
         address: &Address,
         mut new_id: impl FnMut() -> LinkId,
     ) {
+        self.probe_if_silent(cx, address, &mut new_id);
         let complete = self.commands.is_some() && (self.subscription.is_some() || !self.subscribes);
         let is_quick =
             self.subscribes && self.refused_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < QUICK_ATTEMPTS_MS);
@@ -158,25 +187,48 @@ impl InstanceLink {
             return;
         }
         self.attempted_ms = Some(cx.steady_ms);
-        let mut open = |purpose| {
-            let link = new_id();
-            cx.out.push(SentinelAction::Connect { link, address: address.clone(), purpose });
-            Some(LinkConnection {
-                id: link,
-                is_up: false,
-                opened_ms: cx.steady_ms,
-                local_ip: String::new(),
-                endpoints: None,
-                peers_endpoints: None,
-                expected: VecDeque::new(),
-            })
-        };
+        let mut open = |purpose| Some(LinkConnection::open(cx, new_id(), address, purpose));
         if self.commands.is_none() {
             self.commands = open(LinkPurpose::Commands);
         }
         if self.subscribes && self.subscription.is_none() {
             self.subscription = open(LinkPurpose::Subscription);
             self.last_message_ms = cx.steady_ms;
+        }
+    }
+
+    /// Tries a further connection each second while a server is silent. If its machine has rebooted, TCP can take a minute to
+    /// find that the old connections are gone. Silence alone closes none of them.
+    fn probe_if_silent(&mut self, cx: &mut Cx<'_>, address: &Address, mut new_id: impl FnMut() -> LinkId) {
+        let now_ms = cx.steady_ms;
+        let is_pong_late = now_ms - self.ponged_ms > cx.timing.ping_ms + RECONNECT_MS;
+        let is_silent = |c: &LinkConnection| {
+            now_ms - c.opened_ms > RECONNECT_MS && (!c.is_up || is_pong_late && !c.expected.is_empty())
+        };
+        if !self.subscribes || !self.commands.iter().chain(&self.subscription).any(is_silent) {
+            return close(cx, &mut self.probe);
+        }
+        let is_due = self.probed_ms.is_none_or(|at_ms| now_ms - at_ms >= RECONNECT_MS);
+        if is_due && !self.probe.as_ref().is_some_and(|probe| probe.is_up) {
+            close(cx, &mut self.probe);
+            self.probed_ms = Some(now_ms);
+            self.probe = Some(LinkConnection::open(cx, new_id(), address, LinkPurpose::Probe));
+        }
+    }
+
+    /// Sends the commands of a probe. The last one must be INFO.
+    pub(super) fn begin_probe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
+        if let Some(probe) = &mut self.probe {
+            probe.begin(cx, commands, ExpectedReply::Probe);
+        }
+    }
+
+    /// Ends a probe. Replaces the connections if they lead to an earlier process, or are not established yet.
+    pub(super) fn end_probe(&mut self, cx: &mut Cx<'_>, is_new_process: bool) {
+        close(cx, &mut self.probe);
+        if is_new_process || !self.is_connected() {
+            self.close(cx);
+            self.attempted_ms = None;
         }
     }
 
@@ -201,6 +253,7 @@ impl InstanceLink {
     pub(super) fn close(&mut self, cx: &mut Cx<'_>) {
         close(cx, &mut self.commands);
         close(cx, &mut self.subscription);
+        close(cx, &mut self.probe);
     }
 
     /// Returns the connection with this ID, and its purpose.
@@ -209,11 +262,15 @@ impl InstanceLink {
         if let Some(connection) = self.commands.as_mut().filter(is_it) {
             return Some((connection, LinkPurpose::Commands));
         }
+        if let Some(connection) = self.probe.as_mut().filter(is_it) {
+            return Some((connection, LinkPurpose::Probe));
+        }
         self.subscription.as_mut().filter(is_it).map(|connection| (connection, LinkPurpose::Subscription))
     }
 
     /// Forgets a connection that has ended.
     pub(super) fn lost(&mut self, id: LinkId, end: CloseKind, now_ms: i64) {
+        self.probe.take_if(|connection| connection.id == id);
         if self.commands.take_if(|connection| connection.id == id).is_some_and(|lost| lost.is_up) {
             self.lost_ms = Some(now_ms);
         }
@@ -266,12 +323,9 @@ impl InstanceLink {
 
     /// Sends the setup commands on the Pub/Sub connection. The last command must be SUBSCRIBE.
     pub(super) fn subscribe(&mut self, cx: &mut Cx<'_>, commands: Vec<Vec<String>>) {
-        let Some(connection) = &mut self.subscription else { return };
-        connection.expected.extend(vec![GREETING; commands.len() - 1]);
-        connection.expected.push_back(ExpectedReply::Subscribed);
-        cx.out.extend(
-            commands.into_iter().map(|command| SentinelAction::Send { link: connection.id, command }),
-        );
+        if let Some(connection) = &mut self.subscription {
+            connection.begin(cx, commands, ExpectedReply::Subscribed);
+        }
     }
 
     pub(super) fn close_subscription(&mut self, cx: &mut Cx<'_>) {

@@ -73,9 +73,10 @@ impl SentinelMachine {
         if let Some(pass) = pass {
             first.push([Some(auth), user, Some(pass)].into_iter().flatten().collect());
         }
-        first.push(vec![client, "SETNAME".to_owned(), format!("sentinel-{my_id}-{kind}")]);
+        let set_name = vec![client, "SETNAME".to_owned(), format!("sentinel-{my_id}-{kind}")];
         match purpose {
             LinkPurpose::Commands => {
+                first.push(set_name);
                 for command in &first {
                     let words: Vec<&str> = command.iter().map(String::as_str).collect();
                     link.send(cx, GREETING, &words);
@@ -86,8 +87,12 @@ impl SentinelMachine {
                 }
             }
             LinkPurpose::Subscription => {
-                first.push(vec![subscribe, HelloMessage::CHANNEL.to_owned()]);
+                first.extend([set_name, vec![subscribe, HelloMessage::CHANNEL.to_owned()]]);
                 link.subscribe(cx, first);
+            }
+            LinkPurpose::Probe => {
+                first.push(vec![info]);
+                link.begin_probe(cx, first);
             }
         }
     }
@@ -245,6 +250,7 @@ impl MonitoredMaster {
             awaits_loading: self.awaited_copy(cx) == Some(NewerDataWaitReason::Loading),
             can_confirm: true,
             confirmed_drops: None,
+            master_run: None,
             link: None,
         };
         let publish = self.profile.options.command("PUBLISH");
@@ -269,6 +275,9 @@ impl MonitoredMaster {
                 let notice = SentinelNotice { verdict, confirmed_drops, ..notice.clone() };
                 replica.server.send_notice(cx, publish, &notice, timing.ping_ms);
             } else if promoted != Some(address) && !replica.server.is_same_process(&self.server) {
+                let follows = self.failover.is_none() && replica.follows(cx, &self.profile.address);
+                let notice =
+                    SentinelNotice { master_run: self.server.run().filter(|_| follows), ..notice.clone() };
                 replica.server.send_notice(cx, publish, &notice, timing.hello_ms);
             }
         }

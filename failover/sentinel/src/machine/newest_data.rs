@@ -11,10 +11,8 @@ use super::event::Cx;
 use super::instance::{MonitoredMaster, MonitoredReplica, MonitoredServer};
 use crate::info::ReportedRole;
 use crate::notice::{MasterConfirmation, MonitoredServerStatus};
-use recovery::Address;
+use recovery::{Address, Run};
 
-/// The time allowed for a running replica to connect to its master and compare their data.
-const COMPARISON_MS: i64 = 1500;
 /// The time allowed for a running server to answer the first INFO.
 const FIRST_INFO_MS: i64 = 500;
 
@@ -37,6 +35,16 @@ impl MonitoredServer {
     /// Returns whether the server is a master, or a former master that has not accepted another master's data.
     pub(super) fn was_master(&self) -> bool {
         self.role == Some(ReportedRole::Master) || self.info.watch_state.is_some_and(|state| state.was_master)
+    }
+
+    /// Returns the server's process, if it answers.
+    pub(super) fn run(&self) -> Option<Run> {
+        Run::of(self.run_id.as_deref().filter(|_| self.is_current())?)
+    }
+
+    /// Returns whether the server has compared its data with the current process of `master`, and has accepted it.
+    fn has_accepted(&self, master: &MonitoredServer) -> bool {
+        master.run().is_some() && self.info.watch_state.is_some_and(|state| state.accepted == master.run())
     }
 
     /// Returns how long this Sentinel has seen both servers running with their data loaded.
@@ -79,26 +87,36 @@ impl MonitoredMaster {
         {
             return Some(NewerDataWaitReason::FirstInfo);
         }
-        let may_be_newer = master.may_lack_data || self.has_forgotten_failover(cx);
+        let has_forgotten_failover = self.has_forgotten_failover(cx);
+        let may_be_much_newer = master.may_lack_data || has_forgotten_failover;
+        let may_be_newer = may_be_much_newer || master.may_lack_latest && replica.priority != 0;
         if !server.is_current() {
             // A disconnected server can still be worth waiting for. Sentinels send CLIENT KILL with every role change,
             // so a healthy server may have only just dropped this Sentinel's connection.
-            let may_have_more = may_be_newer && !master.is_stopped_cache || server.info.master_lost_data;
-            let may_return =
-                !server.down.is_down || master.awaited_replicas > 0 && self.has_forgotten_failover(cx);
+            // If the master has all its replicas back, this is an old address, or a server that was down before the crash.
+            let is_missed = may_be_much_newer || master.awaited_replicas > 0;
+            let may_have_more =
+                may_be_newer && is_missed && !master.is_stopped_cache || server.info.master_lost_data;
+            let may_return = !server.down.is_down || master.awaited_replicas > 0 && has_forgotten_failover;
             return (may_have_more && may_return).then_some(NewerDataWaitReason::Absent);
         }
         if server.info.is_loading {
-            return may_be_newer.then_some(NewerDataWaitReason::Loading);
+            let reason =
+                if may_be_much_newer { NewerDataWaitReason::Loading } else { NewerDataWaitReason::Comparing };
+            return may_be_newer.then_some(reason);
         }
         if server.info.master_lost_data {
             // A server that has just come back stays marked down until the next tick, so wait until it can be promoted.
             return server.down.is_down.then_some(NewerDataWaitReason::Comparing);
         }
-        // If the master's host has restarted, a replica first has to notice that its link is dead.
-        let unlinked_ms = replica.synced_ms.map_or(unchanged_ms, |at_ms| unchanged_ms.min(now_ms - at_ms));
-        let will_compare = may_be_newer && server.was_master()
-            || master.is_holding && self.may_be_ahead(replica) && unlinked_ms < COMPARISON_MS;
+        // The state of the link proves nothing: if the master's machine has rebooted, the link still seems to be up.
+        let may_refuse = replica.priority != 0
+            && !server.down.is_down
+            && (replica.follows(cx, &self.profile.address)
+                || has_forgotten_failover && !replica.master_link_up)
+            && (self.may_be_ahead(replica) || may_be_newer && server.info_ms < self.server.new_run_ms);
+        let will_compare =
+            may_be_much_newer && server.was_master() || may_refuse && !server.has_accepted(&self.server);
         (will_compare && server.info.watch_state.is_some()).then_some(NewerDataWaitReason::Comparing)
     }
 
@@ -222,11 +240,17 @@ impl MonitoredMaster {
         let newest = longer.or(Some(&self.profile.address));
         let was_elected = state.was_master && self.config_epoch > 0;
         let is_awaited = |replica: &MonitoredReplica| match replica.server.is_current() {
-            true => replica.server.info.is_loading || replica.server.info_ms < server.new_run_ms,
+            true => {
+                // Such a link leads to an earlier process, because this one serves no replica before it has synced.
+                let is_half_open = replica.master_link_up
+                    && !info.master_link_up
+                    && replica.follows(cx, &self.profile.address);
+                replica.server.info.is_loading || replica.server.info_ms < server.new_run_ms || is_half_open
+            }
             false => !replica.server.down.is_down,
         };
-        if was_elected && !state.may_lack_data || longer.is_some_and(|address| self.has_kept_running(address))
-        {
+        let has_all_writes = !state.may_lack_data && !state.may_lack_latest;
+        if was_elected && has_all_writes || longer.is_some_and(|address| self.has_kept_running(address)) {
             return newest;
         }
         if self.replicas.values().any(is_awaited) {
@@ -244,7 +268,10 @@ impl MonitoredMaster {
         if followed.role != Some(ReportedRole::Master) {
             return newest.filter(|_| !followed.info.master_link_up);
         }
-        let has_compared = server.ready_with_ms(followed, cx.steady_ms) >= COMPARISON_MS;
+        // A Sentinel that has just started may not know its peers yet, which can have a later configuration.
+        let has_met_peers = cx.steady_ms - self.replicas[address].known_since_ms >= cx.timing.hello_ms;
+        let has_compared =
+            has_met_peers && (info.master_lost_data || info.master_link_up || server.has_accepted(followed));
         let has_accepted = !info.master_lost_data && !state.was_master;
         if !has_accepted {
             return newest.filter(|_| has_compared);

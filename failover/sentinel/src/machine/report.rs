@@ -49,6 +49,12 @@ impl SentinelMachine {
                 }
                 self.answer_request(cx, &owner);
             }
+            ExpectedReply::Probe => {
+                let Some(server) = self.server_mut(&owner) else { return };
+                let run_id =
+                    if let InstanceReply::Text(text) = reply { InfoReply::parse(&text).run_id } else { None };
+                server.link.end_probe(cx, run_id.is_some() && run_id != server.run_id);
+            }
             ExpectedReply::WatchState => {
                 let InstanceReply::Text(text) = reply else { return };
                 let Some(server) = self.server_mut(&owner) else { return };

@@ -5,7 +5,7 @@ use super::single_failure::Roster;
 use super::world::Host;
 use crate::{Address, MonitoredServerStatus, SentinelWatch, StartRole};
 use recovery::sim::{SimulatedServer, StartAs};
-use recovery::{Event, Facts, FileFacts, Startup, StartupFiles};
+use recovery::{Event, Facts, FileFacts, Run, Startup, StartupFiles};
 
 /// The connection of a replica to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,6 +100,7 @@ impl Server {
         let role = master.as_deref().map_or(StartAs::Master, StartAs::ReplicaOf);
         process.start(role, &Startup { files, ..Startup::default() }, self.data != Data::EMPTY);
         process.facts.offset = offset;
+        process.facts.run = Run::of(&run_id).expect("a run ID");
         self.watch = SentinelWatch::new(process.facts.rules);
         self.watch.set_waits_for_replicas(self.waits_for_replicas);
         self.roster = Roster::default();
@@ -114,7 +115,7 @@ impl Server {
             wall_ms: now_ms,
             rules: self.watch.restart_rules(),
             is_confirmed: !self.watch.is_unconfirmed(),
-            is_held: now_ms < self.watch.holds_until_ms(),
+            has_waited: self.watch.has_waited(),
             ..self.process.facts
         }
     }

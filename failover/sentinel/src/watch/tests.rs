@@ -37,14 +37,14 @@ fn confirmed_master() -> SentinelWatch {
 
 fn restarted_master() -> SentinelWatch {
     let mut watch = SentinelWatch::new(RestartRules::parse(&RULES.to_string()));
-    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
+    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()), may_lack_writes: false });
     watch
 }
 
 #[test]
 fn orders_need_enough_sentinels_and_expire() {
     let mut watch = SentinelWatch::new(None);
-    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
+    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()), may_lack_writes: false });
     watch.notice(1000, notice("a", AssignedRole::Master), None);
     assert_eq!((watch.restart_rules(), watch.holds_until_ms()), (None, 0));
     watch.notice(1000, notice("b", AssignedRole::Master), None);
@@ -140,7 +140,7 @@ fn a_silent_sentinel_does_not_outweigh_one_with_evidence() {
 #[test]
 fn without_sentinels_the_hold_lasts_until_all_replicas_follow() {
     let mut watch = SentinelWatch::new(Some(RestartRules { replicas: 2, ..RULES }));
-    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()) });
+    watch.loaded(1000, StartRole::Master { candidates: Some(Vec::new()), may_lack_writes: false });
     watch.replica_follows(1100, Address::new("a", 1));
     (0..2).for_each(|_| watch.replica_follows(1000 + FOLLOWS_MS, Address::new("b", 1)));
     watch.tick(1000 + UNCONFIRMED_MS, false);
@@ -171,7 +171,7 @@ fn a_replica_does_not_wait_for_ever() {
 #[test]
 fn a_master_that_may_have_a_successor_gives_its_replicas_a_minute_to_start() {
     let mut watch = SentinelWatch::new(Some(RestartRules { replicas: 2, ..RULES }));
-    watch.loaded(0, StartRole::Master { candidates: None });
+    watch.loaded(0, StartRole::Master { candidates: None, may_lack_writes: false });
     watch.replica_follows(FOLLOWS_MS, Address::new("a", 1));
     ["a", "b"]
         .into_iter()
@@ -187,7 +187,13 @@ fn a_master_that_may_have_a_successor_gives_its_replicas_a_minute_to_start() {
 fn a_replica_that_had_left_before_the_stop_is_not_awaited() {
     for (follower, awaited) in [("left", 2), ("connected", 0)] {
         let mut watch = SentinelWatch::new(Some(RestartRules { replicas: 2, ..RULES }));
-        watch.loaded(0, StartRole::Master { candidates: Some(vec![Address::new("connected", 1)]) });
+        watch.loaded(
+            0,
+            StartRole::Master {
+                candidates: Some(vec![Address::new("connected", 1)]),
+                may_lack_writes: false,
+            },
+        );
         watch.replica_follows(FOLLOWS_MS, Address::new(follower, 1));
         assert_eq!(watch.awaited_replicas(FOLLOWS_MS), awaited, "{follower}");
     }
