@@ -62,6 +62,7 @@ mod master;
 mod replica;
 mod preserve;
 mod save;
+mod calls;
 mod step;
 #[cfg(feature = "sim")]
 pub mod sim;

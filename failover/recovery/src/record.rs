@@ -2,7 +2,7 @@
 //! tell whether the loaded files are complete and current.
 //!
 //! Its main part is the *lineage*: the sequence of *terms* (replication IDs with end offsets) that the dataset has gone
-//! through. Only cluster nodes and servers monitored by Sentinel keep a record. `docs/internals/formats.md` describes
+//! through. Only cluster nodes, servers monitored by Sentinel and masters with replicas keep a record. `docs/internals/formats.md` describes
 //! the format.
 
 use crate::address::Address;

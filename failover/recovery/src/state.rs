@@ -225,7 +225,7 @@ impl Recovery {
         }
     }
 
-    /// Whether this node is in a cluster, or monitored by Sentinels. Only such a node keeps a record.
+    /// Whether this node is in a cluster, or monitored by Sentinels.
     pub fn is_member(&self, facts: &Facts) -> bool {
         self.is_cluster || facts.rules.is_some()
     }

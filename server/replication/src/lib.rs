@@ -55,6 +55,8 @@ mod transfer;
 mod link;
 mod pings;
 mod roll_call;
+mod calls;
+mod copy_back;
 
 pub use admission::Requirement;
 pub use awaited::{PromotableReplica, Voters};

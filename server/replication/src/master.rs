@@ -1,5 +1,6 @@
 //! The master's side of replication. For a master, a replica is a connection with a cursor in the write log.
 
+use crate::calls::CallState;
 use crate::dialects::{exact_dialect, possible_types};
 use crate::full_sync::{SnapshotRequirements, WaitingReplica};
 use crate::in_sync::GETACK;
@@ -119,6 +120,7 @@ impl Replication {
             doubted_from: None,
             restores_parts: handshake.restores_parts,
             is_balas: handshake.is_balas,
+            call: CallState::of(conn.session(), &self.settings()),
         };
         let feed = Arc::new(ReplicaFeed::new(conn.session().id(), socket, cursor));
         let dialect = replica.dialect;

@@ -1,5 +1,6 @@
 //! Reads the bytes of the master's snapshot from the connection.
 
+use crate::attempt::sync_error;
 use config::strerror;
 use peers::PeerConnection;
 use persistence::storage::TemporaryFile;
@@ -57,11 +58,42 @@ impl<R: Read> Read for PrefixHookReader<'_, R> {
     }
 }
 
-pub(crate) fn receive_exactly(
-    wire: &mut PeerConnection<'_>,
-    file: &mut TemporaryFile,
-    len: u64,
-) -> io::Result<u64> {
+/// How to find the end of the snapshot.
+pub(crate) enum PayloadFraming {
+    Length(u64),
+    Marker(Vec<u8>),
+}
+
+impl PayloadFraming {
+    /// Reads the transfer header, which contains either the snapshot's length or its EOF marker.
+    pub(crate) fn read(wire: &mut PeerConnection<'_>) -> io::Result<PayloadFraming> {
+        let head = wire.line()?;
+        if let Some(error) = head.strip_prefix('-') {
+            return Err(sync_error(format!("MASTER aborted replication with an error: {error}")));
+        }
+        let payload = head
+            .strip_prefix('$')
+            .ok_or_else(|| sync_error(format!("Bad protocol from MASTER: '{head}'")))?;
+        match payload.strip_prefix("EOF:") {
+            Some(mark) if mark.len() == MARK_LEN => Ok(PayloadFraming::Marker(mark.as_bytes().to_vec())),
+            Some(_) => Err(sync_error("bad end mark from MASTER")),
+            None => payload
+                .parse()
+                .map(PayloadFraming::Length)
+                .map_err(|_| sync_error(format!("bad length from MASTER: '{head}'"))),
+        }
+    }
+
+    /// Copies the snapshot to `file`, and returns its size in bytes.
+    pub(crate) fn receive(&self, wire: &mut PeerConnection<'_>, file: &mut TemporaryFile) -> io::Result<u64> {
+        match self {
+            PayloadFraming::Marker(mark) => receive_until(wire, file, mark),
+            PayloadFraming::Length(len) => receive_exactly(wire, file, *len),
+        }
+    }
+}
+
+fn receive_exactly(wire: &mut PeerConnection<'_>, file: &mut TemporaryFile, len: u64) -> io::Result<u64> {
     let mut left = len;
     while left > 0 {
         let bytes = peek(wire)?;
@@ -75,11 +107,7 @@ pub(crate) fn receive_exactly(
 
 /// Copies the snapshot to `file`, up to the EOF marker, and returns its size in bytes. Any bytes after the marker stay
 /// in the reader.
-pub(crate) fn receive_until(
-    wire: &mut PeerConnection<'_>,
-    file: &mut TemporaryFile,
-    mark: &[u8],
-) -> io::Result<u64> {
+fn receive_until(wire: &mut PeerConnection<'_>, file: &mut TemporaryFile, mark: &[u8]) -> io::Result<u64> {
     let mut window = Vec::with_capacity(128 * 1024);
     let mut written = 0;
     loop {

@@ -1,9 +1,10 @@
 //! Reports whether a single failure could lose a write that this master has acknowledged, and why.
 
 use crate::awaited::{PromotableReplica, UNCONFIRMED, Voters};
+use crate::calls::CallState;
 use crate::round_trips::NEARBY;
 use crate::{ConnectedReplica, Replication};
-use recovery::DropConfirmation;
+use recovery::{Address, DropConfirmation};
 
 /// The failures after which every acknowledged write remains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
@@ -28,6 +29,8 @@ pub enum ProtectionCause {
     Disconnected,
     Unconfirmed,
     NoVoters,
+    /// After a power failure, this master would not get its last writes back from a replica.
+    NoRecovery,
     /// The in-sync set of a synchronous cluster shard has a warning, or is not in force.
     InSyncSet,
 }
@@ -46,6 +49,10 @@ impl ProtectionGap {
 
     pub fn no_replica() -> ProtectionGap {
         ProtectionGap::new(ProtectionCause::NoReplica, "This master has no replica that could replace it")
+    }
+
+    fn unrecorded(replica: &str) -> ProtectionGap {
+        ProtectionGap::new(ProtectionCause::CatchingUp, format!("Replica {replica} is not recorded yet"))
     }
 
     pub fn level(&self) -> ProtectionLevel {
@@ -84,12 +91,38 @@ impl ProtectionGap {
 }
 
 impl Replication {
+    /// Returns why this master would overwrite a replica's newer data after a power failure. A cluster node knows its
+    /// replicas from nodes.conf, and any other master only from its record.
+    fn restart_gap(&self, connected: &[ConnectedReplica]) -> Option<ProtectionGap> {
+        if self.watched.is_none() || self.recorder.saved_rules().is_some_and(|rules| rules.replicas > 0) {
+            return None;
+        }
+        let is_monitored = self.restart_rules().is_some();
+        let is_callable = |replica: &ConnectedReplica| {
+            !is_monitored && self.recorder.has_saved(&Address::new(&replica.ip, replica.port))
+        };
+        let replica = connected.iter().find(|replica| replica.is_promotable && !is_callable(replica))?;
+        let label = replica.address();
+        let reason = match &replica.call {
+            _ if self.recorder.has_failed() => "its record cannot be saved in dir",
+            _ if is_monitored => return Some(ProtectionGap::unrecorded(&label)),
+            _ if !replica.is_balas => "the replica is not Balas",
+            CallState::Failed { reason, .. } => reason,
+            CallState::Untried | CallState::Answered => return Some(ProtectionGap::unrecorded(&label)),
+        };
+        let text = format!(
+            "After a power failure, this master cannot get its last writes back from replica {label}: {reason}"
+        );
+        Some(ProtectionGap::new(ProtectionCause::NoRecovery, text))
+    }
+
     /// Returns why a single failure could lose an acknowledged write, or `None` if it cannot.
     ///
     /// Requires: this node is a master, and not of a synchronous cluster shard.
     pub fn protection_gap(&self, voters: &dyn Voters) -> Option<ProtectionGap> {
         let (promotable, confirmation) = (voters.promotable_replicas(), voters.confirmation());
         let connected = self.replicas();
+        let restart_gap = self.restart_gap(&connected);
         let state = self.awaited.lock();
         let Some(roster) = state.as_ref().map(|awaited| &awaited.roster) else {
             let text = "With replication-mode async, writes do not wait for replicas";
@@ -108,7 +141,7 @@ impl Replication {
         if promotable.is_empty() {
             return Some(ProtectionGap::no_replica());
         }
-        promotable.iter().find_map(gap_of).or_else(|| {
+        promotable.iter().find_map(gap_of).or(restart_gap).or_else(|| {
             let text = "A failover during a partition or a pause can lose writes. Preventing that needs Balas Sentinels, or a \
                         cluster of three or more masters, most of which run Balas";
             (confirmation == DropConfirmation::NotNeeded).then(|| ProtectionGap::new(ProtectionCause::NoVoters, text))

@@ -54,6 +54,10 @@ impl RecordFile {
         self.saved.as_ref().map(|(_, record)| record)
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed_ms.is_some()
+    }
+
     /// Saves `record`, or removes the file if it is `None`. After an error, calls are ignored until the retry delay has
     /// passed.
     pub(crate) fn store(&mut self, settings: &Settings, record: Option<RestartRecord>) {

@@ -7,7 +7,7 @@ use crate::record_file::{self, RecordFile};
 use config::Config;
 use disk::FileId;
 use parking_lot::Mutex;
-use recovery::{Event, FileFacts, Recovery, RestartRecord, RestartRules, Standing};
+use recovery::{Address, Event, FileFacts, Recovery, RestartRecord, RestartRules, Standing};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use threads::{ExclusiveProof, WakeSignal};
@@ -19,9 +19,12 @@ const IDLE_PERIOD: Duration = Duration::from_secs(60);
 pub(crate) struct RestartRecorder {
     /// The record file, locked during each update. `None` once the shutdown has been recorded.
     file: Mutex<Option<RecordFile>>,
-    /// The saved values of [`RestartRecord::rules`] and [`RestartRecord::is_intact`].
+    /// The saved values of [`RestartRecord::rules`], [`RestartRecord::is_intact`] and the replicas' addresses.
     saved_rules: Mutex<Option<RestartRules>>,
+    saved_replicas: Mutex<Vec<Address>>,
     says_intact: AtomicBool,
+    /// The last save has failed.
+    has_failed: AtomicBool,
     wakeup: WakeSignal,
 }
 
@@ -41,7 +44,9 @@ impl RestartRecorder {
         let recorder = RestartRecorder {
             file: Mutex::new(Some(file)),
             saved_rules: Mutex::new(last.rules),
+            saved_replicas: Mutex::default(),
             says_intact: AtomicBool::new(last.is_intact),
+            has_failed: AtomicBool::new(false),
             wakeup: WakeSignal::default(),
         };
         (recorder, last)
@@ -49,6 +54,14 @@ impl RestartRecorder {
 
     pub(crate) fn saved_rules(&self) -> Option<RestartRules> {
         *self.saved_rules.lock()
+    }
+
+    pub(crate) fn has_saved(&self, replica: &Address) -> bool {
+        self.saved_replicas.lock().contains(replica)
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
     }
 
     /// Wakes the `record` thread to update the file.
@@ -75,20 +88,23 @@ impl Replication {
         loop {
             self.update_record();
             self.disk.expire_old_files();
-            let is_idle = self
-                .ask(|recovery, facts| !recovery.is_member(facts) && recovery.standing() != Standing::Chosen);
+            let is_idle = !self.has_replicas()
+                && self.ask(|recovery, facts| {
+                    !recovery.is_member(facts) && recovery.standing() != Standing::Chosen
+                });
             self.recorder.wakeup.wait(if is_idle { IDLE_PERIOD } else { PERIOD });
         }
     }
 
     fn update_record(&self) {
+        let callable = if self.ask(Recovery::is_member) { Vec::new() } else { self.callable_replicas() };
         // Block changes to the role and the replication history.
         let no_exclusive = self.gate.enter_background();
         // Leave the record unchanged until loading has succeeded, because the files still contain the old dataset.
         if self.data.is_incomplete() {
             return;
         }
-        let record = self.current_record(self.in_sync.is_intact.load(Ordering::Relaxed));
+        let record = self.current_record(self.in_sync.is_intact.load(Ordering::Relaxed), callable);
         drop(no_exclusive);
         self.store_record(record);
     }
@@ -100,16 +116,19 @@ impl Replication {
     pub fn record_start(&self, _: ExclusiveProof<'_>) {
         // The cluster state machine does not know yet that the loaded files are intact.
         let is_intact = self.ask(|recovery, _| recovery.last().is_intact && recovery.has_intact_files());
-        if let Some(record) = self.current_record(is_intact) {
+        if let Some(record) = self.current_record(is_intact, Vec::new()) {
             self.store_record(Some(record));
         }
     }
 
-    /// Returns `None` if this node keeps no record.
-    fn current_record(&self, is_intact: bool) -> Option<RestartRecord> {
+    /// Returns `None` if this node keeps no record. Without voters, it keeps one only for its `callable` replicas.
+    fn current_record(&self, is_intact: bool, callable: Vec<Address>) -> Option<RestartRecord> {
         self.step(Event::Tick);
         let files = self.file_facts(is_intact, false);
-        self.ask(|recovery, facts| recovery.is_member(facts).then(|| recovery.record(facts, files)))
+        self.ask(|recovery, facts| match recovery.is_member(facts) {
+            true => Some(recovery.record(facts, files)),
+            false => recovery.record_for_calls(facts, files, callable),
+        })
     }
 
     fn store_record(&self, mut record: Option<RestartRecord>) {
@@ -121,6 +140,9 @@ impl Replication {
             }
             file.store(&settings, record);
             *self.recorder.saved_rules.lock() = file.saved().and_then(|record| record.rules);
+            *self.recorder.saved_replicas.lock() =
+                file.saved().map(|record| record.peers.replicas.clone()).unwrap_or_default();
+            self.recorder.has_failed.store(file.has_failed(), Ordering::Relaxed);
             let says_intact = file.saved().is_some_and(|record| record.is_intact);
             self.recorder.says_intact.store(says_intact, Ordering::Relaxed);
             if !says_intact {
@@ -145,8 +167,12 @@ impl Replication {
     pub fn note_shutdown(&self, proof: ExclusiveProof<'_>, is_saved: bool, has_handed_over: bool) {
         self.announce_stop(proof);
         let Some(mut file) = self.recorder.file.lock().take() else { return };
-        if !self.ask(Recovery::is_member) || self.data.is_incomplete() {
+        if self.data.is_incomplete() {
             return;
+        }
+        if !self.ask(Recovery::is_member) {
+            // After a clean stop, the directory decides, so that an operator can restore or wipe it.
+            return file.store(&self.settings(), None);
         }
         self.step(Event::Tick);
         let settings = self.settings();

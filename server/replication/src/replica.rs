@@ -64,6 +64,7 @@ pub struct ConnectedReplica {
     pub doubted_from: Option<u64>,
     pub(crate) restores_parts: bool,
     pub(crate) is_balas: bool,
+    pub(crate) call: crate::calls::CallState,
 }
 
 impl ConnectedReplica {

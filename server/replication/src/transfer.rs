@@ -13,7 +13,7 @@
 use crate::Replication;
 use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::master_check::MasterCheckResult;
-use crate::payload::{MARK_LEN, PrefixHookReader, SnapshotFileError, receive_exactly, receive_until};
+use crate::payload::{PayloadFraming, PrefixHookReader, SnapshotFileError};
 use crate::wire::keeping_alive;
 use config::{DisklessLoad, strerror};
 use disk::{LoadError, RdbMetadata, StagedDataset};
@@ -35,7 +35,7 @@ const SMALL_DATASET_BYTES: u64 = 32 << 20;
 
 impl Replication {
     /// Creates the file for the master's snapshot.
-    fn create_received_file(&self) -> io::Result<TemporaryFile> {
+    pub(crate) fn create_received_file(&self) -> io::Result<TemporaryFile> {
         let _claim = self.disk.snapshots().claim_files()?;
         Ok(TemporaryFile::create(os::temporary_received()).map_err(SnapshotFileError::Open)?)
     }
@@ -45,7 +45,7 @@ impl Replication {
     /// blocks can be slow.
     ///
     /// Requires: `file` has been fsynced.
-    fn keep_received_file(&self, file: TemporaryFile) -> io::Result<Option<File>> {
+    pub(crate) fn keep_received_file(&self, file: TemporaryFile) -> io::Result<Option<File>> {
         let settings = self.settings();
         let replaced = File::open(&settings.dbfilename).ok();
         let _claim = self.disk.snapshots().claim_files()?;
@@ -59,6 +59,16 @@ impl Replication {
         self.step(Event::SyncFileWritten(self.disk.dump_id().map(|id| id.stamp()).as_deref()));
         Ok(replaced)
     }
+
+    /// Removes all keys, indexes and functions. If `waits` is true, blocks until their memory is freed, so that a full
+    /// sync does not need room for two datasets.
+    pub(crate) fn free_dataset(&self, sole: &SoleAccessProof<'_>, waits: bool) {
+        self.data.empty(sole);
+        self.disk.scripts().libraries.replace(sole, LibrarySet::default());
+        if waits {
+            lazyfree::finish_and_purge(&self.mailboxes);
+        }
+    }
 }
 
 /// A full sync that the master has announced.
@@ -69,12 +79,6 @@ pub(crate) struct AnnouncedFullSync {
     pub is_balas: bool,
     /// The search indexes of this node before the transfer.
     pub own_indexes: IndexCatalog,
-}
-
-/// How to find the end of the snapshot.
-enum PayloadFraming {
-    Length(u64),
-    Marker(Vec<u8>),
 }
 
 impl MasterLinkAttempt<'_> {
@@ -162,33 +166,15 @@ impl MasterLinkAttempt<'_> {
         Ok(())
     }
 
-    /// Reads the transfer header, which contains either the snapshot's length or its EOF marker. `destination` is used
-    /// only in log messages.
+    /// Reads the transfer header. `destination` is used only in log messages.
     fn payload_end(&self, wire: &mut PeerConnection<'_>, destination: &str) -> io::Result<PayloadFraming> {
-        let head = wire.line()?;
-        if let Some(error) = head.strip_prefix('-') {
-            return Err(sync_error(format!("MASTER aborted replication with an error: {error}")));
-        }
-        let payload = head
-            .strip_prefix('$')
-            .ok_or_else(|| sync_error(format!("Bad protocol from MASTER: '{head}'")))?;
-        match payload.strip_prefix("EOF:") {
-            Some(mark) if mark.len() == MARK_LEN => {
-                log::notice(&format!(
-                    "MASTER <-> REPLICA sync: receiving streamed RDB from master with EOF to {destination}"
-                ));
-                Ok(PayloadFraming::Marker(mark.as_bytes().to_vec()))
-            }
-            Some(_) => Err(sync_error("bad end mark from MASTER")),
-            None => {
-                let len =
-                    payload.parse().map_err(|_| sync_error(format!("bad length from MASTER: '{head}'")))?;
-                log::notice(&format!(
-                    "MASTER <-> REPLICA sync: receiving {len} bytes from master to {destination}"
-                ));
-                Ok(PayloadFraming::Length(len))
-            }
-        }
+        let framing = PayloadFraming::read(wire)?;
+        let what = match framing {
+            PayloadFraming::Marker(_) => "streamed RDB from master with EOF".to_owned(),
+            PayloadFraming::Length(len) => format!("{len} bytes from master"),
+        };
+        log::notice(&format!("MASTER <-> REPLICA sync: receiving {what} to {destination}"));
+        Ok(framing)
     }
 
     /// Reads the snapshot into a file. The old dataset stays valid meanwhile.
@@ -198,10 +184,7 @@ impl MasterLinkAttempt<'_> {
         payload_end: PayloadFraming,
     ) -> io::Result<TemporaryFile> {
         let mut file = self.replication.create_received_file()?;
-        let len = match payload_end {
-            PayloadFraming::Marker(mark) => receive_until(wire, &mut file, &mark)?,
-            PayloadFraming::Length(len) => receive_exactly(wire, &mut file, len)?,
-        };
+        let len = payload_end.receive(wire, &mut file)?;
         log::notice(&format!("MASTER <-> REPLICA sync: received {len} bytes from master"));
         Ok(file)
     }
@@ -221,7 +204,7 @@ impl MasterLinkAttempt<'_> {
             let mut exclusive = self.enter_exclusive()?;
             (self.give_up_dataset(&mut exclusive), is_small.then_some(exclusive))
         };
-        self.free_dataset(&sole, !is_small);
+        self.replication.free_dataset(&sole, !is_small);
         log::notice("MASTER <-> REPLICA sync: Loading DB in memory");
         let watch = replication.disk.saves().loading().watch_this_thread();
         let loaded = replication.disk.load_file(&sole, file.path());
@@ -289,17 +272,6 @@ impl MasterLinkAttempt<'_> {
         sole
     }
 
-    /// Removes all keys, indexes and functions. If `waits` is true, blocks until their memory is freed, so that a full
-    /// sync does not need room for two datasets.
-    fn free_dataset(&self, sole: &SoleAccessProof<'_>, waits: bool) {
-        let data = &self.replication.data;
-        data.empty(sole);
-        self.replication.disk.scripts().libraries.replace(sole, LibrarySet::default());
-        if waits {
-            lazyfree::finish_and_purge(&self.replication.mailboxes);
-        }
-    }
-
     /// Loads the snapshot into a second keyspace, then swaps that with the current one. Clients can keep reading the
     /// old dataset during the load if it has the same replication ID as the snapshot. Returns any bytes of the
     /// replication stream that were read past the snapshot.
@@ -320,7 +292,7 @@ impl MasterLinkAttempt<'_> {
             if flushes {
                 let sole = self.give_up_dataset(&mut self.enter_exclusive()?);
                 is_flushed = true;
-                self.free_dataset(&sole, true);
+                self.replication.free_dataset(&sole, true);
             }
             Ok(())
         };

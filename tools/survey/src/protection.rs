@@ -38,6 +38,8 @@ pub enum ProtectionCause {
     Unconfirmed,
     /// Too few masters or Sentinels are able to confirm the master.
     NoVoters,
+    /// After a power failure, the master would not get its last writes back from a replica.
+    NoRecovery,
     /// The in-sync set of a synchronous shard has a problem, which `in_sync_warning` explains.
     InSyncSet,
     /// A cause that a later release has added.
@@ -79,6 +81,9 @@ impl ProtectionCause {
             ProtectionCause::Disconnected => "a replica is disconnected",
             ProtectionCause::Unconfirmed => "the master is unconfirmed",
             ProtectionCause::NoVoters => "too few masters or Sentinels can confirm the master",
+            ProtectionCause::NoRecovery => {
+                "the master cannot get writes back from a replica after a power failure"
+            }
             ProtectionCause::InSyncSet => "the in-sync set has a problem",
             ProtectionCause::Other => "INFO replication shows why",
         }

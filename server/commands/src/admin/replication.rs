@@ -351,6 +351,10 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         if is("history") {
             return report_history(cx, value);
         }
+        if is("call") {
+            cx.reply.simple(&cx.server.replication.answer_call(&String::from_utf8_lossy(value))?);
+            return Ok(());
+        }
         if is("present") {
             let address = replication::replica_label(cx.session.replica(), cx.session.peer());
             cx.server.replication.note_present(&address, &String::from_utf8_lossy(value));

@@ -2,7 +2,7 @@
 
 use commands::DataDirLoader;
 use config::Settings;
-use disk::{BACKUP_MARK, DataFile, LoadError, RestoreMarker, StartKind, StartLocks, StartPlan};
+use disk::{BACKUP_MARK, DataFile, DumpOrigin, LoadError, RestoreMarker, StartKind, StartLocks, StartPlan};
 use node::Server;
 use persistence::aof::AofFileNames;
 use persistence::storage::{DiskStorage, Storage};
@@ -63,9 +63,18 @@ pub fn load(
     let exclusive = server.gate.enter_exclusive();
     server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard, plan.dump_origin);
     server.disk.finish_start(exclusive.proof(), &plan);
+    drop(exclusive);
+    let copy = server.replication.copy_back(&sole, &admit_clients)?;
+    let exclusive = server.gate.enter_exclusive();
+    if let Some(files) = &copy {
+        server.replication.note_start(exclusive.proof(), files, None, false, DumpOrigin::Own);
+    }
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.replication.record_start(exclusive.proof());
     server.data.loading().end_alone(exclusive.proof(), sole);
+    if copy.is_some() {
+        server.disk.aof().resume(exclusive.proof());
+    }
     server.disk.saves().loading().end_holding();
     if let Some(cluster) = &server.cluster {
         cluster.note_loaded();
