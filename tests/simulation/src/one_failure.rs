@@ -1,6 +1,6 @@
-//! A shard with the default `replication-mode`, in a cluster or under Sentinel.
+//! A shard with the default `replication-mode`, in a cluster, under Sentinel or without voters.
 //!
-//! Each round begins when the master reports `failover_protection:full`, and has one failure while clients write. Afterward,
+//! Each round begins when the master reports its `failover_protection`, and has one failure while clients write. Afterward,
 //! the shard must recover with every acknowledged write. A failed replica may pause writes only briefly.
 
 mod writes;
@@ -45,8 +45,9 @@ pub(crate) fn run(plan: &Plan, servers: &Servers) {
 fn wait_until_protected(shard: &Shard) -> usize {
     wait_at_most(LONGEST_REJOIN, "the shard is not protected", || {
         let master = shard.check_health()?;
+        let expected = if shard.voters.is_empty() { "crash" } else { "full" };
         match shard.info(master).text("failover_protection") {
-            level if level == "full" || shard.plan.is_asynchronous() => Ok(master),
+            level if level == expected || shard.plan.is_asynchronous() => Ok(master),
             level => fail(format!("server {master} has failover_protection:{level}")),
         }
     })

@@ -80,6 +80,8 @@ pub(crate) fn plan(seed: u64) -> Plan {
     let nodes = pick(rng, &[2, 2, 3]);
     // Five Sentinels have a quorum of 2, too.
     let voters = pick(rng, &[2, 2, 4]) + usize::from(kind == Kind::Group);
+    // This uses no random number, so that the other seeds keep their plans.
+    let voters = if kind == Kind::Group && seed.is_multiple_of(4) { 0 } else { voters };
     let timeout =
         pick(rng, &["1000", "1000", "2000", "2000", "5000", "5000", "15000", "15000", "30000", "60000"]);
     let mut server = settings(rng, Kind::Cluster, promise);
@@ -102,7 +104,9 @@ pub(crate) fn plan(seed: u64) -> Plan {
     tuning.latency_ns.1 = tuning.latency_ns.1.min(2 * MS);
     let timeout_ms = timeout.parse().expect("a number");
     let round = |at_ms| {
-        let failure = if timeout_ms >= LONG_TIMEOUT_MS || rng.u32(0..6) == 0 {
+        let failure = if voters == 0 {
+            crash(rng, nodes)
+        } else if timeout_ms >= LONG_TIMEOUT_MS || rng.u32(0..6) == 0 {
             reboot(rng, kind, nodes, voters, timeout_ms)
         } else {
             failure(rng, nodes, voters, timeout_ms)
@@ -123,6 +127,17 @@ pub(crate) fn plan(seed: u64) -> Plan {
         duration_ms: 0,
         faults: (0..ROUNDS).map(round).collect(),
     }
+}
+
+/// Without voters, a master survives only crashes, and needs its record.
+fn crash(rng: &mut Rng, nodes: usize) -> Failure {
+    let files = pick(rng, &[Files::Intact, Files::Intact, Files::Old, Files::NoData]);
+    let kind = match rng.u32(0..3) {
+        0 => FailureKind::Restart { cause: Cause::Crash, files },
+        _ => FailureKind::Reboot { files, offline_ms: 0 },
+    };
+    let victim = if rng.u32(0..5) == 0 { rng.usize(1..nodes) } else { 0 };
+    Failure { kind, victims: vec![victim], ms: rng.u64(1..40_000) }
 }
 
 /// A node's machine, which may also run a voter, is away for about the timeout or less.
