@@ -476,6 +476,7 @@ impl Replication {
         self.count_good();
         self.expire_backlog(now_ms, settings.repl_backlog_ttl_seconds);
         self.forget_absent_dialects();
+        self.close_superseded(now_ms);
         let mut silent = Vec::new();
         for (client, replica) in self.replicas.lock().iter() {
             let lag_ms = now_ms - replica.acked_ms;

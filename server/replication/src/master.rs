@@ -148,6 +148,25 @@ impl Replication {
         conn.become_replica(feed);
     }
 
+    /// Closes the silent connection of a dropped replica once a newer one has its address. A machine that has rebooted
+    /// leaves such a connection behind, and it would count as a second replica until `repl-timeout`.
+    pub(crate) fn close_superseded(&self, now_ms: i64) {
+        const SILENT_MS: i64 = 2000;
+        let awaited =
+            Vec::from_iter(self.awaited.lock().iter().flat_map(|state| state.roster.listed().cloned()));
+        let replicas = self.replicas.lock();
+        for (client, old) in replicas.iter() {
+            let supersedes = |new: &ConnectedReplica| {
+                new.name == old.name || new.address() == old.address() && !awaited.contains(&old.name)
+            };
+            let is_silent =
+                old.is_balas && old.port != 0 && old.is_online() && now_ms - old.acked_ms > SILENT_MS;
+            if is_silent && replicas.range(client + 1..).any(|(_, new)| new.is_balas && supersedes(new)) {
+                self.kill(*client);
+            }
+        }
+    }
+
     /// Removes a disconnected replica from `waiting_replicas`, where its handshake has put it.
     pub(crate) fn end_wait_of(&self, conn: &Conn) {
         let address =

@@ -9,6 +9,7 @@ mod messages;
 mod new_replicas;
 mod newest_data;
 mod operators;
+mod power;
 mod preserved_files;
 mod protection;
 mod recoveries;

@@ -217,3 +217,27 @@ fn a_master_expects_a_successor_after_its_own_absence_but_not_after_that_of_the_
         assert_eq!(watch.may_be_replaced(2000), is_majority);
     }
 }
+
+#[test]
+fn a_master_without_a_record_waits_once_a_sentinel_tells_it_to() {
+    let mut watch = SentinelWatch::new(None);
+    watch.loaded(0, StartRole::Master { candidates: None, may_lack_writes: true });
+    let now_ms = 10 * UNCONFIRMED_MS;
+    watch.tick(now_ms, false);
+    assert_eq!(watch.state(now_ms, None).role, MasterConfirmation::Unconfirmed);
+    watch.notice(now_ms, SentinelNotice { sentinels: 1, ..notice("a", AssignedRole::Master) }, None);
+    assert_eq!((watch.has_waited(), watch.holds_until_ms()), (false, 0));
+    watch.notice(now_ms, notice("b", AssignedRole::Wait), None);
+    assert_eq!(watch.holds_until_ms(), now_ms + HOLD_MS);
+    watch.notice(now_ms, notice("b", AssignedRole::Master), None);
+    assert_eq!((watch.has_waited(), watch.holds_until_ms()), (true, 0));
+}
+
+#[test]
+fn without_crash_detection_only_a_master_that_may_lack_writes_holds() {
+    for may_lack_writes in [false, true] {
+        let mut watch = SentinelWatch::new(Some(RestartRules { confirmations: 0, replicas: 1, ..RULES }));
+        watch.loaded(0, StartRole::Master { candidates: None, may_lack_writes });
+        assert_eq!(watch.restart_wait(0).is_some(), may_lack_writes);
+    }
+}

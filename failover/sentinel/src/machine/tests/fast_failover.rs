@@ -191,6 +191,41 @@ fn a_restarted_master_is_not_confirmed_while_a_replica_has_a_dead_link_to_it() {
 }
 
 #[test]
+fn a_crashed_master_is_confirmed_only_when_its_replica_has_accepted_this_process() {
+    let mut bench = Bench::with_balas_master("");
+    let (old, new) = ("a".repeat(40), "b".repeat(40));
+    let state = "role=unconfirmed,offset=0,holding=1,may_lack_latest=1";
+    bench.infos.insert(
+        MASTER.to_owned(),
+        format!("run_id:{new}\nrole:master\nmaster_replid:b\nsentinel_watch:{state}\n"),
+    );
+    let replica = |accepted: &str| {
+        let state = format!("sentinel_watch:role=settled,offset=200,accepted={}\n", &accepted[..16]);
+        replica_info(MASTER, 200, 100) + "master_replid:a\ndb0:keys=2\n" + &state
+    };
+    bench.lose_master(&replica(&old), CloseKind::Broken);
+    bench.dead.clear();
+    bench.verdicts.clear();
+    bench.pass(20_000);
+    assert!(
+        !bench.verdicts.is_empty() && !bench.verdicts.contains(&AssignedRole::Master),
+        "{:?}",
+        bench.verdicts
+    );
+    let names_new_process = |(host, message): &(String, SentinelMessage)| {
+        matches!(message, SentinelMessage::Notice(notice) if notice.master_run == recovery::Run::of(&new))
+            && host == NEW_REPLICA
+    };
+    assert!(bench.published.iter().any(names_new_process));
+
+    for host in [OLD_REPLICA, NEW_REPLICA] {
+        bench.infos.insert(host.to_owned(), replica(&new));
+    }
+    bench.pass(2000);
+    assert_eq!(bench.verdicts.last(), Some(&AssignedRole::Master));
+}
+
+#[test]
 fn priority_does_not_outweigh_acknowledged_writes() {
     for (watch_state, offset, winner) in
         [("drops=0", 100, NEW_REPLICA), ("drops=0", 200, OLD_REPLICA), ("", 100, OLD_REPLICA)]
