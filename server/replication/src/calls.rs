@@ -8,6 +8,7 @@
 //!                                              -TRYAGAIN          it is closing its link to the earlier process
 //! ```
 
+use crate::replica::CallState;
 use crate::{ConnectedReplica, Replication};
 use config::{ReplicationMode, Settings, bytes_of, strerror};
 use os::{clock, log};
@@ -25,14 +26,6 @@ const SILENCE_MS: i64 = 5000;
 const PAUSE: Duration = Duration::from_millis(50);
 /// The delay before a running master repeats a failed call.
 const CALL_AGAIN_MS: i64 = 10_000;
-
-/// Whether a connected replica can be called.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum CallState {
-    Untried,
-    Answered,
-    Failed { reason: String, retry_ms: i64 },
-}
 
 impl CallState {
     /// Returns the state of a replica that has logged in as this session. A replica chooses the address to call, so it

@@ -1,11 +1,10 @@
 //! The master's side of replication. For a master, a replica is a connection with a cursor in the write log.
 
-use crate::calls::CallState;
 use crate::dialects::{exact_dialect, possible_types};
 use crate::full_sync::{SnapshotRequirements, WaitingReplica};
 use crate::in_sync::GETACK;
 use crate::replica::{
-    ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip, replica_label, unique_name,
+    CallState, ConnectedReplica, ReplicaSyncState, STOP_MARK, announced_ip, replica_label, unique_name,
 };
 use crate::reports::ReceivedReports;
 use crate::round_trips::RoundTrips;

@@ -1,7 +1,7 @@
 //! Reports whether a single failure could lose a write that this master has acknowledged, and why.
 
 use crate::awaited::{PromotableReplica, UNCONFIRMED, Voters};
-use crate::calls::CallState;
+use crate::replica::CallState;
 use crate::round_trips::NEARBY;
 use crate::{ConnectedReplica, Replication};
 use recovery::{Address, DropConfirmation};

@@ -21,6 +21,14 @@ pub enum ReplicaSyncState {
     Online,
 }
 
+/// Whether a connected replica can be [called](crate::calls).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum CallState {
+    Untried,
+    Answered,
+    Failed { reason: String, retry_ms: i64 },
+}
+
 /// The status of one of this node's replicas. Other crates receive clones.
 #[derive(Clone, Debug)]
 pub struct ConnectedReplica {
@@ -64,7 +72,7 @@ pub struct ConnectedReplica {
     pub doubted_from: Option<u64>,
     pub(crate) restores_parts: bool,
     pub(crate) is_balas: bool,
-    pub(crate) call: crate::calls::CallState,
+    pub(crate) call: CallState,
 }
 
 impl ConnectedReplica {
