@@ -255,9 +255,7 @@ class Helm4(unittest.TestCase):
                 config_map = release.config_map
                 before = release.config, release.get("secrets/cache-balas")["data"]
                 release.upgrade(values if option == "--reset-values" else {}, option)
-                # This option also reuses the defaults of the last chart.
-                added = "replication-mode async\n" if option == "--reuse-values" and not values else ""
-                self.assertEqual(release.config, before[0] + added)
+                self.assertEqual(release.config, before[0])
                 self.assertEqual(release.get("secrets/cache-balas")["data"], before[1])
             release.helm("rollback", "cache", "1", "--no-hooks")
             self.assertEqual((release.config_map, release.config), (config_map, before[0]))
