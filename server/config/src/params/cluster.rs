@@ -29,7 +29,7 @@ macro_rules! rows {
         Param::text("cluster-config-file", "nodes.conf").immutable() => cluster_config_file: String;
         /// The hostname that this node advertises to clients. See `cluster-preferred-endpoint-type`.
         Param::custom("cluster-announce-hostname", "", custom::hostname) => cluster_announce_hostname: String;
-        /// A name shown next to this node's ID in logs.
+        /// A name shown next to this node's ID in logs. In `POD/MACHINE`, the last part names the machine.
         Param::custom("cluster-announce-human-nodename", "", custom::nodename) =>
             cluster_announce_human_nodename: String;
         /// How redirects and CLUSTER SLOTS identify a node. With `unknown-endpoint`, they include only its port.
