@@ -130,7 +130,9 @@ class Deployment:
     def restore(self, service: str, file: Path) -> None:
         """Replaces the data of a stopped server, as docs/tasks/containers.md describes."""
         options = ["--rm", "-i", "--user", "redis", "--volumes-from", self.container(service)]
-        script = "cat >new.rdb && redis-check-rdb new.rdb && rm -rf appendonlydir dump.rdb.journal && mv new.rdb dump.rdb"
+        script = (
+            "cat >new.rdb && redis-check-rdb new.rdb && rm -rf appendonlydir dump.rdb.journal && mv new.rdb dump.rdb"
+        )
         self.engine.run("run", *options, self.engine.image, "sh", "-c", script, stdin=file.read_bytes())
 
 
