@@ -47,7 +47,12 @@ impl InSyncReport {
             (_, Some(replicas)) => {
                 let gap = own_gap();
                 let is_about_voters = |gap: &&ProtectionGap| {
-                    matches!(gap.cause, ProtectionCause::NoVoters | ProtectionCause::Unconfirmed)
+                    matches!(
+                        gap.cause,
+                        ProtectionCause::NoVoters
+                            | ProtectionCause::NoRecovery
+                            | ProtectionCause::Unconfirmed
+                    )
                 };
                 (
                     InSyncStatus::Serving,

@@ -141,7 +141,9 @@ fn a_stop_saves_before_it_has_waited_for_a_stalled_replica() {
 fn a_replica_preserves_the_writes_that_its_restarted_master_has_lost() {
     let setups = [(Kind::Balas, "save 3600 1"), (Kind::Balas, ""), (Kind::Stock, "save 3600 1")];
     for ((kind, lines), restarts) in setups.into_iter().flat_map(|setup| [(setup, false), (setup, true)]) {
-        let mut master = Server::start(kind, &["save 3600 1", "repl-diskless-sync-delay 0"]);
+        // By default, a Balas master would copy the writes back.
+        let mode = if kind == Kind::Balas { "replication-mode async" } else { "" };
+        let mut master = Server::start(kind, &["save 3600 1", "repl-diskless-sync-delay 0", mode]);
         let mut replica = start(&format!("{lines}\nreplicaof 127.0.0.1 {}", master.port));
         replica.wait_until_in_sync(&master);
         [&master, &replica].into_iter().for_each(wait_until_idle);

@@ -3,6 +3,7 @@
 use super::waiting::{has_output, sending, wait_for};
 use balas_tests::calls::{Stage, Way, sections};
 use balas_tests::cluster::{Cluster, NO_TIMEOUT};
+use balas_tests::ports::free_port;
 use balas_tests::proxy::Proxy;
 use balas_tests::sentinel::{Group, MASTER, launch};
 use balas_tests::server::{Kind, Server};
@@ -320,14 +321,17 @@ fn a_cluster_handover_confirms_the_writes_that_only_its_target_has() {
 fn replicas_with_one_address_are_awaited_separately() {
     for (kind, mode) in [(Kind::Balas, "replication-mode auto"), (Kind::Stock, "replication-mode sync")] {
         let master = start(&[mode]);
-        let replicas = [(); 2].map(|()| Server::start_for_replication(kind, &["replica-announce-port 6379"]));
+        let port = free_port();
+        let announce = format!("replica-announce-port {port}");
+        let replicas = [(); 2].map(|()| Server::start_for_replication(kind, &[&announce]));
         replicas.iter().for_each(|replica| replica.replicate(master.port));
         replicas.iter().for_each(Server::wait_until_linked);
         for replica in &replicas {
-            wait_for_protection(&master, "crash");
+            // Writes wait for both, but the master cannot call them.
+            wait_for(&master, "protection_cause", "no-recovery");
             replica.pause();
             master.ok(&["SET", "k", "1"]);
-            assert_eq!(master.info("protection_warning"), "Replica 127.0.0.1:6379 is catching up");
+            assert_eq!(master.info("protection_warning"), format!("Replica 127.0.0.1:{port} is catching up"));
             replica.resume();
         }
     }

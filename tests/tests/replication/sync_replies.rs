@@ -67,7 +67,8 @@ fn a_write_without_enough_replicas_is_never_confirmed_and_reads_go_on() {
         let (master, mut replica) = pair(kind, &[]);
         master.ok(&["SET", "k", "1"]);
         assert_eq!(replica.ask_line("GET k"), "1");
-        assert!(master.info("in_sync_warning").contains("can lose writes"));
+        let warning = if kind == Kind::Balas { "can lose writes" } else { "is not Balas" };
+        wait_until(warning, SOON, || master.info("in_sync_warning").contains(warning));
         replica.pause();
         let mut writer = sending(&master, &["SET k 2", "SET k 3"]);
         wait_for(&master, "uncommitted_clients", "1");
