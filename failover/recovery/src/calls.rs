@@ -5,7 +5,7 @@ use crate::address::Address;
 use crate::event::Facts;
 use crate::lineage::{Lineage, LineageTerm};
 use crate::peers::{ADDRESSES_MAX, Peers};
-use crate::record::{MissingWrites, RestartRecord};
+use crate::record::{MissingWrites, RestartRecord, StartupFiles};
 use crate::save::FileFacts;
 use crate::state::Recovery;
 
@@ -22,15 +22,24 @@ impl Recovery {
         (!self.is_replica() && !replicas.is_empty()).then(|| RestartRecord {
             lineage,
             files_at,
+            has_aof: facts.has_aof,
             peers: Peers { replicas, ..Peers::default() },
             ..RestartRecord::default()
         })
     }
 
-    /// Returns the replicas that this starting master must call. There are none if an operator has chosen its files.
-    pub fn replicas_to_call(&self) -> &[Address] {
+    /// Returns the replicas that this starting master must call after loading `files`. There are none if an operator has
+    /// chosen its files.
+    pub fn replicas_to_call(&self, files: &StartupFiles) -> &[Address] {
         let has_voters = self.is_cluster || self.last.rules.is_some();
-        if has_voters || self.missing_writes() == MissingWrites::None {
+        // A crash removes no files.
+        let were_files_removed = match files {
+            StartupFiles::Aof { .. } => false,
+            _ if self.last.has_aof => !self.last.has_own_dump,
+            StartupFiles::Dump { .. } => false,
+            StartupFiles::Missing => self.last.files_at.is_some(),
+        };
+        if has_voters || were_files_removed || self.missing_writes() == MissingWrites::None {
             &[]
         } else {
             &self.last.peers.replicas

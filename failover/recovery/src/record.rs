@@ -72,6 +72,8 @@ pub struct RestartRecord {
     pub is_intact: bool,
     /// The replication ID and offset of the data files. `None` for an AOF that is still being written.
     pub files_at: Option<LineageTerm>,
+    /// A master without voters is writing an AOF or a journal.
+    pub has_aof: bool,
     /// The size and checksum of the RDB file at a clean shutdown. Used to recognize a file that contains no replication
     /// offset, or that was copied here after a handover.
     pub dump_digest: Option<String>,
@@ -285,6 +287,7 @@ impl RestartRecord {
             },
             is_intact: field("intact").is_some(),
             files_at: field("files-at").and_then(LineageTerm::parse),
+            has_aof: field("aof").is_some(),
             shutdown: match field("stopped") {
                 None => ShutdownKind::Open,
                 Some("saved") => ShutdownKind::Saved,
@@ -353,6 +356,7 @@ impl fmt::Display for RestartRecord {
             ("may-lack-data", missing),
             ("intact", flag(self.is_intact)),
             ("files-at", self.files_at.as_ref().map(LineageTerm::to_string)),
+            ("aof", flag(self.has_aof)),
             ("stopped", stopped),
             ("sentinels", self.rules.map(|rules| rules.to_string().trim_end().to_owned())),
             ("was-master", flag(self.was_master)),

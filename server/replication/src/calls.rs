@@ -6,6 +6,7 @@
 //!  REPLCONF call "RUN REPLID,… LINEAGE"  ──▶   +RUN-ID OFFSET     it has writes that the master has lost
 //!                                              +RUN-ID -          it has none
 //!                                              -TRYAGAIN          it is closing its link to the earlier process
+//!                                              -ERR, -NOPERM      it cannot provide a copy of the master's dataset
 //! ```
 
 use crate::replica::CallState;
@@ -14,15 +15,18 @@ use config::{ReplicationMode, Settings, bytes_of, strerror};
 use os::{clock, log};
 use peers::{ConnectOptions, PeerConnection};
 use protocol::ReplyError;
-use recovery::{Address, Lineage, Recovery, Run};
+use recovery::{Address, Lineage, Recovery, Run, StartupFiles};
 use session::Session;
 use std::io::{self, ErrorKind};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 /// The timeout of one call. It is short, because TCP backs off while a booting machine has no network.
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a restarted master keeps calling a replica that does not answer.
 const SILENCE_MS: i64 = 5000;
+/// How long clients wait for the calls before they get LOADING.
+const SLOW_ANSWER: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 /// The delay before a running master repeats a failed call.
 const CALL_AGAIN_MS: i64 = 10_000;
@@ -104,6 +108,12 @@ impl Replication {
         let words = Vec::from_iter(request.splitn(3, ' '));
         let [run, replids, lineage] = words[..] else { return Err(ReplyError::SYNTAX) };
         let (run, master) = run.parse::<Run>().ok().zip(Lineage::parse(lineage)).ok_or(ReplyError::SYNTAX)?;
+        let settings = self.settings();
+        if !settings.replica_read_only || settings.maxmemory_bytes > 0 && !settings.replica_ignore_maxmemory {
+            return Err(ReplyError::fixed(
+                "ERR This replica accepts writes or evicts keys, so its data may differ",
+            ));
+        }
         let own_replid = self.data.history().ids().replid;
         let is_from_new_master = replids.split(',').any(|replid| replid == own_replid)
             && self.recovery().accepted_run() != Some(run);
@@ -148,15 +158,29 @@ impl Replication {
         CallState::Failed { reason, retry_ms: clock::steady_ms() + CALL_AGAIN_MS }
     }
 
-    /// Returns the replica that has most of the writes that this starting master has lost, if any has.
-    pub(crate) fn replica_with_lost_writes(&self) -> Option<Address> {
-        let replicas = self.recovery().replicas_to_call().to_vec();
+    /// Returns the replica that has most of the writes that this starting master has lost, if any has. Calls
+    /// `admit_clients` if a replica is slow to answer.
+    pub(crate) fn replica_with_lost_writes(
+        &self,
+        files: &StartupFiles,
+        admit_clients: &dyn Fn(),
+    ) -> Option<Address> {
+        let replicas = self.recovery().replicas_to_call(files).to_vec();
         std::thread::scope(|scope| {
+            let (calling, ended) = mpsc::channel::<()>();
             let call = |replica| {
-                let builder = std::thread::Builder::new().name("call".into());
-                builder.spawn_scoped(scope, move || self.lost_writes_at(replica).zip(Some(replica))).ok()
+                let (builder, calling) = (std::thread::Builder::new().name("call".into()), calling.clone());
+                let run = move || {
+                    let _calling = calling;
+                    self.lost_writes_at(replica).zip(Some(replica))
+                };
+                builder.spawn_scoped(scope, run).ok()
             };
             let calls = Vec::from_iter(replicas.iter().filter_map(call));
+            drop(calling);
+            if ended.recv_timeout(SLOW_ANSWER) == Err(RecvTimeoutError::Timeout) {
+                admit_clients();
+            }
             let ahead = calls.into_iter().filter_map(|call| call.join().ok()?);
             ahead.max().map(|(_, replica)| replica.clone())
         })

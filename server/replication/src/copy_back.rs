@@ -4,11 +4,12 @@
 use crate::Replication;
 use crate::master_check::{CAPABILITY, READS_RDB_17};
 use crate::payload::PayloadFraming;
+use crate::preserve_files::advise;
 use config::strerror;
-use disk::LoadError;
+use disk::{Discarded, FileRetention, LoadError};
 use os::log;
 use persistence::storage::{TemporaryFile, sync_dir};
-use recovery::{Address, StartupFiles};
+use recovery::{Address, PreserveReason, StartupFiles};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -16,16 +17,17 @@ use store::ReplicationPosition;
 use threads::SoleAccessProof;
 
 impl Replication {
-    /// Copies back the writes that this master has lost in a crash. Returns what it has loaded instead of its files, if
-    /// anything. The caller then resumes the AOF. Calls `admit_clients` before the download.
+    /// Copies back the writes that this master has lost in a crash. Returns what it has loaded instead of `files`, if
+    /// anything. The caller then creates a new AOF. Calls `admit_clients` before anything slow.
     ///
     /// Requires: [`Replication::note_start`] was called, and no command has used the dataset.
     pub fn copy_back(
         &self,
         sole: &SoleAccessProof<'_>,
+        files: &StartupFiles,
         admit_clients: &dyn Fn(),
     ) -> Result<Option<StartupFiles>, LoadError> {
-        let Some(replica) = self.replica_with_lost_writes() else { return Ok(None) };
+        let Some(replica) = self.replica_with_lost_writes(files, admit_clients) else { return Ok(None) };
         log::warning(&format!(
             "This master has lost its last writes, and copies them back from replica {replica}."
         ));
@@ -62,12 +64,25 @@ impl Replication {
         Ok((file, position))
     }
 
+    /// Keeps the loaded files, because an operator may have killed the server to undo a mistake.
+    fn preserve_loaded_files(&self) {
+        let exclusive = self.gate.enter_exclusive();
+        match self.disk.preserve(Discarded::Files(exclusive.proof(), FileRetention::Superseded)) {
+            Ok(preserved) => {
+                let why = "The replica's dataset replaces the one that this master has loaded.";
+                preserved.dir().inspect(|dir| advise(PreserveReason::Superseded, why, dir));
+            }
+            Err(error) => log::warning(&format!("The old files can't be kept: {}", strerror(&error))),
+        }
+    }
+
     fn load_copy(
         &self,
         sole: &SoleAccessProof<'_>,
         file: TemporaryFile,
         (replid, offset): (String, u64),
     ) -> Result<StartupFiles, LoadError> {
+        self.preserve_loaded_files();
         self.disk.aof().switch_off(self.gate.enter_exclusive().proof());
         self.free_dataset(sole, true);
         let loaded = self.disk.load_file(sole, file.path())?;
@@ -77,6 +92,7 @@ impl Replication {
         if self.settings().persists() {
             self.keep_received_file(file)?;
             sync_dir(Path::new("."))?;
+            self.disk.remove_replaced_aof()?;
         }
         // Loading skipped the expired keys, but the replicas that resume from this offset still have them.
         self.data.log_own(sole, loaded.expired.iter().map(|(db, key)| (*db, [&b"DEL"[..], key])));

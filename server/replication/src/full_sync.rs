@@ -21,7 +21,6 @@
 //! the feed sends the write log.
 
 use crate::Replication;
-use crate::payload::MARK_LEN;
 use crate::replica::ReplicaSyncState;
 use disk::{KeyEncodingOptions, SnapshotFormat, SnapshotPurpose, SnapshotRecipient};
 use os::{Socket, clock, log, random, write_some};
@@ -36,6 +35,9 @@ use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+
+/// The length, in bytes, of the EOF marker that ends a diskless snapshot.
+pub(crate) const MARK_LEN: usize = 40;
 
 /// The maximum size of one write to the sockets.
 const PIECE_BYTES: usize = 64 * 1024;

@@ -1,8 +1,9 @@
 //! The replica's side of replication: the thread that connects to the master.
 
 use crate::attempt::{MasterLinkAttempt, sync_error};
+use crate::full_sync::MARK_LEN;
 use crate::master_check::{CAPABILITY, CAPABLE_REPLY, FOR_LAST_RELEASE, MasterCheckResult, READS_RDB_17};
-use crate::payload::{MARK_LEN, SnapshotFileError};
+use crate::payload::SnapshotFileError;
 use crate::read_ahead::{LinkReader, REPORTS_RECEIVED, REPORTS_REPLY};
 use crate::target::MasterEndpoint;
 use crate::transfer::AnnouncedFullSync;

@@ -1,13 +1,11 @@
 //! Reads the bytes of the master's snapshot from the connection.
 
 use crate::attempt::sync_error;
+use crate::full_sync::MARK_LEN;
 use config::strerror;
 use peers::PeerConnection;
 use persistence::storage::TemporaryFile;
 use std::io::{self, BufRead, Read, Write};
-
-/// The length, in bytes, of the EOF marker that ends a diskless snapshot.
-pub(crate) const MARK_LEN: usize = 40;
 
 /// The master's snapshot cannot be saved to disk. Another attempt will probably fail, too.
 #[derive(Debug, thiserror::Error)]

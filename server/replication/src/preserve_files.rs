@@ -28,7 +28,7 @@ fn describe(reason: PreserveReason, master: &str) -> String {
 }
 
 /// Logs where the files are, and what an operator can do with them.
-fn advise(reason: PreserveReason, why: &str, dir: &Path) {
+pub(crate) fn advise(reason: PreserveReason, why: &str, dir: &Path) {
     let kept = format!("{why} Its old files are kept in {}.", dir.display());
     if reason == PreserveReason::Unverified {
         log::notice(&format!(

@@ -97,6 +97,11 @@ pub struct ReplicaHandshake {
 }
 
 impl ReplicaHandshake {
+    /// Whether a replica without a link to its master may serve this client.
+    pub fn wants_stale_snapshot(&self) -> bool {
+        self.snapshot_only && self.accepts_stale
+    }
+
     pub fn profile(&self) -> Option<ReplicaProfile> {
         self.inquiry.as_ref()?.get().copied()
     }

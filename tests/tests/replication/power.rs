@@ -57,23 +57,76 @@ fn a_crashed_master_accepts_no_write_before_its_replica_has_compared() {
 #[test]
 fn a_crashed_master_without_voters_copies_its_writes_back() {
     for persistence in [AOF, SAVES, "save \"\""] {
-        let (mut master, replica) = pair(&[persistence]);
+        let (mut master, replica) = pair(&[persistence, "replica-serve-stale-data no"]);
         cut_power(&mut master, &replica);
         replica.resume();
         master.restart();
         assert_eq!(master.ask_line("EXISTS {b}old {b}new"), "2", "{}", master.log());
+        assert!(!master.log().contains("Background append only file rewriting"), "{}", master.log());
         wait_until_writable(&master, "{b}later");
         replica.wait_until_in_sync(&master);
         assert_eq!((master.info("role"), master.info("sync_full")), ("master".to_owned(), "0".to_owned()));
         assert_eq!(replica.ask_line("DBSIZE"), "3");
 
         wait_for(&master, "failover_protection", "crash");
-        wait_for(&master, "aof_rewrite_in_progress", "0");
         drop(replica);
         master.kill();
         master.restart();
         let saved = [(AOF, "3"), (SAVES, "2")].into_iter().find(|(directive, _)| *directive == persistence);
         assert_eq!(master.ask_line("DBSIZE"), saved.map_or("0", |(_, keys)| keys), "{}", master.log());
+    }
+}
+
+/// Saves `{b}old`, deletes it by mistake, and kills the master.
+fn kill_after_a_mistake(persistence: &str) -> (Server, Server) {
+    let (mut master, replica) = pair(&[persistence]);
+    master.ok(&["SAVE"]);
+    if persistence == SAVES {
+        wait_until("the save is recorded", SOON, || record(&master).contains("files-at"));
+    }
+    master.ok(&["FLUSHDB"]);
+    master.ok(&["SET", "{b}new", "1"]);
+    replica.wait_until_in_sync(&master);
+    master.kill();
+    (master, replica)
+}
+
+#[test]
+fn a_marker_brings_back_the_files_that_a_copy_has_replaced() {
+    let (mut master, replica) = kill_after_a_mistake(SAVES);
+    master.restart();
+    assert_eq!(master.ask_line("EXISTS {b}old"), "0");
+    fs::write(master.dir.join(format!("replaced-data-{}/this-backup-is-right", master.port)), "").unwrap();
+    master.terminate();
+    master.restart();
+    wait_until("the replica has the saved key", SOON, || replica.ask_line("EXISTS {b}old") == "1");
+}
+
+#[test]
+fn a_crashed_master_whose_files_were_removed_copies_nothing() {
+    for (persistence, removed, old_keys) in [(AOF, "appendonlydir", "1"), (SAVES, "dump.rdb", "0")] {
+        let (mut master, replica) = kill_after_a_mistake(persistence);
+        let path = master.dir.join(removed);
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.unwrap();
+        master.restart();
+        wait_until("the replica has followed", SOON, || replica.ask_line("EXISTS {b}new") == "0");
+        assert_eq!(master.ask_line("EXISTS {b}old"), old_keys, "{}", master.log());
+    }
+}
+
+#[test]
+fn a_replica_that_cannot_provide_an_exact_copy_is_no_protection() {
+    let setups: [(&[&str], &str); 3] = [
+        (&["replica-read-only no"], "may differ"),
+        (&["maxmemory 100mb", "replica-ignore-maxmemory no"], "may differ"),
+        (&["user default on nopass ~* &* +@all -psync"], "PSYNC"),
+    ];
+    for (directives, warning) in setups {
+        let master = Server::start_for_replication(Kind::Balas, &[]);
+        let replica = Server::start_for_replication(Kind::Balas, directives);
+        replica.replicate(master.port);
+        wait_for(&master, "protection_cause", "no-recovery");
+        assert!(master.info("protection_warning").contains(warning), "{directives:?}");
     }
 }
 

@@ -293,7 +293,7 @@ fn check_can_sync(cx: &Cx<'_>) -> HandlerResult {
     // only a snapshot and accepts stale data (`rdb-only` and `capa stale-snapshot`), unless a full sync is about to
     // replace this node's data.
     let may_be_stale = cx.server.replication.link_state() != replication::LinkState::Sync
-        && cx.session.replica().is_some_and(|handshake| handshake.snapshot_only && handshake.accepts_stale);
+        && cx.session.replica().is_some_and(ReplicaHandshake::wants_stale_snapshot);
     if cx.server.replication.is_link_down() && !may_be_stale {
         return Err(ReplyError::fixed("NOMASTERLINK Can't SYNC while not connected with my master"));
     }
@@ -352,6 +352,9 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return report_history(cx, value);
         }
         if is("call") {
+            if !cx.session.user().is_some_and(|user| user.may_replicate()) {
+                return Err(ReplyError::fixed("NOPERM This user may not run PSYNC"));
+            }
             cx.reply.simple(&cx.server.replication.answer_call(&String::from_utf8_lossy(value))?);
             return Ok(());
         }

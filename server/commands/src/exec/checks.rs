@@ -310,7 +310,9 @@ fn allowed_while_subscribed(c: &CheckContext<'_>) -> Result<(), ReplyError> {
 }
 
 fn allowed_while_stale(c: &CheckContext<'_>) -> Result<(), ReplyError> {
-    if !(c.flags.contains(Flags::STALE) && queue::all_have(c.session, c.command, Flags::STALE)) {
+    let is_allowed = c.flags.contains(Flags::STALE) && queue::all_have(c.session, c.command, Flags::STALE)
+        || &*c.command.name == "psync" && c.session.replica().is_some_and(|said| said.wants_stale_snapshot());
+    if !is_allowed {
         return Err(ReplyError::MASTER_DOWN);
     }
     Ok(())

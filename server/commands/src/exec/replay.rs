@@ -95,7 +95,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     }
 
     /// Starts a new AOF or journal from the loaded dataset, if one is on.
-    fn create_aof(&self) -> Result<(), LoadError> {
+    pub fn create_aof(&self) -> Result<(), LoadError> {
         let settings = self.server.settings();
         if settings.appendonly && !self.server.config.is_check {
             self.begin_if_possible(plan(&DiskStorage::new("."), &aof_names(&settings))?, None)?;

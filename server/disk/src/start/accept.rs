@@ -10,6 +10,7 @@ use crate::locks::{LockedAof, StartLocks};
 use crate::{DataFile, Disk, FileRetention, LoadError, digest_of};
 use os::log;
 use std::fs;
+use std::io;
 use std::path::Path;
 use threads::ExclusiveProof;
 
@@ -112,6 +113,15 @@ impl Disk {
         // Ignore errors: only data format 9 has this file.
         let _ = fs::remove_file(format!("{}.dump-id", settings.appendfilename));
         Ok(())
+    }
+
+    /// Removes the AOF or the journal of a starting server whose dataset has been replaced by that in the RDB file.
+    ///
+    /// Requires: the AOF is closed.
+    pub fn remove_replaced_aof(&self) -> io::Result<()> {
+        let settings = self.config.settings_shared();
+        self.current.adopt_dump(&settings);
+        if settings.appendonly { aof_files::remove(&crate::aof_names(&settings)) } else { Ok(()) }
     }
 
     /// Records the AOF or the journal that the start has opened or created.

@@ -64,7 +64,10 @@ pub fn load(
     server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard, plan.dump_origin);
     server.disk.finish_start(exclusive.proof(), &plan);
     drop(exclusive);
-    let copy = server.replication.copy_back(&sole, &admit_clients)?;
+    let copy = server.replication.copy_back(&sole, &files, &admit_clients)?;
+    if copy.is_some() {
+        loader.create_aof()?;
+    }
     let exclusive = server.gate.enter_exclusive();
     if let Some(files) = &copy {
         server.replication.note_start(exclusive.proof(), files, None, false, DumpOrigin::Own);
@@ -72,9 +75,6 @@ pub fn load(
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.replication.record_start(exclusive.proof());
     server.data.loading().end_alone(exclusive.proof(), sole);
-    if copy.is_some() {
-        server.disk.aof().resume(exclusive.proof());
-    }
     server.disk.saves().loading().end_holding();
     if let Some(cluster) = &server.cluster {
         cluster.note_loaded();
