@@ -144,8 +144,7 @@ impl Resources {
         expect_zeros(&info, &["blocked_clients", "total_blocking_keys", "tracking_clients"])?;
         expect_zeros(&info, &["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"])?;
         // The record stays locked after the AOF is turned off.
-        let record = std::fs::File::open(run.servers.dir(node).join("appendonly.aof.current"));
-        let records = u64::from(record.is_ok_and(|record| record.try_lock_shared().is_err()));
+        let records = u64::from(run.servers.dir(node).join("appendonly.aof.current").exists());
         let known =
             connections as u64 + records + info.number("aof_enabled") + info.number("migrate_cached_sockets");
         Ok(Resources {
