@@ -194,7 +194,7 @@ fn a_restarted_master_is_not_confirmed_while_a_replica_has_a_dead_link_to_it() {
 fn a_crashed_master_is_confirmed_only_when_its_replica_has_accepted_this_process() {
     let mut bench = Bench::with_balas_master("");
     let (old, new) = ("a".repeat(40), "b".repeat(40));
-    let state = "role=unconfirmed,offset=0,holding=1,may_lack_latest=1";
+    let state = "role=unconfirmed,offset=0,holding=1,may_lack_latest=1,awaited=2";
     bench.infos.insert(
         MASTER.to_owned(),
         format!("run_id:{new}\nrole:master\nmaster_replid:b\nsentinel_watch:{state}\n"),
