@@ -32,14 +32,10 @@ impl Recovery {
     /// chosen its files.
     pub fn replicas_to_call(&self, files: &StartupFiles) -> &[Address] {
         let has_voters = self.is_cluster || self.last.rules.is_some();
-        // A crash removes no files.
-        let were_files_removed = match files {
-            StartupFiles::Aof { .. } => false,
-            _ if self.last.has_aof => !self.last.has_own_dump,
-            StartupFiles::Dump { .. } => false,
-            StartupFiles::Missing => self.last.files_at.is_some(),
-        };
-        if has_voters || were_files_removed || self.missing_writes() == MissingWrites::None {
+        // A crash does not remove an AOF and leave the RDB file. If no file is left, only the replicas have the data.
+        let is_restored =
+            self.last.has_aof && !self.last.has_own_dump && matches!(files, StartupFiles::Dump { .. });
+        if has_voters || is_restored || self.missing_writes() == MissingWrites::None {
             &[]
         } else {
             &self.last.peers.replicas

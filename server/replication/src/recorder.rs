@@ -124,11 +124,7 @@ impl Replication {
     /// Returns `None` if this node keeps no record. Without voters, it keeps one only for its `callable` replicas.
     fn current_record(&self, is_intact: bool, callable: Vec<Address>) -> Option<RestartRecord> {
         self.step(Event::Tick);
-        let mut files = self.file_facts(is_intact, false);
-        // A diskless sync can remove the RDB file, which must not look like an operator's reset.
-        if !callable.is_empty() && self.disk.dump_id().is_none() {
-            files.dump_point = None;
-        }
+        let files = self.file_facts(is_intact, false);
         self.ask(|recovery, facts| match recovery.is_member(facts) {
             true => Some(recovery.record(facts, files)),
             false => recovery.record_for_calls(facts, files, callable),

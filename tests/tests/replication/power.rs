@@ -81,9 +81,6 @@ fn a_crashed_master_without_voters_copies_its_writes_back() {
 fn kill_after_a_mistake(persistence: &str) -> (Server, Server) {
     let (mut master, replica) = pair(&[persistence]);
     master.ok(&["SAVE"]);
-    if persistence == SAVES {
-        wait_until("the save is recorded", SOON, || record(&master).contains("files-at"));
-    }
     master.ok(&["FLUSHDB"]);
     master.ok(&["SET", "{b}new", "1"]);
     replica.wait_until_in_sync(&master);
@@ -103,15 +100,19 @@ fn a_marker_brings_back_the_files_that_a_copy_has_replaced() {
 }
 
 #[test]
-fn a_crashed_master_whose_files_were_removed_copies_nothing() {
-    for (persistence, removed, old_keys) in [(AOF, "appendonlydir", "1"), (SAVES, "dump.rdb", "0")] {
-        let (mut master, replica) = kill_after_a_mistake(persistence);
-        let path = master.dir.join(removed);
-        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.unwrap();
-        master.restart();
-        wait_until("the replica has followed", SOON, || replica.ask_line("EXISTS {b}new") == "0");
-        assert_eq!(master.ask_line("EXISTS {b}old"), old_keys, "{}", master.log());
-    }
+fn a_crashed_master_keeps_a_dump_whose_aof_was_removed() {
+    let (mut master, replica) = kill_after_a_mistake(AOF);
+    fs::remove_dir_all(master.dir.join("appendonlydir")).unwrap();
+    master.restart();
+    wait_until("the replica has the saved key", SOON, || replica.ask_line("EXISTS {b}old") == "1");
+}
+
+#[test]
+fn a_crashed_master_without_any_data_file_copies_everything_back() {
+    let (mut master, _replica) = kill_after_a_mistake(SAVES);
+    fs::remove_file(master.dir.join("dump.rdb")).unwrap();
+    master.restart();
+    assert_eq!(master.ask_line("EXISTS {b}new"), "1", "{}", master.log());
 }
 
 #[test]
