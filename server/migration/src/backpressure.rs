@@ -5,7 +5,7 @@ use crate::JobContext;
 use crate::job::MigrationError;
 use os::clock;
 use std::time::Duration;
-use threads::OrderedGuard;
+use threads::GateGuard;
 
 /// A migration waits while a reader is further behind than this.
 const LAG_MAX_BYTES: u64 = 8 << 20;
@@ -53,14 +53,14 @@ impl Backoff {
 impl JobContext<'_> {
     /// Starts a step that modifies keys. Until the returned guard is dropped, no thread can get exclusive access to the
     /// server. Returns `None` on a replica, or while writes are paused.
-    pub(crate) fn enter(&self) -> Option<OrderedGuard<'_, ()>> {
+    pub(crate) fn enter(&self) -> Option<GateGuard<'_, ()>> {
         let guard = self.gate.enter_background();
         (!self.data.is_replica() && !self.data.are_writes_paused()).then_some(guard)
     }
 
     /// Starts a step that modifies keys, waiting for as long as writes are paused. The returned guard blocks exclusive
     /// access to the server. Returns an error if the migration has failed.
-    pub(crate) fn await_step(&self) -> Result<OrderedGuard<'_, ()>, MigrationError> {
+    pub(crate) fn await_step(&self) -> Result<GateGuard<'_, ()>, MigrationError> {
         let mut backoff = Backoff::default();
         loop {
             let step = self.enter();
@@ -74,7 +74,7 @@ impl JobContext<'_> {
 
     /// Ends a step started by [`JobContext::enter`], and flushes its writes to the AOF and the replicas, as an IO thread does
     /// after a batch.
-    pub(crate) fn leave(&self, step: OrderedGuard<'_, ()>) {
+    pub(crate) fn leave(&self, step: GateGuard<'_, ()>) {
         let replication = self.replication;
         let settings = self.settings();
         replication.request_commit();

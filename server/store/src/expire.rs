@@ -14,7 +14,7 @@ use stats::ExpirySample;
 use stats::latency::LatencyEvent;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use threads::OrderedGuard;
+use threads::GateGuard;
 
 /// The number of keys that a step checks.
 pub(crate) const STEP: usize = 20;
@@ -128,7 +128,7 @@ impl Dataset {
     /// Whether expired keys may be removed and their deletions propagated. `_no_exclusive` keeps other threads from
     /// getting exclusive access, which pausing writes and changing roles both need. A true result therefore remains
     /// valid while that guard is held.
-    fn may_expire(&self, _no_exclusive: &OrderedGuard<'_, ()>) -> bool {
+    fn may_expire(&self, _no_exclusive: &GateGuard<'_, ()>) -> bool {
         self.may_expire_now()
     }
 

@@ -13,12 +13,17 @@
 //! **Lock order:** `exclusive`, then the cells by index. A thread releases its own cell before requesting exclusive
 //! access, so two concurrent requests cannot deadlock.
 //!
+//! **Fairness:** releasing a lock of the gate hands it to the thread that has waited longest. A busy IO thread takes its
+//! cell again right after each batch, so an ordinary mutex would let it delay exclusive access indefinitely.
+//!
 //! `tests/models` checks all thread interleavings of this file with loom.
 
-use crate::ordered::OrderedGuard;
-use crate::sync::{AtomicUsize, HeldLock, LockLevel, Mutex, MutexGuard, Ordering, before_waiting, sleep};
+use crate::sync::{
+    AtomicUsize, FairMutex, FairMutexGuard, HeldLock, LockLevel, Ordering, before_waiting, sleep,
+};
 use crossbeam_utils::CachePadded;
 use std::marker::PhantomData;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 /// The maximum time to wait for each lock.
@@ -30,11 +35,11 @@ const RETRY: Duration = Duration::from_millis(2);
 
 /// The IO threads' locks. `S` is the per-thread state, which in the server is the thread's connections.
 pub struct IoThreadGate<S> {
-    cells: Box<[CachePadded<Mutex<S>>]>,
+    cells: Box<[CachePadded<FairMutex<S>>]>,
     /// The number of threads in use.
     threads: AtomicUsize,
     /// Locked by the thread with exclusive access, and during background work on keys.
-    exclusive: Mutex<()>,
+    exclusive: FairMutex<()>,
 }
 
 impl<S: Default> IoThreadGate<S> {
@@ -45,9 +50,9 @@ impl<S: Default> IoThreadGate<S> {
     /// Creates a gate with `threads` active threads and capacity for `max`.
     pub fn with_room(threads: usize, max: usize) -> IoThreadGate<S> {
         IoThreadGate {
-            cells: (0..max).map(|_| CachePadded::new(Mutex::new(S::default()))).collect(),
+            cells: (0..max).map(|_| CachePadded::new(FairMutex::new(S::default()))).collect(),
             threads: AtomicUsize::new(threads),
-            exclusive: Mutex::new(()),
+            exclusive: FairMutex::new(()),
         }
     }
 
@@ -68,13 +73,17 @@ impl<S: Default> IoThreadGate<S> {
 
     /// Locks the cell of thread `index` so that the thread can run a batch of commands.
     #[inline]
-    pub fn enter(&self, index: usize) -> OrderedGuard<'_, S> {
-        OrderedGuard::new(LockLevel::Gate, &self.cells[index])
+    pub fn enter(&self, index: usize) -> GateGuard<'_, S> {
+        GateGuard::new(&self.cells[index])
     }
 
     /// Like [`IoThreadGate::enter`], but returns `None` if exclusive access does not end soon.
-    pub fn try_enter(&self, index: usize) -> Option<OrderedGuard<'_, S>> {
-        OrderedGuard::try_for(LockLevel::Gate, &self.cells[index], ENTER_TIMEOUT)
+    pub fn try_enter(&self, index: usize) -> Option<GateGuard<'_, S>> {
+        before_waiting(LockLevel::Gate);
+        Some(GateGuard {
+            guard: self.cells[index].try_lock_for(ENTER_TIMEOUT)?,
+            _held: HeldLock::new(LockLevel::Gate),
+        })
     }
 
     /// Whether thread `index` is running a batch, or another thread has exclusive access.
@@ -83,8 +92,8 @@ impl<S: Default> IoThreadGate<S> {
     }
 
     /// Prevents exclusive access during background work on keys. IO threads continue.
-    pub fn enter_background(&self) -> OrderedGuard<'_, ()> {
-        OrderedGuard::new(LockLevel::Gate, &self.exclusive)
+    pub fn enter_background(&self) -> GateGuard<'_, ()> {
+        GateGuard::new(&self.exclusive)
     }
 
     /// Waits until all threads have finished their batches, and prevents new ones.
@@ -133,10 +142,40 @@ impl<S: Default> IoThreadGate<S> {
     }
 }
 
+/// One lock of the gate. It is released when this value is dropped.
+pub struct GateGuard<'a, T> {
+    guard: FairMutexGuard<'a, T>,
+    _held: HeldLock,
+}
+
+impl<'a, T> GateGuard<'a, T> {
+    #[inline]
+    fn new(mutex: &'a FairMutex<T>) -> GateGuard<'a, T> {
+        before_waiting(LockLevel::Gate);
+        GateGuard { guard: mutex.lock(), _held: HeldLock::new(LockLevel::Gate) }
+    }
+}
+
+impl<T> Deref for GateGuard<'_, T> {
+    type Target = T;
+
+    #[inline]
+    fn deref(&self) -> &T {
+        &self.guard
+    }
+}
+
+impl<T> DerefMut for GateGuard<'_, T> {
+    #[inline]
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.guard
+    }
+}
+
 /// Exclusive access. It ends when this value is dropped.
 pub struct ExclusiveGuard<'a, S> {
-    pub threads: Vec<MutexGuard<'a, S>>,
-    _exclusive: MutexGuard<'a, ()>,
+    pub threads: Vec<FairMutexGuard<'a, S>>,
+    _exclusive: FairMutexGuard<'a, ()>,
     _held: HeldLock,
 }
 
@@ -167,5 +206,31 @@ pub trait ProvesExclusive {
 impl<S> ProvesExclusive for ExclusiveGuard<'_, S> {
     fn proof(&self) -> ExclusiveProof<'_> {
         ExclusiveGuard::proof(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_cannot_begin_its_next_batch_ahead_of_a_waiting_one() {
+        const TRIES: usize = 40;
+        let gate = IoThreadGate::<bool>::new(1);
+        let is_overtaken = |_: &usize| {
+            std::thread::scope(|scope| {
+                let mut batch = gate.enter(0);
+                *batch = false;
+                scope.spawn(|| *gate.enter_exclusive().threads[0] = true);
+                while !gate.exclusive.is_locked() {
+                    std::thread::yield_now();
+                }
+                sleep(Duration::from_millis(5));
+                drop(batch);
+                !*gate.enter(0)
+            })
+        };
+        // On a busy host, the other thread may not have begun to wait for the cell.
+        assert!((0..TRIES).filter(is_overtaken).count() < TRIES / 2);
     }
 }

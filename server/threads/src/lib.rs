@@ -18,7 +18,7 @@ mod batch_clocks;
 mod loading;
 
 pub use batch_clocks::BatchClocks;
-pub use gate::{ExclusiveGuard, ExclusiveProof, IoThreadGate, ProvesExclusive};
+pub use gate::{ExclusiveGuard, ExclusiveProof, GateGuard, IoThreadGate, ProvesExclusive};
 pub use loading::{LoadState, LoadingMode, SoleAccessProof};
 pub use mailbox::Mailbox;
 pub use ordered::{ComponentMutex, OrderedGuard};

@@ -44,16 +44,6 @@ impl<'a, T> OrderedGuard<'a, T> {
         OrderedGuard { guard: mutex.lock(), _held: HeldLock::new(level) }
     }
 
-    /// Like [`OrderedGuard::new`], but gives up after `timeout`.
-    pub(crate) fn try_for(
-        level: LockLevel,
-        mutex: &'a Mutex<T>,
-        timeout: Duration,
-    ) -> Option<OrderedGuard<'a, T>> {
-        before_waiting(level);
-        Some(OrderedGuard { guard: mutex.try_lock_for(timeout)?, _held: HeldLock::new(level) })
-    }
-
     /// Releases the lock until `condition` is notified.
     pub fn wait(&mut self, condition: &Condvar) {
         condition.wait(&mut self.guard);

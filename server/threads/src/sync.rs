@@ -4,7 +4,7 @@
 
 pub use lock_order::{HeldLock, LockLevel, before_waiting};
 pub use mio::Waker;
-pub use parking_lot::{Condvar, Mutex, MutexGuard};
+pub use parking_lot::{Condvar, FairMutex, FairMutexGuard, Mutex, MutexGuard};
 pub use std::sync::Arc;
 pub use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 pub use std::thread::sleep;

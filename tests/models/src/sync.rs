@@ -98,6 +98,10 @@ pub struct Mutex<T> {
     value: std::sync::Mutex<T>,
 }
 
+/// Loom tries all orders of the waiting threads, including the fair one.
+pub type FairMutex<T> = Mutex<T>;
+pub type FairMutexGuard<'a, T> = MutexGuard<'a, T>;
+
 /// Has no value while it waits on a [`Condvar`].
 pub struct MutexGuard<'a, T> {
     mutex: &'a Mutex<T>,

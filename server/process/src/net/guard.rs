@@ -7,7 +7,7 @@ use node::Server;
 use session::{Conn, ConnectionTable, ExclusiveGuard, SessionFlags};
 use stats::ThreadStats;
 use std::sync::Arc;
-use threads::OrderedGuard;
+use threads::GateGuard;
 
 /// A batch that has run this long is unlikely to end soon, so `try_with_exclusive` does not wait for it.
 const SLOW_BATCH_MS: i64 = 20;
@@ -18,7 +18,7 @@ pub(super) struct BatchGuard<'s> {
     /// The index of the IO thread.
     pub index: usize,
     /// The thread's connections. `None` during a slow script, which holds the lock.
-    pub cell: Option<OrderedGuard<'s, ConnectionTable>>,
+    pub cell: Option<GateGuard<'s, ConnectionTable>>,
     pub batch: BatchContext,
 }
 
@@ -41,7 +41,7 @@ impl<'s> BatchGuard<'s> {
     fn begin_in(
         server: &'s Arc<Server>,
         index: usize,
-        cell: OrderedGuard<'s, ConnectionTable>,
+        cell: GateGuard<'s, ConnectionTable>,
     ) -> BatchGuard<'s> {
         let batch = BatchContext::begin(server);
         server.data.set_batch_clock(index, batch.now_ms);
