@@ -28,9 +28,10 @@
 #include "static.c"
 
 // Memory goes back to the operating system only when the server asks for it, on a thread that serves no clients. For
-// 140 MB, it can take 50 milliseconds. This option has no macro.
+// 140 MB, it can take 50 milliseconds. By default, mimalloc also returns each block of 32 MiB or more when it is freed.
 __attribute__((constructor)) static void keep_free_memory(void) {
   mi_option_set(mi_option_purge_delay, INT32_MAX);
+  mi_option_set(mi_option_arena_purge_immediate_size, INT32_MAX);  // In KiB.
 }
 
 // Whether more than a sixteenth is free in the page that contains `block`, and this thread is not filling that page. False
