@@ -106,12 +106,14 @@ fn a_cluster_replica_redirects_reads_until_it_has_the_keys_of_its_shard() {
     assert_eq!(reader.ask(&["GET", "b"]), "1");
     second.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "600"]);
     replica.ok(&["CLUSTER", "REPLICATE", &second.id()]);
-    let moved = format!("-MOVED 15495 127.0.0.1:{}", second.port);
+    let ask = format!("-ASK 15495 127.0.0.1:{}", second.port);
     wait_until("the read is redirected", SOON, || {
         let reply = reader.ask(&["GET", "a"]);
-        assert!(reply.starts_with("-MOVED") || reply.starts_with("-CLUSTERDOWN"), "{reply}");
-        reply == moved
+        assert!(["-ASK", "-MOVED", "-CLUSTERDOWN"].iter().any(|code| reply.starts_with(code)), "{reply}");
+        reply == ask
     });
+    assert!(reader.ask(&["SET", "a", "3"]).starts_with("-MOVED"));
+    assert!(replica.ask_line("GET a").starts_with("-MOVED"));
     second.ok(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
     wait_until("the replica has the key", SOON, || reader.ask(&["GET", "a"]) == "2");
 }

@@ -101,10 +101,18 @@ fn decide(
     if routing.stranded.contains(slot) {
         return Err(ReplyError::CLUSTER_DOWN_UNBOUND);
     }
-    // A replica without a dataset redirects reads too, because MOVED is the only error that all cluster clients retry.
-    let reads_keys = c.session.is(SessionFlags::READONLY) && !c.batch.is(ServerConditions::NO_DATASET);
-    let reads_here = (reads_keys || names_shard_channels(c)) && !c.does(Flags::WRITE);
+    let reads_here =
+        (c.session.is(SessionFlags::READONLY) || names_shard_channels(c)) && !c.does(Flags::WRITE);
     let is_served = routing.is_mine(slot) || reads_here && routing.is_in_my_shard(slot);
+    // A replica without a dataset would report the keys as missing. All cluster clients follow ASK, and learn nothing
+    // from it. After a MOVED to the master that it knows, redis-py before 7.2 takes that master for a replica.
+    if c.batch.is(ServerConditions::NO_DATASET)
+        && is_served
+        && !routing.is_mine(slot)
+        && !names_shard_channels(c)
+    {
+        return Err(redirect(c, owner, |host, port| ReplyError::ask(slot, host, port)));
+    }
     // A replica may know which slots its master is migrating or importing. If so, apply the same ASK and TRYAGAIN rules
     // to the reads that it serves.
     let migrating_to = routing.migrating_to(slot).filter(|_| is_served);
