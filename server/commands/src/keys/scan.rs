@@ -194,8 +194,12 @@ fn scan_with(
 }
 
 fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    /// The maximum number of draws that find a hidden key, or an expired key on a replica, which never removes them.
+    /// The maximum number of draws that find an expired key on a replica, which never removes them.
     const ATTEMPTS_MAX: usize = 100;
+    /// The maximum number of draws that find a hidden key.
+    const HIDDEN_MAX: usize = 1000;
+    /// The largest database that is then searched completely.
+    const SEARCHED_KEYS_MAX: usize = 10_000;
     cx.stop_other_threads()?;
     cx.keys.unlock();
     let rules = *cx.keys.rules();
@@ -206,8 +210,14 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             db.random(cx.keys.rng(), |_, entry| (entry.key().to_vec(), entry.is_expired(rules.now_ms)));
         let Some((key, expired)) = drawn else { break };
         if !visible.contains(&key) {
-            if attempt < ATTEMPTS_MAX {
+            if attempt < HIDDEN_MAX {
                 continue;
+            }
+            if db.len() > SEARCHED_KEYS_MAX {
+                // Null would claim that the user has no keys.
+                return Err(ReplyError::fixed(
+                    "NOPERM RANDOMKEY has found only keys of other users. Use SCAN",
+                ));
             }
             // The visible keys are rare, so choose among all of them, by reservoir sampling.
             let (mut chosen, mut seen) = (None, 0);
@@ -259,7 +269,7 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     row::generic("randomkey", 1, flags!(READONLY | WALKS | TOUCHES_ARBITRARY_KEYS), randomkey)
         .since("1.0.0")
         .summary("Returns a random key name.")
-        .complexity("O(1), or O(N) for a user who may access only a few of the N keys.")
+        .complexity("O(1).")
         .tips(&[CommandTip::ToAllShards, CommandTip::SpecialResponse, CommandTip::NondeterministicOutput]),
 ];
 
