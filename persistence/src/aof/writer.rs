@@ -177,6 +177,32 @@ impl<S: Storage> AofWriter<S> {
         storage.create(&names.path(&names.temporary_incr()))
     }
 
+    /// Continues as the AOF called `names`, whose current files are listed in `manifest` and become history. `link` must
+    /// give a file a second name. The files keep their old names too. After an error, this writer is unchanged.
+    ///
+    /// Requires: the AOF has a base, and no rewrite is running.
+    pub fn continue_as(
+        &mut self,
+        mut names: AofFileNames,
+        mut manifest: Manifest,
+        link: impl Fn(&str, &str) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.sync()?;
+        self.storage.create_dir(&names.dir)?;
+        self.storage.sync_dir("")?;
+        manifest.retire_incrs(0);
+        if let Some(base) = &self.manifest.base {
+            names.rdb_base = base.name.ends_with(".rdb");
+            link(&self.names.path(&base.name), &names.path(&manifest.add_base(&names)))?;
+        }
+        for incr in &self.manifest.incrs {
+            link(&self.names.path(&incr.name), &names.path(&manifest.add_incr(&names, incr.start_offset)))?;
+        }
+        save_manifest(&self.storage, &names, &manifest)?;
+        (self.names, self.manifest) = (names, manifest);
+        Ok(())
+    }
+
     pub fn names(&self) -> &AofFileNames {
         &self.names
     }

@@ -243,6 +243,16 @@ impl CurrentFiles {
         });
     }
 
+    /// Records that the AOF has taken over the journal's files, and removes the journal.
+    pub(crate) fn note_journal_continued(&self) {
+        self.update(|state| {
+            state.is_journal_retired = true;
+            if let Some(aof) = &mut state.aof {
+                (aof.coverage, aof.record.aof) = (Coverage::Open, aof_files::id_of(&aof.names));
+            }
+        });
+    }
+
     /// Records that the AOF or the journal receives no further writes.
     pub(crate) fn note_closed(&self) {
         self.update(|state| {

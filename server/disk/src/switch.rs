@@ -30,11 +30,19 @@ impl Disk {
         let dir_of = |settings: &Settings| settings.appendonly.then(|| aof_names(settings).dir);
         let (old_dir, new_dir) = (dir_of(old).filter(|_| !has_moved), dir_of(new));
         let is_renamed = old.dbfilename != new.dbfilename;
-        if old_dir.is_some() && old_dir != new_dir {
+        // If the files cannot be linked, as across volumes, the AOF counts only after its first rewrite.
+        let is_continued = old.has_journal()
+            && new.aof_enabled
+            && !has_moved
+            && self
+                .claim_aof(new)
+                .and_then(|()| self.aof.continue_journal_as(proof, &aof_names(new)))
+                .is_ok();
+        if old_dir.is_some() && old_dir != new_dir && !is_continued {
             self.aof.switch_off(proof);
         }
         if old.journal != JournalState::Off && new.aof_enabled {
-            self.current.update(|state| state.is_journal_retired = true);
+            self.current.update(|state| state.is_journal_retired = !is_continued);
         } else if old.journal != JournalState::Off && (new.journal == JournalState::Off || is_renamed) {
             self.current.remove_journal();
         }

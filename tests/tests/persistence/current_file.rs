@@ -215,3 +215,20 @@ fn an_interrupted_load_does_not_change_the_choice() {
     });
     assert_eq!(keys_after_crash(&mut server), "100");
 }
+
+#[test]
+fn enabling_the_aof_does_not_interrupt_the_protection_of_the_journal() {
+    for (lines, is_rewriting) in [("", false), ("", true), ("appendonly yes", false)] {
+        let mut server = start("");
+        fill(&server, 100);
+        server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]);
+        if is_rewriting {
+            server.call(&["BGREWRITEAOF"]);
+        }
+        server.ok(&["CONFIG", "SET", "appendonly", "yes"]);
+        fill_with(&server, 110, "later");
+        assert!(!server.dir.join("dump.rdb.journal/current").exists());
+        choose(&server, lines);
+        assert_eq!(keys_after_crash(&mut server), "110", "{lines} {is_rewriting}");
+    }
+}

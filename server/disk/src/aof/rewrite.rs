@@ -365,6 +365,24 @@ impl Aof {
         Ok(linked)
     }
 
+    /// Makes the files of the open journal those of the AOF, without a gap in which a crash would lose writes.
+    pub(crate) fn continue_journal_as(&self, _: ExclusiveProof<'_>, names: &AofFileNames) -> io::Result<()> {
+        let (_idle, mut locked) = self.lock_idle();
+        let core = locked.as_mut().filter(|core| !core.writer.is_waiting()).ok_or(io::ErrorKind::NotFound)?;
+        core.drain(self)?;
+        self.rewrite.cancel();
+        let found = plan(&storage::DiskStorage::new("."), names).map_err(io::Error::other)?;
+        let link = |from: &str, to: &str| {
+            // Ignore errors: only a crash leaves such a file.
+            let _ = std::fs::remove_file(to);
+            std::fs::hard_link(from, to)
+        };
+        self.switch_files(|| core.writer.continue_as(names.clone(), found.manifest, link))?;
+        core.all_synced(self);
+        self.saves.current.note_journal_continued();
+        Ok(())
+    }
+
     /// Removes the temporary base of a failed rewrite. Also closes an AOF that is still waiting for its first base, if
     /// that AOF has been disabled or has failed.
     fn discard_base(&self, names: &AofFileNames) {
