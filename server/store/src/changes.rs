@@ -47,15 +47,15 @@ impl Dataset {
     ) {
         let db = slot.db_index();
         match change {
-            KeyspaceChange::Key(_, KeyWriteKind::Quiet) => {}
             KeyspaceChange::Key(key, kind) => {
-                if db == 0 && self.indexes.is_any() {
+                let has_new_content = kind != KeyWriteKind::Metadata;
+                if db == 0 && self.indexes.is_any() && has_new_content {
                     self.index_change(slot, key, kind, effects);
                 }
-                self.tracking.changed(slot, key, kind == KeyWriteKind::Written, &mut effects.tracked);
+                self.tracking.changed(slot, key, kind != KeyWriteKind::Removed, &mut effects.tracked);
                 let Some(side) = slot.side() else { return };
                 self.watches.touch(side, key);
-                if !side.blocked.get(key).is_empty() {
+                if has_new_content && !side.blocked.get(key).is_empty() {
                     effects.note_ready(db, key);
                 }
             }

@@ -18,8 +18,8 @@ const KEPT_BYTES: usize = 64 * 1024;
 pub(crate) enum KeyWriteKind {
     /// A command has created, changed or removed the key.
     Written,
-    /// A command has changed a part of the value that triggers no notifications, such as a consumer group.
-    Quiet,
+    /// A command has changed a part of the value that no blocked client or index depends on, such as a consumer group.
+    Metadata,
     /// The server itself has removed the key or some of its fields, for example because they expired.
     Removed,
 }

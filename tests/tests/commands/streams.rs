@@ -111,3 +111,46 @@ fn generated_ids_follow_the_clock_and_always_increase() {
     client.call(&["XADD", "s", "99999999999999-7", "a", "b"]);
     assert_eq!(client.ask(&["XADD", "s", "*", "a", "b"]), "99999999999999-8");
 }
+
+#[test]
+fn each_change_of_a_consumer_group_breaks_a_watch_and_invalidates_caches() {
+    let server = Server::start(Kind::Balas, &[]);
+    let changes = [
+        "XGROUP CREATE s other 0",
+        "XGROUP SETID s g 0",
+        "XGROUP DESTROY s g",
+        "XGROUP CREATECONSUMER s g bob",
+        "XGROUP DELCONSUMER s g ann",
+        "XREADGROUP GROUP g ann STREAMS s >",
+        "XREADGROUP GROUP g ann STREAMS s 0",
+        "XREADGROUP GROUP g bob STREAMS s 0",
+        "XACK s g 1-0",
+        "XCLAIM s g ann 0 1-0",
+        "XAUTOCLAIM s g ann 0 0",
+        "XSETID s 9-0",
+    ];
+    let others = [
+        "XREADGROUP GROUP g ann STREAMS s 1-0",
+        "XACK s g 2-0",
+        "XCLAIM s g ann 0 2-0",
+        "XGROUP CREATECONSUMER s g ann",
+    ];
+    for line in changes.into_iter().chain(others) {
+        let setup = ["DEL s", "XADD s 1-0 f v", "XADD s 2-0 f v", "XGROUP CREATE s g 0"];
+        for step in setup.into_iter().chain(["XREADGROUP GROUP g ann COUNT 1 STREAMS s >"]) {
+            assert!(!server.call(&Vec::from_iter(step.split(' '))).is_error(), "{step}");
+        }
+        let (mut watcher, mut cache) = (server.client(), server.client());
+        watcher.ok(&["WATCH", "s"]);
+        watcher.ok(&["MULTI"]);
+        watcher.call_line("PING");
+        for step in ["HELLO 3", "CLIENT TRACKING on", "XPENDING s g"] {
+            cache.call_line(step);
+        }
+        assert!(!server.call(&Vec::from_iter(line.split(' '))).is_error(), "{line}");
+        let is_change = changes.contains(&line);
+        assert_eq!(watcher.ask(&["EXEC"]).contains("PONG"), !is_change, "{line}");
+        let next = if is_change { cache.receive() } else { cache.call_line("PING") };
+        assert_eq!(next.to_string().contains("invalidate"), is_change, "{line}");
+    }
+}

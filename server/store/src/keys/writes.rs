@@ -42,16 +42,16 @@ impl KeyspaceAccess<'_> {
         self.event(class, event, key);
     }
 
-    /// Counts changes that do not break a WATCH, invalidate client caches or wake blocked clients. Zero changes is
+    /// Counts changes that break a WATCH and invalidate client caches, but wake no blocked client. Zero changes is
     /// equivalent to [`KeyspaceAccess::unchanged`].
-    pub fn changed_quietly(&mut self, changes: usize) {
+    pub fn changed_metadata(&mut self, changes: usize) {
         if changes == 0 {
             return self.unchanged();
         }
         let CommandEffects { writes, dirty, .. } = &mut *self.effects;
         let uncounted = writes.iter_mut().rev().take_while(|write| write.dirty_before == *dirty);
         for write in uncounted {
-            write.kind = KeyWriteKind::Quiet;
+            write.kind = KeyWriteKind::Metadata;
         }
         *dirty += changes as u64;
     }

@@ -318,8 +318,8 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             cx.keys.changed_by(trimmed.count() as usize, key, EventClasses::STREAM, "xtrim");
         } else {
             // No entry was trimmed. At most, IDs of previously deleted entries were removed from pending entries lists.
-            // As with XACK, this triggers neither WATCH nor a keyspace event.
-            cx.keys.changed_quietly(trimmed.acknowledged.len());
+            // As with XACK, this triggers no keyspace event.
+            cx.keys.changed_metadata(trimmed.acknowledged.len());
         }
         cx.keys.effects().keep_out_of_log();
         log::trim(cx, key, &trimmed, len);
@@ -367,8 +367,7 @@ fn xsetid(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.rewrite(&args.argv().iter().collect::<Vec<_>>());
         super::log::progress_of_all(cx, key);
     }
-    // No entry has changed, so this does not trigger WATCH.
-    cx.keys.changed_quietly(1);
+    cx.keys.changed_metadata(1);
     cx.keys.event(EventClasses::STREAM, "xsetid", key);
     cx.reply.ok();
     Ok(())

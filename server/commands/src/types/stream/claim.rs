@@ -37,12 +37,12 @@ impl<'a> ClaimTarget<'a> {
                 delivery_count,
             }) => (&owner[..], *delivery_time_ms, *delivery_count),
             ClaimOutcome::DeletedEntry(DeletedEntry { owner: None, .. }) => {
-                cx.keys.changed_quietly(1);
+                cx.keys.changed_metadata(1);
                 return log::with_ids(cx, &[b"XACK", self.key, self.group], &[id]);
             }
         };
         let owned = PendingEntryState { consumer, id, delivery_time_ms, delivery_count, last_id };
-        cx.keys.changed_quietly(1);
+        cx.keys.changed_metadata(1);
         log::claim(cx, self.key, self.group, &owned);
     }
 
@@ -147,7 +147,7 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let options = XclaimOptions::parse(args, now_ms)?;
     let claim = options.claim(min_idle_ms, now_ms);
     let advanced = target.stream(cx)?.advance_group(target.group, options.last_id);
-    cx.keys.changed_quietly(usize::from(advanced));
+    cx.keys.changed_metadata(usize::from(advanced));
     let progress = target.progress(cx)?;
     target.touch_consumer(cx);
     let start = cx.reply.out.len();

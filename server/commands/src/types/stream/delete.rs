@@ -83,7 +83,7 @@ impl EntryDeleter {
         }
         cx.keys.effects().keep_out_of_log();
         if self.deleted.is_empty() {
-            cx.keys.changed_quietly(changes);
+            cx.keys.changed_metadata(changes);
         } else {
             log::with_ids(cx, &[b"XDEL", key], &self.deleted);
             cx.keys.changed_by(changes, key, EventClasses::STREAM, "xdel");

@@ -39,9 +39,9 @@ impl XgroupOptions {
     }
 }
 
-/// Records a consumer group change and publishes `event`, if `has_changed` is set. This does not trigger WATCH.
+/// Records a consumer group change and publishes `event`, if `has_changed` is set.
 fn report_change(cx: &mut Cx<'_>, key: &[u8], has_changed: bool, event: &str) {
-    cx.keys.changed_quietly(usize::from(has_changed));
+    cx.keys.changed_metadata(usize::from(has_changed));
     if has_changed {
         cx.keys.event(EventClasses::STREAM, event, key);
     }
@@ -189,7 +189,7 @@ fn xack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         Some(group) => ids(args)?.into_iter().filter(|&id| group.acknowledge(id)).count(),
         None => 0,
     };
-    cx.keys.changed_quietly(acknowledged);
+    cx.keys.changed_metadata(acknowledged);
     cx.reply.integer(acknowledged as i64);
     Ok(())
 }

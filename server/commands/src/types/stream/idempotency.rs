@@ -123,11 +123,11 @@ fn xidmprecord(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Counts a change to the idempotency records or their limits, without triggering WATCH. Suppresses propagation of the
+/// Counts a change to the idempotency records or their limits. Suppresses propagation of the
 /// running command, so the caller must propagate the change itself.
 pub(super) fn report_change(cx: &mut Cx<'_>, key: &[u8]) {
     cx.keys.note_extended_stream(key);
-    cx.keys.changed_quietly(1);
+    cx.keys.changed_metadata(1);
     cx.keys.effects().keep_out_of_log();
 }
 

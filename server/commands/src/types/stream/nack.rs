@@ -51,7 +51,7 @@ fn xnack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let released: Vec<_> =
         ids.into_iter().filter_map(|id| Some((id, stream.release(name, id, how, force)?))).collect();
     cx.reply.integer(released.len() as i64);
-    cx.keys.changed_quietly(released.len());
+    cx.keys.changed_metadata(released.len());
     if !released.is_empty() {
         cx.keys.note_extended_stream(key);
         cx.keys.effects().keep_out_of_log();

@@ -260,11 +260,11 @@ fn serve_group(
         return Ok(false);
     }
     reply_key(&mut cx.reply, key);
-    match after {
-        NEW => deliver(cx, key, reader, query)?,
-        after => deliver_again(cx, key, reader, after, &query.budget)?,
-    }
-    cx.keys.changed_quietly(1);
+    let has_delivered = match after {
+        NEW => deliver(cx, key, reader, query).map(|()| true)?,
+        after => deliver_again(cx, key, reader, after, &query.budget)? > 0,
+    };
+    cx.keys.changed_metadata(usize::from(has_delivered));
     Ok(true)
 }
 
@@ -360,7 +360,7 @@ fn claim_and_deliver(
         log::redelivery(cx, key, (group, consumer), &claimed);
     }
     log_delivery(cx, key, reader, query, &new, progress);
-    cx.keys.changed_quietly(1);
+    cx.keys.changed_metadata(1);
     Ok(true)
 }
 
@@ -378,13 +378,13 @@ fn deliver_again(
     reader: GroupConsumer<'_>,
     after: StreamId,
     budget: &ReplyBudget,
-) -> HandlerResult {
+) -> Result<usize, ReplyError> {
     let now_ms = cx.now_ms;
     let is_logged = cx.keys.is_logged();
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
-    let Some(stream) = keys.stream_mut(key)? else { return Ok(()) };
+    let Some(stream) = keys.stream_mut(key)? else { return Ok(0) };
     let mut logged_ids = Vec::new();
-    reply_counted(reply, |reply| {
+    let delivered = reply_counted(reply, |reply| {
         let visit = |id, entry: Option<&StreamEntry<'_>>| {
             match entry {
                 Some(entry) => {
@@ -406,7 +406,7 @@ fn deliver_again(
     if !logged_ids.is_empty() {
         log::redelivery(cx, key, (reader.group, reader.consumer), &logged_ids);
     }
-    Ok(())
+    Ok(delivered)
 }
 
 fn xread(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {

@@ -200,7 +200,7 @@ fn describe(run: hll::RegisterRun) -> String {
 fn make_dense(cx: &mut Cx<'_>, key: &[u8]) -> Result<bool, ReplyError> {
     let Some(mut entry) = cx.keys.get_mut(key) else { return Ok(false) };
     let changed = change(&mut entry, hll::make_dense)?.map_err(|_| CORRUPT)?;
-    cx.keys.changed_quietly(usize::from(changed));
+    cx.keys.changed_metadata(usize::from(changed));
     Ok(changed)
 }
 
