@@ -284,7 +284,7 @@ impl MonitoredMaster {
     fn correct_master(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
-        let is_urgent = self.is_appointed(now_ms) || self.has_started_with_old_master(cx, address);
+        let is_urgent = self.is_appointed(now_ms) || self.is_left_with_old_master(cx, address);
         let wait_ms = if is_urgent { -1 } else { self.profile.options.failover_timeout_ms };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let wrong = !replica.follows(cx, &self.profile.address);
@@ -297,9 +297,9 @@ impl MonitoredMaster {
         }
     }
 
-    /// Returns whether a replica started up with an outdated master, and should be reconfigured without the usual
-    /// delay.
-    fn has_started_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
+    /// Returns whether a replica started up with an outdated master or has missed a failover, and should be reconfigured
+    /// without the usual delay.
+    fn is_left_with_old_master(&self, cx: &Cx<'_>, address: &Address) -> bool {
         let Some(replica) = self.replicas.get(address) else { return false };
         let followed = self.followed_by(cx, &replica.server).map(|(old, _)| &self.replicas[old]);
         // A chained replica already receives the master's writes through another replica, so it can be repointed
@@ -313,9 +313,14 @@ impl MonitoredMaster {
             && self.server.is_unconfirmed()
             && self.has_forgotten_failover(cx)
             && followed.is_none_or(|old| old.server.down.is_down);
+        let since_ms = replica.reported_master_since_ms;
+        let has_started_so = Some(since_ms) <= replica.server.new_run_ms;
+        // A leader with a regenerated file may not know all replicas. Each failover resets `known_since_ms`. A later
+        // report of the followed server shows that another failover has not promoted it.
+        let has_missed_failover = since_ms - replica.known_since_ms < cx.timing.hello_ms
+            && followed.is_some_and(|old| old.server.info_ms > Some(since_ms));
         self.failover.is_none()
-            && Some(replica.reported_master_since_ms) <= replica.server.new_run_ms
-            && (is_chained || is_orphan)
+            && (is_chained && has_missed_failover || has_started_so && (is_chained || is_orphan))
     }
 
     /// Tracks a replica's progress in switching to the new master.

@@ -368,6 +368,20 @@ fn a_hello_message_with_a_greater_config_epoch_changes_the_master() {
 }
 
 #[test]
+fn a_replica_that_the_leader_has_left_with_the_former_master_is_corrected_soon() {
+    let mut bench = Bench::new();
+    let run = |id: &str| format!("run_id:{}\n", id.repeat(40));
+    bench.infos.insert(OLD_REPLICA.to_owned(), run("b") + &replica_info(MASTER, 100, 100));
+    bench.pass(12_000);
+    bench.infos.insert(NEW_REPLICA.to_owned(), run("c") + "role:master\n");
+    bench.infos.insert(MASTER.to_owned(), run("a") + &replica_info(NEW_REPLICA, 100, 100));
+    bench.hello(&format!("10.0.1.1,26379,aaaa,3,m,{NEW_REPLICA},6379,3"));
+    bench.pass(15_000);
+    let correction = format!("{OLD_REPLICA} SLAVEOF {NEW_REPLICA} 6379");
+    assert!(bench.commands.contains(&correction), "{:#?}", bench.commands);
+}
+
+#[test]
 fn a_clock_that_is_set_causes_tilt_mode() {
     let mut bench = Bench::new();
     bench.pass(12_000);
