@@ -19,6 +19,11 @@ use threads::{ExclusiveProof, SoleAccessProof};
 #[derive(Clone, Copy)]
 pub(crate) enum KeyspaceChange<'k> {
     Key(&'k [u8], KeyWriteKind),
+    /// A [`KeyWriteKind::Metadata`] change by the client with the ID `author`.
+    Metadata {
+        key: &'k [u8],
+        author: Option<u64>,
+    },
     /// All keys in the slot are about to be removed.
     Emptying,
     /// The slot has moved to another node. This also affects clients that watch or cache a nonexistent key.
@@ -47,15 +52,22 @@ impl Dataset {
     ) {
         let db = slot.db_index();
         match change {
+            KeyspaceChange::Metadata { key, author } => {
+                self.tracking.changed(slot, key, true, &mut effects.tracked);
+                // In Redis, a client can read from a group between its WATCH and its transaction.
+                let watchers = slot.side().map_or(&[][..], |side| side.watched.get(key));
+                for &client in watchers.iter().filter(|&&client| Some(client) != author) {
+                    self.watches.set_changed(&[client]);
+                }
+            }
             KeyspaceChange::Key(key, kind) => {
-                let has_new_content = kind != KeyWriteKind::Metadata;
-                if db == 0 && self.indexes.is_any() && has_new_content {
+                if db == 0 && self.indexes.is_any() {
                     self.index_change(slot, key, kind, effects);
                 }
-                self.tracking.changed(slot, key, kind != KeyWriteKind::Removed, &mut effects.tracked);
+                self.tracking.changed(slot, key, kind == KeyWriteKind::Written, &mut effects.tracked);
                 let Some(side) = slot.side() else { return };
                 self.watches.touch(side, key);
-                if has_new_content && !side.blocked.get(key).is_empty() {
+                if !side.blocked.get(key).is_empty() {
                     effects.note_ready(db, key);
                 }
             }

@@ -113,7 +113,7 @@ fn generated_ids_follow_the_clock_and_always_increase() {
 }
 
 #[test]
-fn each_change_of_a_consumer_group_breaks_a_watch_and_invalidates_caches() {
+fn each_change_of_a_consumer_group_breaks_the_watch_of_others_and_invalidates_caches() {
     let server = Server::start(Kind::Balas, &[]);
     let changes = [
         "XGROUP CREATE s other 0",
@@ -147,7 +147,12 @@ fn each_change_of_a_consumer_group_breaks_a_watch_and_invalidates_caches() {
         for step in ["HELLO 3", "CLIENT TRACKING on", "XPENDING s g"] {
             cache.call_line(step);
         }
-        assert!(!server.call(&Vec::from_iter(line.split(' '))).is_error(), "{line}");
+        let mut author = server.client();
+        author.ok(&["WATCH", "s"]);
+        assert!(!author.call_line(line).is_error(), "{line}");
+        author.ok(&["MULTI"]);
+        author.call_line("PING");
+        assert!(author.ask(&["EXEC"]).contains("PONG"), "{line}");
         let is_change = changes.contains(&line);
         assert_eq!(watcher.ask(&["EXEC"]).contains("PONG"), !is_change, "{line}");
         let next = if is_change { cache.receive() } else { cache.call_line("PING") };

@@ -67,7 +67,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     }
     let has_counted = cx.keys.changes() != dirty_before;
     cx.keys.effects().finish_command(cx.session.db(), argv, has_counted || is_always_propagated);
-    cx.keys.end_command(command, argv, has_counted);
+    cx.keys.end_command(command, argv, has_counted, cx.session.id());
     if cx.session.is(SessionFlags::TRACKING) {
         remember_keys(cx, command, argv);
     }

@@ -42,8 +42,8 @@ impl KeyspaceAccess<'_> {
         self.event(class, event, key);
     }
 
-    /// Counts changes that break a WATCH and invalidate client caches, but wake no blocked client. Zero changes is
-    /// equivalent to [`KeyspaceAccess::unchanged`].
+    /// Counts changes that break another client's WATCH and invalidate client caches, but wake no blocked client. Zero
+    /// changes is equivalent to [`KeyspaceAccess::unchanged`].
     pub fn changed_metadata(&mut self, changes: usize) {
         if changes == 0 {
             return self.unchanged();
@@ -65,7 +65,7 @@ impl KeyspaceAccess<'_> {
 
     /// Records the changes of a finished command. `has_counted` is whether it increased [`CommandEffects::dirty`].
     #[inline]
-    pub fn end_command(&mut self, command: &Command, argv: Argv<'_>, has_counted: bool) {
+    pub fn end_command(&mut self, command: &Command, argv: Argv<'_>, has_counted: bool, client: u64) {
         if cfg!(debug_assertions) {
             let (name, spec) = (&command.full_name, &command.spec);
             let effects = &self.effects;
@@ -84,7 +84,9 @@ impl KeyspaceAccess<'_> {
         }
         self.is_unbounded |=
             command.spec.flags.intersects(Flags::EXCLUSIVE | Flags::WALKS | Flags::COUNTS_KEYS);
-        self.record_changes();
+        if !self.effects.writes.is_empty() {
+            self.record_writes(Some(client));
+        }
         self.begin_next_use();
     }
 
@@ -106,12 +108,12 @@ impl KeyspaceAccess<'_> {
     #[inline]
     pub fn record_changes(&mut self) {
         if !self.effects.writes.is_empty() {
-            self.record_writes();
+            self.record_writes(None);
         }
     }
 
     #[cold]
-    fn record_writes(&mut self) {
+    fn record_writes(&mut self, author: Option<u64>) {
         let mut writes = std::mem::take(&mut self.effects.writes);
         writes.dedup_by(|a, b| (a.db, &a.key, a.kind) == (b.db, &b.key, b.kind));
         for KeyWriteRecord { db, key, kind, keeps_access, .. } in writes.drain(..) {
@@ -119,7 +121,11 @@ impl KeyspaceAccess<'_> {
             if self.rules.tracks_modification_time && !keeps_access {
                 slot.get_and_touch(&key, |_| self.rules.access.created());
             }
-            self.data.record_change(slot, KeyspaceChange::Key(&key, kind), self.effects);
+            let change = match kind {
+                KeyWriteKind::Metadata => KeyspaceChange::Metadata { key: &key, author },
+                _ => KeyspaceChange::Key(&key, kind),
+            };
+            self.data.record_change(slot, change, self.effects);
         }
         writes.shrink_to(KEPT_ACCESSES);
         self.effects.writes = writes;
