@@ -24,7 +24,7 @@ const WAITS: [(RestartWaitReason, &str, &str); 7] = [
     (Replicas, "replicas", "may have lost writes in a restart, and waits for its replicas"),
     (
         LoadingNode,
-        "loading-node",
+        "starting-replica",
         "may have lost writes in a restart, and waits for a replica to load its data",
     ),
     (
@@ -63,5 +63,10 @@ mod tests {
     #[test]
     fn each_wait_has_its_row() {
         assert!(WAITS.iter().all(|(wait, ..)| RestartWaitReason::parse(wait.name()) == Some(*wait)));
+    }
+
+    #[test]
+    fn no_name_has_a_word_that_scripts_search_for_in_info() {
+        assert!(WAITS.iter().all(|(_, name, _)| !name.contains("role") && !name.contains("loading")));
     }
 }

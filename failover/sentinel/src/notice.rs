@@ -208,11 +208,12 @@ pub struct MonitoredServerStatus {
 impl MonitoredServerStatus {
     pub const FIELD: &str = "sentinel_watch";
 
-    /// Parses a watch state. Returns `None` if it is malformed.
+    /// Parses a watch state. Returns `None` if it is malformed. A Sentinel that could not name its connection gets the
+    /// [text for other clients](Self::text_for_clients), so both forms are accepted.
     pub fn parse(text: &str) -> Option<MonitoredServerStatus> {
         let fields = NameValueList(text);
         Some(MonitoredServerStatus {
-            role: fields.one_of("role", &ROLE_STATES)?,
+            role: ["role", "confirmation"].into_iter().find_map(|name| fields.one_of(name, &ROLE_STATES))?,
             is_holding: fields.flag("holding"),
             may_lack_data: fields.flag("may_lack_data"),
             may_lack_latest: fields.flag("may_lack_latest"),
@@ -237,13 +238,21 @@ impl MonitoredServerStatus {
         let link = link.filter(|_| self.allows_fast_failover);
         MonitoredServerStatus { allows_fast_failover: link.is_some(), link, ..self }
     }
-}
 
-impl fmt::Display for MonitoredServerStatus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the text for clients that are not Sentinels. It avoids the word `role`, because scripts run
+    /// `INFO | grep role` and expect one line. Sentinels of 0.7.0 require that word, and ignore a status without it.
+    pub fn text_for_clients(&self) -> String {
+        fmt::from_fn(|f| self.write(f, "confirmation")).to_string()
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, role_field: &str) -> fmt::Result {
         let [holding, empty, early, leaving] =
             [self.is_holding, self.started_empty, self.allows_fast_failover, self.is_leaving].map(u8::from);
-        write!(f, "role={},holding={holding},started_empty={empty}", name_of(self.role, &ROLE_STATES))?;
+        write!(
+            f,
+            "{role_field}={},holding={holding},started_empty={empty}",
+            name_of(self.role, &ROLE_STATES)
+        )?;
         write!(f, ",early_failover={early},leaving={leaving},offset={}", self.offset)?;
         let optional = [
             ("may_lack_data", usize::from(self.may_lack_data)),
@@ -260,6 +269,12 @@ impl fmt::Display for MonitoredServerStatus {
         self.accepted.map_or(Ok(()), |run| write!(f, ",accepted={run}"))?;
         self.stream_ended_ms.map_or(Ok(()), |ms| write!(f, ",stream_ended_ms={ms}"))?;
         write_link(f, self.link)
+    }
+}
+
+impl fmt::Display for MonitoredServerStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, "role")
     }
 }
 
@@ -330,5 +345,7 @@ mod tests {
         let watch_state = MonitoredServerStatus::parse(text).expect("a state");
         assert_eq!((watch_state.role, watch_state.stream_ended_ms), (MasterConfirmation::Replaced, Some(20)));
         assert_eq!(watch_state.to_string(), text);
+        assert_eq!(watch_state.text_for_clients(), text.replace("role=", "confirmation="));
+        assert_eq!(MonitoredServerStatus::parse(&watch_state.text_for_clients()), Some(watch_state));
     }
 }

@@ -3,5 +3,6 @@
 mod clients;
 mod exporter;
 mod frameworks;
+mod info_words;
 mod prometheus;
 mod redis_cli;

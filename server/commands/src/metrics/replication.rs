@@ -25,7 +25,7 @@ metrics! {
         let is_shown = |watched: &SentinelWatchHandle<'_>| source.reader == RequesterKind::Sentinel || watched.is_watched();
         let watch_state = |watched: SentinelWatchHandle<'_>| match source.reader == RequesterKind::Sentinel {
             true => watched.state(&server.acl).for_sentinel(None).to_string(),
-            false => watched.state(&server.acl).to_string(),
+            false => watched.state(&server.acl).text_for_clients(),
         };
     } {
         role: &'static str = if address.is_some() { "slave" } else { "master" };
