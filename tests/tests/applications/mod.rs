@@ -1,5 +1,6 @@
 //! Clients, frameworks and tools of others.
 
+mod charts;
 mod clients;
 mod exporter;
 mod frameworks;
