@@ -370,6 +370,19 @@ fn spotahome_operator() {
     });
 }
 
+/// spotahome's operator resets each Sentinel that knows more replicas than there are.
+#[test]
+fn a_server_that_was_its_own_replica_does_not_report_itself_to_sentinels() {
+    let mut server = Server::new(Kind::Balas, &[LOOPBACK]);
+    server.restart_with(&[&format!("slaveof 127.0.0.1 {}", server.port)]);
+    wait_until("it has asked itself for a sync", SOON, || server.log().contains("NOMASTERLINK"));
+    server.ok(&["SLAVEOF", "NO", "ONE"]);
+    let mut sentinel = server.client();
+    sentinel.ok(&["CLIENT", "SETNAME", "sentinel-5e1f5e1f-cmd"]);
+    let info = sentinel.ask(&["INFO", "replication"]);
+    assert!(!info.contains("waiting_replicas"), "{info}");
+}
+
 #[test]
 fn ot_container_kit_operator_with_sentinel() {
     with_balas_and(Kind::Stock, |image| {

@@ -5,6 +5,7 @@ use crate::common::prelude::*;
 use os::log;
 use persistence::{Dialect, ServerFamily};
 use protocol::number::{parse_i64, parse_u64};
+use recovery::Address;
 use replication::{FailoverOptions, MasterEndpoint, Replication};
 use session::{
     AofRequirement, ClientView, DeferredConnAction, ReceivedReport, ReplicaAck, ReplicaHandshake,
@@ -359,8 +360,9 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Ok(());
         }
         if is("present") {
-            let address = replication::replica_label(cx.session.replica(), cx.session.peer());
-            cx.server.replication.note_present(&address, &String::from_utf8_lossy(value));
+            if let Some(address) = other_server(cx) {
+                cx.server.replication.note_present(&address, &String::from_utf8_lossy(value));
+            }
             continue;
         }
         if is("backup-pause") {
@@ -407,11 +409,19 @@ fn replconf(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
+/// Returns the address of the server on this connection, or `None` if it is this server. Some operators start each
+/// server as its own replica, and Sentinels must not discover it as one.
+fn other_server(cx: &Cx<'_>) -> Option<String> {
+    let address = replication::replica_label(cx.session.replica(), cx.session.peer());
+    (Address::parse(&address) != Address::parse(cx.session.local())).then_some(address)
+}
+
 /// REPLCONF HISTORY: replies to a replica with this node's identity and its dataset's lineage (the sequence of
 /// replication IDs that the dataset has had).
 fn report_history(cx: &mut Cx<'_>, replid: &[u8]) -> HandlerResult {
-    let address = replication::replica_label(cx.session.replica(), cx.session.peer());
-    cx.server.replication.watched().inspect(|watched| _ = watched.server_waits(&address));
+    if let (Some(watched), Some(address)) = (cx.server.replication.watched(), other_server(cx)) {
+        watched.server_waits(&address);
+    }
     if cx.batch.loading != LoadingMode::No {
         return Err(ReplyError::LOADING);
     }
