@@ -12,8 +12,8 @@
 //!   ◀══════════ messages ═════════════▶  only with this ID as the sender
 //! ```
 //!
-//! A node's ID is normally the hash of its public key. A node that was created before it had a key keeps its old ID,
-//! and peers trust its key on first use. The keys are stored in `<cluster-config-file>.keys`.
+//! A node that is created together with its key takes the hash of the public key as its ID. Any other node has a random
+//! ID, and peers trust its key on first use. The keys are stored in `<cluster-config-file>.keys`.
 
 use crate::secrets::{BusSecret, PresharedKey};
 use base16ct::lower::encode_string as hex;
@@ -102,9 +102,11 @@ impl IdentityStore {
         Ok(IdentityStore { path, keys: Mutex::new(keys), saving: Mutex::default() })
     }
 
-    /// Returns the node ID derived from this node's public key.
-    pub(crate) fn own_id(&self) -> NodeId {
-        id_of(&self.keys.lock().public)
+    /// Returns the ID for a node without nodes.conf, if the key pair is new. A saved key has been used by another node,
+    /// whose ID must not return.
+    pub(crate) fn unused_id(&self) -> Option<NodeId> {
+        let keys = self.keys.lock();
+        (!keys.has_file).then(|| id_of(&keys.public))
     }
 
     /// Whether the key file needs to be saved.
@@ -320,6 +322,12 @@ mod tests {
 
     fn node_in(dir: &TempDir, name: &str) -> IdentityStore {
         IdentityStore::open(&dir.path().join(name)).expect("the folder exists")
+    }
+
+    impl IdentityStore {
+        fn own_id(&self) -> NodeId {
+            id_of(&self.keys.lock().public)
+        }
     }
 
     type Outcome = Result<AuthenticatedPeer, HandshakeError>;

@@ -150,7 +150,8 @@ impl Cluster {
         let mut cx = BusCx { now_ms, steady_ms: clock::steady_ms(), rng: &mut rng, out: &mut actions };
         let identities = Arc::new(IdentityStore::open(&conf.path)?);
         let mut machine = if bytes.is_empty() {
-            BusStateMachine::with_id(&mut cx, bus_config(settings, bus_port), identities.own_id())
+            let id = identities.unused_id().unwrap_or_else(|| NodeId::random(cx.rng));
+            BusStateMachine::with_id(&mut cx, bus_config(settings, bus_port), id)
         } else {
             let conf = NodesConf::parse(&bytes, settings.tls.cluster)
                 .map_err(|error| conf_file::corrupted(&conf.path, error))?;

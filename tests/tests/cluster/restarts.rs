@@ -132,7 +132,7 @@ fn a_master_that_returns_with_a_new_id_fails_and_is_replaced() {
     let old_id = cluster.nodes[0].id();
     cluster.nodes[3].pause();
     cluster.nodes[0].kill();
-    for file in ["nodes.conf", "nodes.conf.keys", "dump.rdb"] {
+    for file in ["nodes.conf", "dump.rdb"] {
         let _ = fs::remove_file(cluster.nodes[0].dir.join(file));
     }
     cluster.nodes[0].restart();

@@ -4,6 +4,7 @@ use balas_tests::cluster::Cluster;
 use balas_tests::resp::Client;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server, run_ours};
 use balas_tests::wait::{SOON, wait_until};
+use std::fs;
 
 const PASSWORD: [&str; 2] = ["requirepass secret", "masterauth secret"];
 
@@ -17,6 +18,10 @@ fn admin(node: &Server) -> Client {
 
 fn meet(node: &Server, other: &Server) {
     admin(node).ok(&["CLUSTER", "MEET", "127.0.0.1", &other.port.to_string()]);
+}
+
+fn id_of(node: &Server) -> String {
+    admin(node).ask(&["CLUSTER", "MYID"])
 }
 
 fn known_nodes(node: &Server) -> usize {
@@ -56,7 +61,7 @@ fn an_unknown_node_needs_the_password_or_an_introduction() {
         client.call(&["AUTH", "app"]);
         client.ok(&["CLUSTER", "MEET", "127.0.0.1", &node.port.to_string()]);
         wait_until("the refusal is logged", SOON, || node.log().contains(&remedy(&stranger)));
-        let id = admin(&node).ask(&["CLUSTER", "MYID"]);
+        let id = id_of(&node);
         assert!(!client.ask(&["CLUSTER", "NODES"]).contains(&id));
         assert_eq!(known_nodes(&node), 1);
 
@@ -96,7 +101,7 @@ fn known_nodes_reconnect_with_different_passwords_and_without_their_key_files() 
     meet(&cluster.nodes[0], &cluster.nodes[1]);
     wait_for_links(&cluster.nodes, "authenticated=1");
     cluster.nodes[1].terminate();
-    std::fs::remove_file(cluster.nodes[1].dir.join("nodes.conf.keys")).unwrap();
+    fs::remove_file(cluster.nodes[1].dir.join("nodes.conf.keys")).unwrap();
     cluster.nodes[1].restart();
     wait_for_links(&cluster.nodes, "authenticated=1");
     cluster.nodes[1].restart_with(&["requirepass other"]);
@@ -125,4 +130,28 @@ fn add_node_introduces_a_stock_node() {
     let output = run_ours(&["cli", "-a", "secret", "--cluster", "add-node", &new.address(), &node.address()]);
     assert!(output.status.success(), "{output:?}");
     wait_until_all_have_met(&[&node, &new]);
+}
+
+#[test]
+fn a_node_without_nodes_conf_is_a_new_node_until_the_file_returns() {
+    for extra in ["", "cluster-secret s"] {
+        let mut nodes = Cluster::start(&[Kind::Balas; 2], &[PASSWORD[0], extra]).nodes;
+        meet(&nodes[0], &nodes[1]);
+        wait_for_links(&nodes, "authenticated=1");
+        let (conf, kept) = (nodes[1].dir.join("nodes.conf"), nodes[1].dir.join("kept"));
+        let mut ids = vec![id_of(&nodes[1])];
+        nodes[1].terminate();
+        fs::copy(&conf, &kept).unwrap();
+        for _ in 0..2 {
+            fs::remove_file(&conf).unwrap();
+            nodes[1].restart();
+            let id = id_of(&nodes[1]);
+            assert!(!ids.contains(&id), "{id} has returned");
+            ids.push(id);
+            nodes[1].terminate();
+        }
+        fs::rename(&kept, &conf).unwrap();
+        nodes[1].restart();
+        wait_for_links(&nodes, "authenticated=1");
+    }
 }
