@@ -146,6 +146,7 @@ impl BusStateMachine {
         let Some(idx) = self.links.get(link).and_then(|entry| entry.node) else { return false };
         if self.nodes[idx].in_handshake() {
             if self.finish_handshake(cx, link, idx, sender, header) {
+                self.note_password(cx, link, idx);
                 self.update_supported_extensions(Some(idx), extensions);
                 self.learn_about_link(cx, link, header);
                 // Ping now to learn the node's slots and role. The next regular ping can be seconds away.

@@ -35,6 +35,8 @@ pub(crate) struct Link {
     /// whether the link is direct.
     pub is_used_by_master: bool,
     pub is_retired: bool,
+    /// This node has a [password](super::password) that the peer has not proved on this link.
+    pub lacks_password: bool,
     /// The number of pings without a reply.
     pings_pending: u32,
     /// The number of pings on this link that have been answered. Wraps on overflow.

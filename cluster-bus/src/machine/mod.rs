@@ -50,6 +50,7 @@ mod migration;
 mod node;
 mod obligations;
 mod open_slots;
+mod password;
 mod process_end;
 mod receive;
 mod reelection;

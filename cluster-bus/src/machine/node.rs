@@ -6,6 +6,7 @@ use crate::id::{Epoch, NodeAddress, NodeId, ShardId};
 use crate::machine::LinkId;
 use crate::machine::in_sync::InSyncPeerState;
 use crate::machine::lease::Lease;
+use crate::machine::password::PeerPasswordState;
 use crate::machine::process_end::MasterProcessStatus;
 use crate::wire::MessageHeader;
 use protocol::slot_set::SlotSet;
@@ -107,6 +108,7 @@ pub(crate) struct Node {
     pub process: MasterProcessStatus,
     pub lease: Lease,
     pub in_sync: InSyncPeerState,
+    pub password: PeerPasswordState,
     /// When the peer may have mistaken a [closed link](super::closed_links) for the local process exiting, in monotonic
     /// time.
     pub in_doubt_since_ms: Option<i64>,
@@ -175,6 +177,7 @@ impl Node {
             process: MasterProcessStatus::default(),
             lease: Lease::default(),
             in_sync: InSyncPeerState::default(),
+            password: PeerPasswordState::default(),
             in_doubt_since_ms: None,
             has_closed_idle_link: false,
             idle_link: None,

@@ -35,7 +35,10 @@ impl BusStateMachine {
         };
         self.stats.count_received(message.body.message_type());
         let header = &message.header;
-        if self.may_be_from_copy(cx, link, header) || !self.accepts_epochs(cx, header, &message.body) {
+        if self.refuses_without_password(cx, link, &message)
+            || self.may_be_from_copy(cx, link, header)
+            || !self.accepts_epochs(cx, header, &message.body)
+        {
             return;
         }
         if self.links.is_probe(link) {
@@ -46,6 +49,7 @@ impl BusStateMachine {
         }
         let sender = self.find_sender(cx, link, header);
         if let Some(sender) = sender {
+            self.note_password(cx, link, sender);
             if header.master == Some(self.me().id) {
                 self.resume_forgotten_role(cx, header.config_epoch, header.slots);
             }

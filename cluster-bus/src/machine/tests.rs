@@ -5,6 +5,7 @@ mod in_sync;
 mod lost_slots;
 mod lost_winner;
 mod open_slots;
+mod password;
 mod preferences;
 mod replica_migration;
 mod shard_id;
@@ -40,6 +41,8 @@ struct Cluster {
     /// The two sides of a link see different addresses.
     has_proxy: bool,
     filter: Option<Box<Filter>>,
+    /// Each machine's password. If this is not empty, a machine also learns when its peer closes a link.
+    passwords: Vec<Option<u8>>,
 }
 
 impl Cluster {
@@ -57,6 +60,7 @@ impl Cluster {
             absent: Vec::new(),
             has_proxy: false,
             filter: None,
+            passwords: Vec::new(),
         };
         for at in 0..count {
             let mut out = Vec::new();
@@ -123,10 +127,19 @@ impl Cluster {
                         _ => Some(frame.clone()),
                     };
                     let Some(frame) = &frame else { return };
+                    let [own, other] = [peer, at].map(|at| self.passwords.get(at).copied().flatten());
+                    self.machines[peer].set_lacks_password(theirs, own.is_some() && own != other);
                     self.call(peer, |m, cx| m.step(cx, BusEvent::Packet { link: theirs, frame }));
                 }
             }
-            BusAction::Close { link } => self.links.retain(|(a, b)| (at, *link) != *a && (at, *link) != *b),
+            BusAction::Close { link } => {
+                let end = (at, *link);
+                let closed = self.links.extract_if(.., |(a, b)| end == *a || end == *b).next();
+                if let Some((a, b)) = closed.filter(|_| !self.passwords.is_empty()) {
+                    let (peer, link) = if end == a { b } else { a };
+                    self.call(peer, |m, cx| m.step(cx, BusEvent::LinkDown { link }));
+                }
+            }
             _ => {}
         }
     }

@@ -235,10 +235,14 @@ impl<'s> BusEventLoop<'s> {
     /// Passes a message to the state machine. Pub/Sub messages are delivered to subscribers immediately, without
     /// queuing.
     fn receive(&mut self, link: LinkId, frame: &[u8]) {
+        let mut renewal = self.cluster.renewal.lock();
         if let Some(sender) = raw_sender(frame) {
-            self.cluster.renewal.lock().note_sender(link, sender, is_from_stock(frame));
+            renewal.note_sender(link, sender, is_from_stock(frame));
         }
+        let lacks_password = renewal.lacks_password(link);
+        drop(renewal);
         let published: Vec<BusAction> = self.cluster.with(|machine, cx| {
+            machine.set_lacks_password(link, lacks_password);
             machine.step(cx, BusEvent::Packet { link, frame });
             cx.out.extract_if(.., |action| matches!(action, BusAction::DeliverPublish { .. })).collect()
         });

@@ -13,6 +13,14 @@ pub struct LinkSecurity {
     pub has_tls: bool,
 }
 
+impl LinkSecurity {
+    /// Whether the peer has proved a password or `cluster-secret`, even one that has been replaced since.
+    fn has_proved_secret(self) -> bool {
+        static EMPTY: LazyLock<BusSecret> = LazyLock::new(|| BusSecret::configured(""));
+        self.secret.is_some_and(|secret| secret != *EMPTY)
+    }
+}
+
 /// The authentication and encryption that the settings allow for links.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct SecurityPolicy {
@@ -95,8 +103,12 @@ impl SecurityPolicy {
     /// Whether an unknown node may use a link that it has opened. A certificate does not replace the password, because
     /// clients have certificates too. `is_from_outside` is true if protected mode refuses the node's address.
     pub(crate) fn admits_strangers_on(&self, proof: LinkSecurity, is_from_outside: bool) -> bool {
-        static EMPTY: LazyLock<BusSecret> = LazyLock::new(|| BusSecret::configured(""));
-        let has_proved_secret = self.knows_secret_of(proof) && proof.secret != Some(*EMPTY);
-        has_proved_secret || !self.has_password && (proof.has_tls || !is_from_outside)
+        self.knows_secret_of(proof) && proof.has_proved_secret()
+            || !self.has_password && (proof.has_tls || !is_from_outside)
+    }
+
+    /// Whether this node has a password, and a link's peer has proved neither that nor a secret.
+    pub(crate) fn lacks_password(&self, proof: LinkSecurity) -> bool {
+        self.has_password && !proof.has_proved_secret()
     }
 }

@@ -105,6 +105,11 @@ impl LinkRenewalTracker {
         self.policy.admits_strangers_on(self.proof(link), is_from_outside)
     }
 
+    /// Whether this node has a password that a link's peer has not proved.
+    pub(crate) fn lacks_password(&self, link: LinkId) -> bool {
+        self.policy.lacks_password(self.proof(link))
+    }
+
     /// Returns how a link is secured. A link that is not open yet counts as unsecured.
     pub(crate) fn proof(&self, link: LinkId) -> LinkSecurity {
         self.links.get(&link).map_or_else(LinkSecurity::default, |link| link.proof)

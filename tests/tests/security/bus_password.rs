@@ -155,3 +155,29 @@ fn a_node_without_nodes_conf_is_a_new_node_until_the_file_returns() {
         wait_for_links(&nodes, "authenticated=1");
     }
 }
+
+#[test]
+fn a_copy_of_a_node_needs_the_password_or_an_introduction() {
+    for (kind, password) in [(Kind::Balas, ""), (Kind::Balas, "requirepass other"), (Kind::Valkey9, "")] {
+        let mut nodes = Cluster::start(&[Kind::Balas; 3], &PASSWORD).nodes;
+        for (a, b) in [(0, 1), (0, 2), (1, 2)] {
+            meet(&nodes[a], &nodes[b]);
+        }
+        wait_for_links(&nodes, "authenticated=1");
+        let mut original = nodes.pop().unwrap();
+        original.terminate();
+        let mut copy = Server::new(kind, &["cluster-enabled yes", password]);
+        for name in ["nodes.conf", "nodes.conf.keys"] {
+            fs::copy(original.dir.join(name), copy.dir.join(name)).unwrap();
+        }
+        copy.restart();
+        let address = format!("{}@", copy.address());
+        let lists_copy = |node: &Server| admin(node).ask(&["CLUSTER", "NODES"]).contains(&address);
+        for node in &nodes {
+            wait_until("the refusal is logged", SOON, || node.log().contains(&remedy(&copy)));
+            assert!(!lists_copy(node));
+        }
+        meet(&nodes[0], &copy);
+        wait_until("the other node has followed", SOON, || lists_copy(&nodes[1]));
+    }
+}
