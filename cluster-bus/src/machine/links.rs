@@ -194,6 +194,11 @@ impl BusStateMachine {
         Some((self.nodes[master].id, Run(run)))
     }
 
+    /// Returns the node that a link belongs to.
+    pub fn node_of_link(&self, link: LinkId) -> Option<NodeId> {
+        Some(self.nodes[self.links.get(link)?.node?].id)
+    }
+
     /// Sets the run ID in this node's messages. Requires: none has been sent.
     pub fn set_run(&mut self, run: Run) {
         self.run_id = run.0;

@@ -356,7 +356,7 @@ impl<'s> BusEventLoop<'s> {
             let security = LinkOpener::of(self.cluster).without_fallback();
             let to_thread = self.to_thread.clone();
             tokio::spawn(async move {
-                if let Ok(opened) = security.connect(address.ip().into(), address.port()).await
+                if let Ok(opened) = security.connect(address.ip().into(), address.port(), None).await
                     && let Some(peer) = &opened.peer
                 {
                     // Ignore send errors: they only occur when the process is exiting.
@@ -397,7 +397,8 @@ impl<'s> BusEventLoop<'s> {
     }
 
     fn connect(&mut self, link: LinkId, host: NodeIp, port: u16) {
-        let open = LinkOpener::of(self.cluster).connect(host, port);
+        let peer = self.cluster.view(|machine| machine.node_of_link(link));
+        let open = LinkOpener::of(self.cluster).connect(host, port, peer);
         self.start(link, None, async move {
             open.await.inspect_err(|error| {
                 if !matches!(error, LinkError::Connect(_)) {

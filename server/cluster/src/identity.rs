@@ -14,6 +14,10 @@
 //!
 //! A node that is created together with its key takes the hash of the public key as its ID. Any other node has a random
 //! ID, and peers trust its key on first use. The keys are stored in `<cluster-config-file>.keys`.
+//!
+//! Two nodes that have no password in common any more can still authenticate with [`BusSecret::KnownKey`]. The first
+//! message then names the connecting node and its key, so that a node without that record refuses in time for the
+//! connecting node to try its next method.
 
 use crate::secrets::{BusSecret, PresharedKey};
 use base16ct::lower::encode_string as hex;
@@ -48,7 +52,7 @@ type NoiseKey = [u8; KEY_BYTES];
 pub(crate) struct OwnIdentity<'a> {
     pub identities: &'a IdentityStore,
     pub id: NodeId,
-    /// Whether to check and record the peer's public key.
+    /// Whether to refuse a peer whose public key differs from the one on record. Otherwise, the record is replaced.
     pub pins_keys: bool,
 }
 
@@ -66,6 +70,8 @@ pub(crate) enum HandshakeError {
     NodeId,
     #[error("it claims to be node {0}, but its key differs from the one on record")]
     OtherKey(NodeId),
+    #[error("it has another password, and this node has no record of its key")]
+    UnknownKey,
 }
 
 /// This node's key pair, and the public keys of the peers that it has seen.
@@ -148,13 +154,27 @@ impl IdentityStore {
         keys.is_changed |= keys.others.remove(id).is_some();
     }
 
-    /// Checks a peer's public key against the one on record for `id`. The key is accepted and recorded if there is none
-    /// on record, or if `id` is derived from it.
-    fn check(&self, id: NodeId, key: &NoiseKey) -> Result<(), HandshakeError> {
+    /// Returns the secret with which nodes that know this node's key connect to it.
+    pub(crate) fn own_known_key(&self) -> BusSecret {
+        BusSecret::KnownKey(self.keys.lock().public)
+    }
+
+    /// Returns the secret for connecting to a node, if its key is on record.
+    pub(crate) fn known_key_of(&self, id: &NodeId) -> Option<BusSecret> {
+        self.keys.lock().others.get(id).copied().map(BusSecret::KnownKey)
+    }
+
+    fn require_known(&self, id: &[u8], key: &[u8]) -> Result<(), HandshakeError> {
+        let known = NodeId::parse(id).and_then(|id| self.keys.lock().others.get(&id).copied());
+        if known.is_some_and(|known| known == key) { Ok(()) } else { Err(HandshakeError::UnknownKey) }
+    }
+
+    /// Records a peer's public key. With `pins_keys`, it replaces another key only if `id` is derived from it.
+    fn record(&self, id: NodeId, key: &NoiseKey, pins_keys: bool) -> Result<(), HandshakeError> {
         let mut keys = self.keys.lock();
         match keys.others.get(&id) {
             Some(known) if known == key => return Ok(()),
-            Some(_) if id_of(key) != id => return Err(HandshakeError::OtherKey(id)),
+            Some(_) if pins_keys && id_of(key) != id => return Err(HandshakeError::OtherKey(id)),
             _ => {}
         }
         keys.others.insert(id, *key);
@@ -215,11 +235,15 @@ pub(crate) async fn connect(
     (secret, key): (BusSecret, PresharedKey),
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
 ) -> Result<AuthenticatedPeer, HandshakeError> {
-    let private = own.identities.keys.lock().private;
+    let IdentityKeys { private, public, .. } = *own.identities.keys.lock();
     let mut noise = builder(&key).prologue(GREETING)?.local_private_key(&private)?.build_initiator()?;
-    send(stream, &mut noise, &[]).await?;
+    let claim = match secret {
+        BusSecret::KnownKey(_) => [&public[..], own.id.as_bytes()].concat(),
+        _ => Vec::new(),
+    };
+    send(stream, &mut noise, &claim).await?;
     let node = decrypt(&mut noise, &receive(stream).await?)?;
-    let node = checked(own, &noise, &node)?;
+    let node = checked(own, secret, &noise, &node)?;
     send(stream, &mut noise, own.id.as_bytes()).await?;
     Ok(AuthenticatedPeer { node, secret, cipher: noise.into_stateless_transport_mode()? })
 }
@@ -234,25 +258,33 @@ pub(crate) async fn accept(
     let first = receive(stream).await?;
     for &(secret, key) in secrets {
         let mut noise = builder(&key).prologue(GREETING)?.local_private_key(&private)?.build_responder()?;
-        if decrypt(&mut noise, &first).is_err() {
-            continue;
+        let Ok(claim) = decrypt(&mut noise, &first) else { continue };
+        if let BusSecret::KnownKey(_) = secret {
+            let (key, id) = claim.split_at_checked(KEY_BYTES).ok_or(HandshakeError::UnknownKey)?;
+            own.identities.require_known(id, key)?;
         }
         send(stream, &mut noise, own.id.as_bytes()).await?;
         let node = decrypt(&mut noise, &receive(stream).await?)?;
-        let node = checked(own, &noise, &node)?;
+        let node = checked(own, secret, &noise, &node)?;
         return Ok(AuthenticatedPeer { node, secret, cipher: noise.into_stateless_transport_mode()? });
     }
     Err(snow::Error::Decrypt.into())
 }
 
-fn checked(own: OwnIdentity<'_>, noise: &HandshakeState, id: &[u8]) -> Result<NodeId, HandshakeError> {
+fn checked(
+    own: OwnIdentity<'_>,
+    secret: BusSecret,
+    noise: &HandshakeState,
+    id: &[u8],
+) -> Result<NodeId, HandshakeError> {
     let id = NodeId::parse(id).ok_or(HandshakeError::NodeId)?;
     let key = noise
         .get_remote_static()
         .and_then(|key| NoiseKey::try_from(key).ok())
         .ok_or(HandshakeError::NodeId)?;
-    if own.pins_keys {
-        own.identities.check(id, &key)?;
+    match secret {
+        BusSecret::KnownKey(_) => own.identities.require_known(id.as_bytes(), &key)?,
+        _ => own.identities.record(id, &key, own.pins_keys)?,
     }
     Ok(id)
 }
@@ -332,11 +364,20 @@ mod tests {
 
     type Outcome = Result<AuthenticatedPeer, HandshakeError>;
 
+    /// Stands for [`BusSecret::KnownKey`] in [`shake`].
+    const KNOWN_KEY: &str = "known key";
+
     /// Connects node `a` to node `b`. Each has an ID and a secret.
     fn shake(a: (&IdentityStore, NodeId, &str), b: (&IdentityStore, NodeId, &str)) -> (Outcome, Outcome) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let own = |identities, id| OwnIdentity { identities, id, pins_keys: true };
-        let secret = |text: &str| (BusSecret::configured(text), Sha256::digest(text).into());
+        let known_key = b.0.own_known_key();
+        let secret = |text: &str| {
+            (
+                if text == KNOWN_KEY { known_key } else { BusSecret::configured(text) },
+                Sha256::digest(text).into(),
+            )
+        };
         let (mut to_b, mut to_a) = tokio::io::duplex(1 << 16);
         runtime.block_on(async {
             let connecting = async move {
@@ -404,11 +445,27 @@ mod tests {
     }
 
     #[test]
+    fn a_key_replaces_the_secret_only_if_both_nodes_have_it_on_record() {
+        let dir = TempDir::new().expect("a new folder");
+        let (a, b, copy) = (node_in(&dir, "a"), node_in(&dir, "b"), node_in(&dir, "copy"));
+        let succeeds = |node, secret| {
+            let (at_node, at_b) = shake((node, a.own_id(), secret), (&b, b.own_id(), secret));
+            assert_eq!(at_node.is_ok(), at_b.is_ok(), "both must notice a refusal");
+            at_b.is_ok()
+        };
+        assert!(!succeeds(&a, KNOWN_KEY));
+        assert!(succeeds(&a, "s") && succeeds(&a, KNOWN_KEY));
+        assert!(!succeeds(&copy, KNOWN_KEY));
+        b.forget(&a.own_id());
+        assert!(!succeeds(&a, KNOWN_KEY));
+    }
+
+    #[test]
     fn damaged_files_are_refused() {
         let dir = TempDir::new().expect("a new folder");
         let node = node_in(&dir, "a");
         let key = node.keys.lock().public;
-        node.check(node.own_id(), &key).expect("its own key");
+        node.record(node.own_id(), &key, true).expect("its own key");
         node.save_changes().expect("the folder exists");
         let path = dir.path().join("a.keys");
         let text = std::fs::read_to_string(&path).expect("it was saved");

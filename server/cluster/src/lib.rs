@@ -243,6 +243,11 @@ impl Cluster {
         self.identities.forget(node);
     }
 
+    /// Saves the keys that this node has learned since the last tick. Call this before the process exits.
+    pub fn save_keys(&self) -> io::Result<()> {
+        self.identities.save_changes()
+    }
+
     /// Returns the number of bytes that the links to other nodes use.
     pub fn links_bytes(&self) -> u64 {
         (self.links.count() * bus::LINK_BYTES) as u64 + BUS.bytes()

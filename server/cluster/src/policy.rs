@@ -17,7 +17,7 @@ impl LinkSecurity {
     /// Whether the peer has proved a password or `cluster-secret`, even one that has been replaced since.
     fn has_proved_secret(self) -> bool {
         static EMPTY: LazyLock<BusSecret> = LazyLock::new(|| BusSecret::configured(""));
-        self.secret.is_some_and(|secret| secret != *EMPTY)
+        self.secret.is_some_and(|secret| secret != *EMPTY && !matches!(secret, BusSecret::KnownKey(_)))
     }
 }
 
@@ -34,6 +34,9 @@ pub(crate) struct SecurityPolicy {
     /// Whether a node must keep the key pair that it first used. A password alone does not require that, so that a node
     /// can still be restored from its nodes.conf, as in Redis.
     pub pins_keys: bool,
+    /// Whether nodes without a common password may authenticate with [`BusSecret::KnownKey`]. With TLS, the empty secret
+    /// has that purpose.
+    pub accepts_known_keys: bool,
     auth: ClusterAuth,
     has_password: bool,
 }
@@ -66,6 +69,7 @@ impl SecurityPolicy {
         SecurityPolicy {
             preferred: passwords.max(1).min(secrets.len()),
             pins_keys: secrets.len() > passwords,
+            accepts_known_keys: passwords > 0 && !has_tls,
             secrets,
             has_tls,
             is_auth_required,
@@ -75,9 +79,17 @@ impl SecurityPolicy {
         }
     }
 
+    /// Returns the accepted secrets, ending with `known_key` if that is allowed.
+    pub(crate) fn secrets_with(&self, known_key: Option<BusSecret>) -> impl Iterator<Item = BusSecret> {
+        self.secrets.iter().copied().chain(known_key.filter(|_| self.accepts_known_keys))
+    }
+
     /// Returns the secrets to try, followed by `None` if unauthenticated links are allowed.
-    pub(crate) fn auth_methods(&self) -> impl Iterator<Item = Option<BusSecret>> {
-        self.secrets.iter().copied().map(Some).chain((!self.is_auth_required).then_some(None))
+    pub(crate) fn auth_methods(
+        &self,
+        known_key: Option<BusSecret>,
+    ) -> impl Iterator<Item = Option<BusSecret>> {
+        self.secrets_with(known_key).map(Some).chain((!self.is_auth_required).then_some(None))
     }
 
     pub(crate) fn without_fallback(mut self) -> SecurityPolicy {
@@ -97,7 +109,10 @@ impl SecurityPolicy {
     }
 
     pub(crate) fn knows_secret_of(&self, proof: LinkSecurity) -> bool {
-        proof.secret.is_some_and(|secret| self.secrets.contains(&secret))
+        proof.secret.is_some_and(|secret| match secret {
+            BusSecret::KnownKey(_) => self.accepts_known_keys,
+            _ => self.secrets.contains(&secret),
+        })
     }
 
     /// Whether an unknown node may use a link that it has opened. A certificate does not replace the password, because

@@ -24,6 +24,8 @@ pub enum BusSecret {
     Configured([u8; 32]),
     /// The hash of an administrator's password, as an ACL file stores it.
     Password([u8; 32]),
+    /// The accepting node's public key. Both nodes must have each other's key on record from an earlier handshake.
+    KnownKey([u8; 32]),
 }
 
 impl BusSecret {
@@ -40,6 +42,9 @@ impl BusSecret {
     fn derive_key(self) -> PresharedKey {
         match self {
             BusSecret::Configured(key) => key,
+            BusSecret::KnownKey(key) => {
+                Sha256::new().chain_update("balas known key ").chain_update(key).finalize().into()
+            }
             BusSecret::Password(hash) => {
                 let mut key = PresharedKey::default();
                 pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, SALT, &hash, &mut key);
@@ -49,7 +54,7 @@ impl BusSecret {
     }
 }
 
-/// Derives each key once, outside the bus thread.
+/// Derives each password's key once, outside the bus thread.
 #[derive(Clone, Default)]
 pub(crate) struct KeyCache(Arc<Mutex<HashMap<BusSecret, PresharedKey>>>);
 
@@ -63,6 +68,9 @@ impl KeyCache {
     }
 
     pub(crate) async fn key_of(&self, secret: BusSecret) -> io::Result<PresharedKey> {
+        if !matches!(secret, BusSecret::Password(_)) {
+            return Ok(secret.derive_key());
+        }
         let mut keys = self.0.clone().lock_owned().await;
         if let Some(key) = keys.get(&secret) {
             return Ok(*key);

@@ -109,14 +109,19 @@ impl LinkOpener {
         LinkOpener { policy: self.policy.without_fallback(), ..self }
     }
 
-    /// Connects to another node, trying each allowed authentication method in turn.
-    pub(crate) async fn connect(self, host: NodeIp, port: u16) -> LinkResult {
+    /// Connects to another node, trying each allowed authentication method in turn. `peer` is the node that is
+    /// expected at this address.
+    pub(crate) async fn connect(self, host: NodeIp, port: u16, peer: Option<NodeId>) -> LinkResult {
+        let known_key = peer.and_then(|id| self.identities.known_key_of(&id));
         let mut result = Err(LinkError::Unauthenticated);
-        for secret in self.policy.auth_methods() {
+        for secret in self.policy.auth_methods(known_key) {
             let stream =
                 BusSocket::connect(host.as_str(), port, &self.settings).await.map_err(LinkError::Connect)?;
             result = limited(self.connect_with(stream, secret)).await;
-            if !matches!(result, Err(LinkError::Handshake(HandshakeError::Io(_)))) {
+            if !matches!(
+                result,
+                Err(LinkError::Handshake(HandshakeError::Io(_) | HandshakeError::UnknownKey))
+            ) {
                 break;
             }
         }
@@ -173,7 +178,7 @@ impl LinkOpener {
                 return Err(LinkError::NoSecret);
             }
             let mut keys = Vec::new();
-            for &secret in secrets {
+            for secret in self.policy.secrets_with(Some(self.identities.own_known_key())) {
                 keys.push((secret, self.keys.key_of(secret).await?));
             }
             let peer = identity::accept(self.own_identity().await, &keys, &mut stream).await?;

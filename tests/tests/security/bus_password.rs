@@ -105,6 +105,10 @@ fn known_nodes_reconnect_with_different_passwords_and_without_their_key_files() 
     cluster.nodes[1].restart();
     wait_for_links(&cluster.nodes, "authenticated=1");
     cluster.nodes[1].restart_with(&["requirepass other"]);
+    wait_for_links(&cluster.nodes, "authenticated=1,tls=0,outdated=1");
+    cluster.nodes[1].terminate();
+    fs::remove_file(cluster.nodes[1].dir.join("nodes.conf.keys")).unwrap();
+    cluster.nodes[1].restart_with(&["requirepass other"]);
     wait_for_links(&cluster.nodes, "authenticated=0");
 }
 
@@ -180,4 +184,18 @@ fn a_copy_of_a_node_needs_the_password_or_an_introduction() {
         meet(&nodes[0], &copy);
         wait_until("the other node has followed", SOON, || lists_copy(&nodes[1]));
     }
+}
+
+#[test]
+fn a_rolling_restart_changes_the_password_although_authentication_is_required() {
+    let directives = ["requirepass old", "user admin on nopass +@all", "cluster-auth required"];
+    let mut nodes = Cluster::start(&[Kind::Balas; 3], &directives).nodes;
+    meet(&nodes[0], &nodes[1]);
+    meet(&nodes[0], &nodes[2]);
+    wait_for_links(&nodes, "authenticated=1");
+    for (at, password) in [(0, "new"), (1, "typo"), (2, "new"), (1, "new")] {
+        nodes[at].restart_with(&[&format!("requirepass {password}")]);
+        wait_for_links(&nodes, "authenticated=1");
+    }
+    wait_for_links(&nodes, "authenticated=1,tls=0,outdated=0");
 }

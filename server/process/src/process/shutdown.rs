@@ -237,7 +237,7 @@ impl ShutdownAttempt<'_> {
             saved.has_failed = !saved.aof;
         }
         if let Some(cluster) = &self.server.cluster
-            && let Err(error) = cluster.save()
+            && let Err(error) = cluster.save().and_then(|()| cluster.save_keys())
         {
             log::warning(&format!("Error saving the cluster node config: {error}."));
         }
