@@ -230,6 +230,11 @@ impl Cluster {
         (renewal.proof(link), renewal.is_outdated(link))
     }
 
+    /// Whether this node refuses links without authentication.
+    pub fn requires_auth(&self) -> bool {
+        self.renewal.lock().requires_auth()
+    }
+
     /// Returns the policy for the current settings and passwords, and applies it to the open links.
     fn update_policy(&self) -> SecurityPolicy {
         let mut renewal = self.renewal.lock();

@@ -105,6 +105,10 @@ impl LinkRenewalTracker {
         self.policy.admits_strangers_on(self.proof(link), is_from_outside)
     }
 
+    pub(crate) fn requires_auth(&self) -> bool {
+        self.policy.is_auth_required
+    }
+
     /// Whether this node has a password that a link's peer has not proved.
     pub(crate) fn lacks_password(&self, link: LinkId) -> bool {
         self.policy.lacks_password(self.proof(link))

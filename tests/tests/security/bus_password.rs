@@ -1,6 +1,7 @@
 //! A password protects the cluster bus, without any further setting.
 
 use balas_tests::cluster::Cluster;
+use balas_tests::output::{assert_output, text};
 use balas_tests::resp::Client;
 use balas_tests::server::{BUS_PORT_OFFSET, Kind, Server, run_ours};
 use balas_tests::wait::{SOON, wait_until};
@@ -198,4 +199,36 @@ fn a_rolling_restart_changes_the_password_although_authentication_is_required() 
         wait_for_links(&nodes, "authenticated=1");
     }
     wait_for_links(&nodes, "authenticated=1,tls=0,outdated=0");
+}
+
+#[test]
+fn the_tools_keep_cluster_auth_equal_and_explain_a_refused_rollback() {
+    let run = |args: &[&str]| text(run_ours(&[&["cluster"], args, &["-a", "secret"]].concat()));
+    let node = start(Kind::Balas, &[PASSWORD[0], PASSWORD[1], "cluster-auth required"]);
+    let mut new = start(Kind::Balas, &PASSWORD);
+    let original = fs::read(new.dir.join("redis.conf")).unwrap();
+    admin(&node).ok(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+    wait_until("the cluster is up", SOON, || {
+        admin(&node).ask(&["CLUSTER", "INFO"]).contains("cluster_state:ok")
+    });
+    let first = node.address();
+    assert_output(
+        run(&["add-node", &new.address(), &first, "--replica", "--yes"]),
+        0,
+        "cluster-auth 'required'",
+    );
+    assert!(admin(&new).ask(&["INFO", "bus"]).contains("bus_auth_required:1"));
+    admin(&new).ok(&["CONFIG", "SET", "cluster-auth", "auto"]);
+    assert!(run(&["check", &first]).1.contains("differ in the directive 'cluster-auth'"));
+
+    fs::write(new.dir.join("redis.conf"), original).unwrap();
+    new.restart_as(Kind::Valkey9);
+    wait_until("the check names the setting, and not the network", SOON, || {
+        let (_, report) = run(&["check", &first]);
+        report.contains("cannot reach the other nodes")
+            && report.contains(&format!("Set 'cluster-auth optional' on {first}"))
+            && !report.contains("firewall")
+    });
+    admin(&node).ok(&["CONFIG", "SET", "cluster-auth", "optional"]);
+    wait_until("the cluster is healthy", SOON, || run(&["check", &first]).0 == Some(0));
 }

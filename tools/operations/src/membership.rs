@@ -92,7 +92,7 @@ pub fn introduce(
         if watch.elapsed_ms() >= JOIN_TIMEOUT_MS {
             let (new, old) = (&cluster.node(a).address, &cluster.node(b).address);
             let waited_for = format!(
-                "{new} and {old} to meet: each must reach the bus port of the other, and both need the same cluster-secret and tls-cluster"
+                "{new} and {old} to meet: each must reach the bus port of the other, and both need the same cluster-secret and tls-cluster. A Redis or Valkey node needs 'cluster-auth optional' on the others"
             );
             return Err(Error::TimedOut { waited_for, waited_s: JOIN_TIMEOUT_MS / 1000 });
         }

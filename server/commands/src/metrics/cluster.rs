@@ -70,6 +70,9 @@ metrics! {
         bus_links_unauthenticated: Option<usize> =
             all.as_ref().map(|links| links.iter().filter(|link| !link.authenticated).count())
             => gauge("balas_bus_links_unauthenticated");
+        /// Whether the node refuses cluster bus links without authentication.
+        bus_auth_required: Option<bool> = source.server.cluster.as_deref().map(NodeCluster::requires_auth)
+            => gauge("balas_bus_auth_required");
         links: Vec<Link> = all.unwrap_or_default();
     }
 

@@ -181,12 +181,13 @@ fn note_directives(member: &mut ConnectedNode, own: &NodeSetup, gaps: &[MissingS
 }
 
 /// Whether the new node should keep its own value for this setting. An existing `maxmemory` is kept because it is sized
-/// for the node's machine, and copying must never disable the AOF or remove a password requirement.
+/// for the node's machine, and copying must never disable the AOF or stop requiring authentication.
 fn protects_node(gap: &MissingSetting<'_>) -> bool {
     match (gap.topic, gap.own) {
         (SetupCategory::Directive, Some(own)) => match gap.name {
             b"maxmemory" => own != b"0",
             b"appendonly" => own == b"yes",
+            b"cluster-auth" => own == b"required",
             _ => false,
         },
         (SetupCategory::User, Some(own)) => {

@@ -1,6 +1,6 @@
 //! Finds nodes that are not up. A lost master and all of its consequences are reported as one problem.
 
-use super::{cluster, in_sync, slots};
+use super::{bus_links, cluster, in_sync, slots};
 use crate::layout::{DeploymentLayout, listed};
 use crate::overview::{
     CheckVerdict, DeploymentKind, DeploymentOverview, HealthProblem, NodeOverview, NodeRole, NodeState,
@@ -20,7 +20,11 @@ pub(super) fn problems(
     layout: &DeploymentLayout,
     targets: &PollTargetsByAddress,
 ) -> Vec<HealthProblem> {
-    let mut problems = lost_shards(overview, layout, targets);
+    let lockout = bus_links::lockout(layout, targets);
+    // A lockout explains a partition, so the network is no suspect.
+    let suspects_network = lockout.is_none();
+    let mut problems = lost_shards(overview, layout, targets, suspects_network);
+    problems.extend(lockout);
     let mut groups: BTreeMap<_, Vec<&NodeOverview>> = BTreeMap::new();
     let servers =
         overview.shards.iter().flat_map(|shard| shard.nodes.iter().map(move |node| (node, Some(shard))));
@@ -56,7 +60,7 @@ pub(super) fn problems(
             text += &format!(". As a result, {effect}");
         }
         if nodes[0].state == NodeState::Partitioned {
-            text += &format!(". {}", check_network(overview.kind));
+            text.extend(suspects_network.then(|| format!(". {}", check_network(overview.kind))));
         } else if effect.is_some() {
             let means =
                 if overview.kind == DeploymentKind::Cluster { ADD_CLUSTER_REPLICA } else { "REPLICAOF" };
@@ -91,7 +95,7 @@ fn is_gone(node: &NodeOverview) -> bool {
 pub(super) fn check_network(kind: DeploymentKind) -> &'static str {
     match kind {
         DeploymentKind::Cluster => {
-            "Check the network and firewalls between them, the cluster bus port and cluster-secret"
+            "Check the network and firewalls between them, the cluster bus port, and their logs for links refused because of a password, cluster-auth or cluster-secret"
         }
         _ => "Check the network and firewalls between them, and the Sentinels' auth-pass",
     }
@@ -162,6 +166,7 @@ fn lost_shards(
     overview: &DeploymentOverview,
     layout: &DeploymentLayout,
     targets: &PollTargetsByAddress,
+    suspects_network: bool,
 ) -> Vec<HealthProblem> {
     let kind = overview.kind;
     let shards = overview.shards.iter().zip(&layout.shards);
@@ -194,7 +199,7 @@ fn lost_shards(
         {
             text += &format!(". {advice}");
         } else if kind != DeploymentKind::Unknown {
-            text += &format!(". {}", next_step(group[0].0, kind));
+            text += &format!(". {}", next_step(group[0].0, kind, suspects_network));
         }
         let gone = addresses(nodes().filter(|node| is_gone(node)));
         problems.push(Severity::Critical.problem(text).on(gone).with(CheckVerdict::Unsettled));
@@ -203,8 +208,8 @@ fn lost_shards(
 }
 
 /// Returns what the operator can do about a lost shard.
-fn next_step(shard: &ShardOverview, kind: DeploymentKind) -> &'static str {
-    if shard.nodes.iter().any(|node| node.state == NodeState::Partitioned) {
+fn next_step(shard: &ShardOverview, kind: DeploymentKind, suspects_network: bool) -> &'static str {
+    if suspects_network && shard.nodes.iter().any(|node| node.state == NodeState::Partitioned) {
         return check_network(kind);
     }
     match (kind, shard.nodes.iter().all(is_gone)) {

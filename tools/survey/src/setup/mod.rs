@@ -21,6 +21,7 @@ const SHARED_DIRECTIVES: &[&str] = &[
     "replication-mode", "min-sync-replicas", "min-replicas-to-write", "min-replicas-max-lag",
     "replica-read-only", "replica-serve-stale-data",
     "cluster-node-timeout", "cluster-require-full-coverage", "cluster-allow-reads-when-down", "cluster-databases",
+    "cluster-auth",
     "notify-keyspace-events", "timeout", "proto-max-bulk-len", "client-query-buffer-limit",
     "client-output-buffer-limit", "busy-reply-threshold", "acl-pubsub-default", "search-default-dialect",
 ];
