@@ -55,6 +55,10 @@ class Unit(unittest.TestCase):
         self.assertIn(f"ExecStart={differing['ExecStart']}".replace("%i", "redis"), settings_of(SINGLE))
         self.assertEqual(differing["WorkingDirectory"], f"/var/lib/{differing['StateDirectory']}")
 
+    def test_the_group_can_read_data_and_logs(self) -> None:
+        for setting in ("UMask=0027", "StateDirectoryMode=0750", "LogsDirectoryMode=0750"):
+            self.assertIn(setting, settings_of(SINGLE))
+
     def test_the_filter_allows_what_a_server_calls(self) -> None:
         temporary = tempfile.TemporaryDirectory(prefix="balas-unit-")
         self.addCleanup(temporary.cleanup)

@@ -30,7 +30,7 @@ bash -ec '. /usr/share/bash-completion/completions/balas; complete -p balas'
 sh /test/use.sh
 
 # The server runs with the user, the folder and the configuration of the service.
-install -d -m 700 -o balas -g balas /var/lib/balas
+install -d -m 750 -o balas -g balas /var/lib/balas
 setpriv --reuid balas --regid balas --init-groups balas server /etc/balas/redis.conf &
 timeout 60 sh -c 'until balas cli set key value | grep -q OK; do sleep 0.1; done'
 balas cli config set maxmemory 1gb

@@ -172,6 +172,21 @@ fn other_users_can_read_no_file_but_process_ids_and_certificates() {
 }
 
 #[test]
+fn the_group_can_read_the_whole_data_directory() {
+    let directives =
+        ["appendonly yes", "audit-log-file audit.log", "cluster-enabled yes", "cluster-secret s"];
+    let nodes = [(); 2].map(|()| Server::start_after("umask 027", Kind::Balas, &directives));
+    nodes[0].ok(&["CLUSTER", "MEET", "127.0.0.1", &nodes[1].port.to_string()]);
+    wait_until("the keys are saved", SOON, || nodes[0].dir.join("nodes.conf.keys").exists());
+    let [mut server, _] = nodes;
+    server.ok(&["SAVE"]);
+    server.terminate();
+    let mut closed = files_below(&server.dir);
+    closed.retain(|path| mode_of(path) & 0o040 == 0);
+    assert_eq!(closed, Vec::<PathBuf>::new());
+}
+
+#[test]
 fn a_replaced_file_keeps_only_a_suitable_mode() {
     let server = Server::start_after("umask 007", Kind::Balas, &[]);
     let (dump, conf) = (server.dir.join("dump.rdb"), server.dir.join("redis.conf"));
