@@ -5,7 +5,7 @@
 //!      <config-epoch> <connected|disconnected> [<slot>|<first>-<last>|[<slot>->-<id>]|[<slot>-<-<id>]]…
 //! vars currentEpoch <n> lastVoteEpoch <n> [openVote <id>]… [inSyncSet <set>]… [pledge <pledge>]… [leavingMember <id>]…
 //!      [allKnowReelection 1] [transfer <migration>]… [discardedSlots <first>-<last>,…] [masterImport <slot>:<id>]…
-//!      [knowsImports 1] [formerMaster 1] [withoutPassword <id>]…
+//!      [knowsImports 1] [formerMaster 1] [withPassword <id>]…
 //! ```
 //!
 //! Redis 7.2 added the aux fields. This module reads lines with or without them, and writes the 7.2 format. Redis 7.0
@@ -59,8 +59,8 @@ pub struct NodesConf {
     pub knows_imports: bool,
     /// Whether this node lost its master role in a restart, and may take it back.
     pub is_former_master: bool,
-    /// The nodes that are accepted without proving this node's password.
-    pub without_password: Vec<NodeId>,
+    /// The nodes that have proved this node's password, and must do so again.
+    pub with_password: Vec<NodeId>,
     /// Whether the file contains the `vars` line, which Redis always writes last. Without that line, the file is
     /// damaged or was edited, and this node may have forgotten a vote.
     pub saw_vars: bool,
@@ -220,8 +220,8 @@ impl NodesConf {
                 self.knows_imports = pair[1] == "1";
             } else if pair[0].eq_ignore_ascii_case("formerMaster") {
                 self.is_former_master = pair[1] == "1";
-            } else if pair[0].eq_ignore_ascii_case("withoutPassword") {
-                self.without_password.push(node_id(pair[1])?);
+            } else if pair[0].eq_ignore_ascii_case("withPassword") {
+                self.with_password.push(node_id(pair[1])?);
             }
         }
         Ok(())
@@ -260,7 +260,7 @@ impl NodesConf {
         );
         text.extend(self.knows_imports.then_some(" knowsImports 1"));
         text.extend(self.is_former_master.then_some(" formerMaster 1"));
-        text.extend(self.without_password.iter().map(|id| format!(" withoutPassword {id}")));
+        text.extend(self.with_password.iter().map(|id| format!(" withPassword {id}")));
         text.push('\n');
         text
     }

@@ -35,8 +35,7 @@ pub(crate) struct Link {
     /// whether the link is direct.
     pub is_used_by_master: bool,
     pub is_retired: bool,
-    /// This node has a [password](super::password) that the peer has not proved on this link.
-    pub lacks_password: bool,
+    pub password: super::PasswordProof,
     /// The number of pings without a reply.
     pings_pending: u32,
     /// The number of pings on this link that have been answered. Wraps on overflow.
@@ -192,11 +191,6 @@ impl BusStateMachine {
         let master = self.me().master?;
         let run = self.answered_links(master).find_map(|link| self.links.get(link)?.peer_run)?;
         Some((self.nodes[master].id, Run(run)))
-    }
-
-    /// Returns the node that a link belongs to.
-    pub fn node_of_link(&self, link: LinkId) -> Option<NodeId> {
-        Some(self.nodes[self.links.get(link)?.node?].id)
     }
 
     /// Sets the run ID in this node's messages. Requires: none has been sent.

@@ -81,6 +81,7 @@ pub use handover::HandoverProgress;
 pub use in_sync::{CommitRule, InSyncStatus, InSyncView};
 pub use manual::FailoverMode;
 pub use open_slots::{ReplicaSoftware, SetSlotAction};
+pub use password::PasswordProof;
 pub use protocol::SeedHost;
 pub use stats::{BusStats, ClusterSummary, FailoverStats, FailoverTiming};
 pub use strangers::Stranger;

@@ -2,7 +2,8 @@
 //!
 //! The server does the handshakes, and reports the links on which no password was proved. Such a link may speak only
 //! for a node that is *exempt*. A node becomes exempt by answering without the password on a link that this node has
-//! opened, so an address that a sender merely announces counts for nothing.
+//! opened, so an address that a sender merely announces counts for nothing. After a restart, all nodes are exempt that
+//! nodes.conf does not list as having proved the password, because Redis may have written that file.
 //!
 //! ```text
 //!                         answers at its recorded address, without the password
@@ -14,28 +15,49 @@
 
 use super::node::NodeIdx;
 use super::{BusStateMachine, Cx, LinkId, LogLevel, log};
+use crate::id::{NodeId, NodeIp};
 use crate::wire::{HeartbeatKind, Message, MessageBody};
 
 /// The minimum interval between warnings about one node. A refused process reconnects on every tick.
 const WARNING_INTERVAL_MS: i64 = 10_000;
 
+/// Whether the other end of a link has proved this node's password.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum PasswordProof {
+    /// This node has no password.
+    #[default]
+    NotNeeded,
+    Proved,
+    Missing,
+}
+
 /// What is known about a peer's use of the password.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PeerPasswordState {
-    /// The peer is accepted without the password. This is stored in nodes.conf.
-    pub is_exempt: bool,
+    /// Whether the peer had proved the password when it last answered. Only `Some(false)` is an exemption.
+    pub has_proved: Option<bool>,
+    /// The address at which the peer was last refused.
+    refused_at: Option<(NodeIp, u16)>,
     /// An incoming link whose PING was answered, but otherwise ignored.
     unverified_link: Option<LinkId>,
     warned_ms: i64,
 }
 
 impl BusStateMachine {
-    /// Records whether this node has a password that the other end of a link has not proved. Call this before each
+    /// Records whether the other end of a link has proved the password. Call this before each
     /// [`Packet`](super::BusEvent::Packet), because passwords change while links are open.
-    pub fn set_lacks_password(&mut self, link: LinkId, lacks_password: bool) {
+    pub fn set_password_proof(&mut self, link: LinkId, proof: PasswordProof) {
         if let Some(entry) = self.links.get_mut(link) {
-            entry.lacks_password = lacks_password;
+            entry.password = proof;
         }
+    }
+
+    /// Returns the node that should answer on an outgoing link. After CLUSTER MEET, that is the one refused at this address.
+    pub fn expected_on_link(&self, link: LinkId) -> Option<NodeId> {
+        let node = &self.nodes[self.links.get(link)?.node?];
+        let address = Some((node.address.ip, node.address.bus_port));
+        let refused = self.nodes.iter().find(|(_, other)| other.password.refused_at == address);
+        Some(refused.filter(|_| node.in_handshake()).map_or(node.id, |(_, other)| other.id))
     }
 
     /// Whether a message must be ignored, because its sender has to prove the password and has not.
@@ -45,9 +67,12 @@ impl BusStateMachine {
         link: LinkId,
         message: &Message<'_>,
     ) -> bool {
-        let Some(entry) = self.links.get(link).filter(|entry| entry.lacks_password) else { return false };
+        let Some(entry) = self.links.get(link).filter(|entry| entry.password == PasswordProof::Missing)
+        else {
+            return false;
+        };
         let Some(sender) = self.nodes.find(&message.header.sender) else { return false };
-        if entry.node == Some(sender) || self.nodes[sender].password.is_exempt {
+        if entry.node == Some(sender) || self.nodes[sender].password.has_proved == Some(false) {
             return false;
         }
         if link.is_incoming() {
@@ -79,6 +104,9 @@ impl BusStateMachine {
             return self.answer_ping(cx, link);
         }
         self.close_link(cx, link);
+        if let Some(address) = moved_to {
+            self.nodes[sender].password.refused_at = Some((address.ip, address.bus_port));
+        }
         if let Some(address) = moved_to
             && cx.now_ms - self.nodes[sender].password.warned_ms >= WARNING_INTERVAL_MS
         {
@@ -97,11 +125,14 @@ impl BusStateMachine {
     pub(super) fn note_password(&mut self, cx: &mut Cx<'_>, link: LinkId, sender: NodeIdx) {
         let Some(entry) = self.links.get(link).filter(|entry| entry.node == Some(sender)) else { return };
         let state = &mut self.nodes[sender].password;
-        if state.is_exempt == entry.lacks_password {
+        let has_proved = entry.password == PasswordProof::Proved;
+        let before = state.has_proved.replace(has_proved);
+        if before == Some(has_proved) {
             return;
         }
-        state.is_exempt = entry.lacks_password;
-        self.todo.save();
+        if has_proved || before == Some(true) {
+            self.todo.save();
+        }
         // The peer considers that link established, so make it start over.
         if let Some(unverified) = state.unverified_link.take().filter(|other| *other != link) {
             self.close_link(cx, unverified);

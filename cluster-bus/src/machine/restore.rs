@@ -40,7 +40,7 @@ impl BusStateMachine {
         let mut me = None;
         for record in &conf.nodes {
             let idx = nodes.add(node_from_record(cx, record));
-            nodes[idx].password.is_exempt = conf.without_password.contains(&record.id);
+            nodes[idx].password.has_proved = Some(conf.with_password.contains(&record.id));
             if record.flags.any(NodeFlags::MYSELF) {
                 me = Some(idx);
             }
@@ -249,10 +249,10 @@ impl BusStateMachine {
             // A node that is alone has no imports, so its file needs no mark.
             knows_imports: self.knows_imports && self.nodes.len() > 1,
             is_former_master: self.is_former_master,
-            without_password: self
+            with_password: self
                 .nodes
                 .iter()
-                .filter(|(_, node)| node.password.is_exempt)
+                .filter(|(_, node)| node.password.has_proved == Some(true))
                 .map(|(_, node)| node.id)
                 .collect(),
             saw_vars: true,

@@ -128,7 +128,12 @@ impl Cluster {
                     };
                     let Some(frame) = &frame else { return };
                     let [own, other] = [peer, at].map(|at| self.passwords.get(at).copied().flatten());
-                    self.machines[peer].set_lacks_password(theirs, own.is_some() && own != other);
+                    let proof = match own {
+                        None => PasswordProof::NotNeeded,
+                        Some(_) if own == other => PasswordProof::Proved,
+                        Some(_) => PasswordProof::Missing,
+                    };
+                    self.machines[peer].set_password_proof(theirs, proof);
                     self.call(peer, |m, cx| m.step(cx, BusEvent::Packet { link: theirs, frame }));
                 }
             }

@@ -239,10 +239,10 @@ impl<'s> BusEventLoop<'s> {
         if let Some(sender) = raw_sender(frame) {
             renewal.note_sender(link, sender, is_from_stock(frame));
         }
-        let lacks_password = renewal.lacks_password(link);
+        let proof = renewal.password_proof(link);
         drop(renewal);
         let published: Vec<BusAction> = self.cluster.with(|machine, cx| {
-            machine.set_lacks_password(link, lacks_password);
+            machine.set_password_proof(link, proof);
             machine.step(cx, BusEvent::Packet { link, frame });
             cx.out.extract_if(.., |action| matches!(action, BusAction::DeliverPublish { .. })).collect()
         });
@@ -397,7 +397,7 @@ impl<'s> BusEventLoop<'s> {
     }
 
     fn connect(&mut self, link: LinkId, host: NodeIp, port: u16) {
-        let peer = self.cluster.view(|machine| machine.node_of_link(link));
+        let peer = self.cluster.view(|machine| machine.expected_on_link(link));
         let open = LinkOpener::of(self.cluster).connect(host, port, peer);
         self.start(link, None, async move {
             open.await.inspect_err(|error| {

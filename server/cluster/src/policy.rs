@@ -2,6 +2,7 @@
 
 use crate::secrets::BusSecret;
 use acl::ClusterAdminLogin;
+use cluster_bus::PasswordProof;
 use config::{ClusterAuth, Settings};
 use std::sync::LazyLock;
 
@@ -61,6 +62,14 @@ impl SecurityPolicy {
         if !old.is_empty() {
             secrets.push(BusSecret::configured(old));
         }
+        let pins_keys = secrets.len() > passwords;
+        // While a secret is being added or removed, the other nodes have only the passwords.
+        if let ClusterAdminLogin::Passwords(hashes) = login
+            && !secret.is_empty()
+            && settings.cluster_auth == ClusterAuth::Optional
+        {
+            secrets.extend(hashes.iter().map(BusSecret::password));
+        }
         let is_auth_required = match settings.cluster_auth {
             ClusterAuth::Auto => !secret.is_empty(),
             ClusterAuth::Optional => false,
@@ -68,7 +77,7 @@ impl SecurityPolicy {
         };
         SecurityPolicy {
             preferred: passwords.max(1).min(secrets.len()),
-            pins_keys: secrets.len() > passwords,
+            pins_keys,
             accepts_known_keys: passwords > 0 && !has_tls,
             secrets,
             has_tls,
@@ -122,8 +131,12 @@ impl SecurityPolicy {
             || !self.has_password && (proof.has_tls || !is_from_outside)
     }
 
-    /// Whether this node has a password, and a link's peer has proved neither that nor a secret.
-    pub(crate) fn lacks_password(&self, proof: LinkSecurity) -> bool {
-        self.has_password && !proof.has_proved_secret()
+    /// Returns whether a link's peer has proved this node's password. A secret counts as well.
+    pub(crate) fn password_proof(&self, proof: LinkSecurity) -> PasswordProof {
+        match (self.has_password, proof.has_proved_secret()) {
+            (false, _) => PasswordProof::NotNeeded,
+            (true, true) => PasswordProof::Proved,
+            (true, false) => PasswordProof::Missing,
+        }
     }
 }

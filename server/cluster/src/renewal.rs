@@ -109,9 +109,8 @@ impl LinkRenewalTracker {
         self.policy.is_auth_required
     }
 
-    /// Whether this node has a password that a link's peer has not proved.
-    pub(crate) fn lacks_password(&self, link: LinkId) -> bool {
-        self.policy.lacks_password(self.proof(link))
+    pub(crate) fn password_proof(&self, link: LinkId) -> cluster_bus::PasswordProof {
+        self.policy.password_proof(self.proof(link))
     }
 
     /// Returns how a link is secured. A link that is not open yet counts as unsecured.

@@ -112,8 +112,20 @@ fn a_node_returns_at_its_address_with_any_password_and_is_exempt_until_it_proves
         for machine in &cluster.machines {
             assert_eq!(machine.links().len(), 6, "{password:?}");
         }
-        let exempt = cluster.machines[0].nodes_conf().without_password;
-        assert_eq!(exempt.len(), usize::from(password != Some(1)));
+        let proved = cluster.machines[0].nodes_conf().with_password;
+        assert_eq!(proved.len(), if password == Some(1) { 3 } else { 2 });
         assert!(!cluster.logged(0, REFUSED));
     }
+}
+
+/// The masters' files are like those of Redis, which never checks a password on the bus.
+#[test]
+fn a_node_that_has_never_proved_the_password_may_return_at_a_new_address() {
+    let mut cluster = with_passwords([None; 4]);
+    stop_replica(&mut cluster);
+    cluster.passwords = vec![Some(1), Some(1), Some(1), None, None];
+    restart_masters(&mut cluster);
+    start(&mut cluster, COPY, REPLICA, COPY);
+    cluster.tick(30);
+    assert_eq!(masters_that_accept(&cluster), 3);
 }
