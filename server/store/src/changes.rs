@@ -53,7 +53,8 @@ impl Dataset {
         let db = slot.db_index();
         match change {
             KeyspaceChange::Metadata { key, author } => {
-                self.tracking.changed(slot, key, true, &mut effects.tracked);
+                // NOLOOP does not apply: a client of Redis does not know that such a command ends its tracking.
+                self.tracking.changed(slot, key, false, &mut effects.tracked);
                 // In Redis, a client can read from a group between its WATCH and its transaction.
                 let watchers = slot.side().map_or(&[][..], |side| side.watched.get(key));
                 for &client in watchers.iter().filter(|&&client| Some(client) != author) {

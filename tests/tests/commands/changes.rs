@@ -89,6 +89,14 @@ const OF_NEWEST: &str = "
     SPEXPIREAT no 1 MEMBERS 1 a = PING; SPERSIST e MEMBERS 1 a = PING; SEXPIRE e 999 MEMBERS 1 a & SPERSIST e MEMBERS 1 a = DEL e
     SEXPIRE e 999 MEMBERS 1 a & SUNIONSTORE no e = SUNIONSTORE no e";
 
+/// Changes that Redis hides from WATCH and from caches. Clients notice them like any other change of the key, as in Valkey 9.2.
+const HIDDEN_BY_REDIS: &str = "
+    PFDEBUG TODENSE p; PFDEBUG GETREG p; XSETID x 9; XGROUP CREATE x new 0; XGROUP SETID x g 0; XGROUP DESTROY x g
+    XGROUP CREATECONSUMER x g d; XGROUP DELCONSUMER x g c; XREADGROUP GROUP g c STREAMS x >; XREADGROUP GROUP g c STREAMS x 0
+    XREADGROUP GROUP end c STREAMS x >; XACK x g 1; XCLAIM x g d 0 1; XCLAIM x g c 0 2; XCLAIM x g c 0 9 LASTID 3
+    XAUTOCLAIM x g d 0 0; XDELEX x DELREF IDS 1 2; XACKDEL x g IDS 1 2; XIDMPRECORD x p i 1; XCFGSET x IDMP-MAXSIZE 5
+    XNACK x g FAIL IDS 1 1; XREADGROUP GROUP g c CLAIM 0 STREAMS x >; XREADGROUP GROUP end c CLAIM 0 STREAMS x >";
+
 fn lines(table: &str) -> impl Iterator<Item = &str> {
     table.split([';', '\n']).map(str::trim).filter(|line| !line.is_empty())
 }
@@ -157,7 +165,12 @@ impl Observed {
 fn assert_same(stock: Kind, identity: &str, table: &str) {
     let (mut stock, mut balas) = (Observed::start(stock, &[]), Observed::start(Kind::Balas, &[identity]));
     let differences = lines(table).filter_map(|line| {
-        let (expected, found) = (stock.run(line), balas.run(line));
+        let stock_line = match lines(HIDDEN_BY_REDIS).any(|hidden| hidden == line) {
+            true if line.starts_with("PF") => "DEL p",
+            true => "DEL x",
+            false => line,
+        };
+        let (expected, found) = (stock.run(stock_line), balas.run(line));
         (expected != found).then(|| format!("{line}\n  stock: {expected:?}\n  balas: {found:?}\n"))
     });
     let differences: String = differences.collect();

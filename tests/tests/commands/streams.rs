@@ -159,3 +159,16 @@ fn each_change_of_a_consumer_group_breaks_the_watch_of_others_and_invalidates_ca
         assert_eq!(next.to_string().contains("invalidate"), is_change, "{line}");
     }
 }
+
+#[test]
+fn a_client_with_noloop_learns_that_its_own_read_from_a_group_ends_the_tracking() {
+    let server = Server::start(Kind::Balas, &[]);
+    let mut client = server.client();
+    for line in
+        ["HELLO 3", "CLIENT TRACKING on NOLOOP", "XGROUP CREATE s g 0 MKSTREAM", "XADD s * f v", "XLEN s"]
+    {
+        assert!(!client.call_line(line).is_error(), "{line}");
+    }
+    client.call_line("XREADGROUP GROUP g ann STREAMS s >");
+    assert!(client.receive().to_string().contains("invalidate"));
+}
