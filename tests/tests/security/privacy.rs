@@ -271,10 +271,10 @@ fn the_comparison_finds_leaks_in_redis_and_none_in_balas() {
 fn randomkey_does_not_search_a_large_database_for_the_keys_of_a_user() {
     let server =
         Server::start(Kind::Balas, &["enable-debug-command yes", "user shop on nopass ~shop:* +@read"]);
-    server.ok(&["DEBUG", "POPULATE", "20000"]);
+    server.ok(&["DEBUG", "POPULATE", "60000"]);
     let mut shop = server.client();
     shop.ok(&["AUTH", "shop", "any"]);
     assert!(shop.ask(&["RANDOMKEY"]).starts_with("-NOPERM"));
-    server.ok(&["DEBUG", "POPULATE", "2000", "shop"]);
+    server.ok(&["DEBUG", "POPULATE", "50", "shop"]);
     assert!(shop.ask(&["RANDOMKEY"]).starts_with("shop:"));
 }

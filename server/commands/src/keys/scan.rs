@@ -194,12 +194,10 @@ fn scan_with(
 }
 
 fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    /// The maximum number of draws that find an expired key on a replica, which never removes them.
+    /// The maximum number of draws that find a hidden key, or an expired key on a replica, which never removes them.
     const ATTEMPTS_MAX: usize = 100;
-    /// The maximum number of draws that find a hidden key.
-    const HIDDEN_MAX: usize = 1000;
-    /// The largest database that is then searched completely.
-    const SEARCHED_KEYS_MAX: usize = 10_000;
+    /// The number of keys that are then searched for a visible one.
+    const SEARCHED_KEYS: usize = 50_000;
     cx.stop_other_threads()?;
     cx.keys.unlock();
     let rules = *cx.keys.rules();
@@ -210,28 +208,25 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             db.random(cx.keys.rng(), |_, entry| (entry.key().to_vec(), entry.is_expired(rules.now_ms)));
         let Some((key, expired)) = drawn else { break };
         if !visible.contains(&key) {
-            if attempt < HIDDEN_MAX {
+            if attempt < ATTEMPTS_MAX {
                 continue;
             }
-            if db.len() > SEARCHED_KEYS_MAX {
+            // The visible keys are rare, so choose among those in the first part of the database, by reservoir sampling.
+            let (mut chosen, mut seen) = (None, 0);
+            let cursor = db.scan(0, &slots_of(None), SEARCHED_KEYS, |entry| {
+                if visible.contains(entry.key()) && (rules.ignores_expiry || !entry.is_expired(rules.now_ms))
+                {
+                    seen += 1;
+                    if cx.keys.rng().u64(..seen) == 0 {
+                        chosen = Some(entry.key().to_vec());
+                    }
+                }
+            });
+            if chosen.is_none() && cursor != 0 {
                 // Null would claim that the user has no keys.
                 return Err(ReplyError::fixed(
                     "NOPERM RANDOMKEY has found only keys of other users. Use SCAN",
                 ));
-            }
-            // The visible keys are rare, so choose among all of them, by reservoir sampling.
-            let (mut chosen, mut seen) = (None, 0);
-            for slot in db.visible_slots(slots_of(None)) {
-                db.lock(slot).for_each(|entry| {
-                    if visible.contains(entry.key())
-                        && (rules.ignores_expiry || !entry.is_expired(rules.now_ms))
-                    {
-                        seen += 1;
-                        if cx.keys.rng().u64(..seen) == 0 {
-                            chosen = Some(entry.key().to_vec());
-                        }
-                    }
-                });
             }
             let Some(key) = chosen else { break };
             cx.reply.bulk(&key);
