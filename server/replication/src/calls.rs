@@ -28,6 +28,8 @@ const SILENCE_MS: i64 = 5000;
 /// How long clients wait for the calls before they get LOADING.
 const SLOW_ANSWER: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
+/// How long a replica that has answered a restarted master stays in its record without a connection.
+const RECONNECT_MS: i64 = 600_000;
 /// The delay before a running master repeats a failed call.
 const CALL_AGAIN_MS: i64 = 10_000;
 
@@ -144,6 +146,12 @@ impl Replication {
             callable.extend((state == CallState::Answered).then_some(address));
             self.replicas.lock().entry(client).and_modify(|replica| replica.call = state);
         }
+        // Another crash may come before a replica has reconnected.
+        let mut answered = self.answered_at_start.lock();
+        answered.retain(|(_, at_ms)| {
+            is_waiting && callable.is_empty() && clock::steady_ms() - at_ms < RECONNECT_MS
+        });
+        callable.extend(answered.iter().map(|(replica, _)| replica.clone()));
         callable
     }
 
@@ -191,7 +199,10 @@ impl Replication {
         let mut heard_ms = clock::steady_ms();
         loop {
             match self.call(replica) {
-                Ok(Answer::Ready { ahead_at, .. }) => return ahead_at,
+                Ok(Answer::Ready { ahead_at, .. }) => {
+                    self.answered_at_start.lock().push((replica.clone(), clock::steady_ms()));
+                    return ahead_at;
+                }
                 Ok(Answer::TryAgain) => heard_ms = clock::steady_ms(),
                 Err(error)
                     if error.kind() == ErrorKind::ConnectionRefused

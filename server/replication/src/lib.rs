@@ -149,6 +149,8 @@ pub struct Replication {
     /// A copy of [`Recovery::lacks_dataset`], which commands read without locking.
     lacks_dataset: AtomicBool,
     recorder: recorder::RestartRecorder,
+    /// The replicas that have answered the [calls] of this starting master, and when. Emptied once one has reconnected.
+    answered_at_start: Mutex<Vec<(recovery::Address, i64)>>,
     in_sync: in_sync::InSyncState,
     /// `None` unless this node is a master that decides by itself which replicas to wait for. Lock it before the rules
     /// in `in_sync`.
@@ -237,6 +239,7 @@ impl Replication {
             lacks_dataset: AtomicBool::new(false),
             is_in_roll_call: AtomicBool::new(false),
             recorder,
+            answered_at_start: Mutex::default(),
             in_sync: Default::default(),
             awaited: Mutex::default(),
             dialects: Default::default(),

@@ -116,7 +116,7 @@ impl Replication {
     pub fn record_start(&self, _: ExclusiveProof<'_>) {
         // The cluster state machine does not know yet that the loaded files are intact.
         let is_intact = self.ask(|recovery, _| recovery.last().is_intact && recovery.has_intact_files());
-        if let Some(record) = self.current_record(is_intact, Vec::new()) {
+        if let Some(record) = self.current_record(is_intact, self.callable_replicas()) {
             self.store_record(Some(record));
         }
     }

@@ -132,6 +132,21 @@ fn a_replica_that_cannot_provide_an_exact_copy_is_no_protection() {
 }
 
 #[test]
+fn a_second_crash_before_the_replica_has_reconnected_loses_nothing() {
+    let (mut master, replica) = pair(&["save \"\""]);
+    master.kill();
+    replica.ok(&["CONFIG", "SET", "masterauth", "wrong"]);
+    for _ in 0..2 {
+        master.restart();
+        assert_eq!(master.ask_line("EXISTS {b}old"), "1", "{}", master.log());
+        wait_until("the replica has tried to reconnect", SOON, || {
+            master.info("acl_access_denied_auth") != "0" || master.info("total_error_replies") != "0"
+        });
+        master.kill();
+    }
+}
+
+#[test]
 fn a_master_that_has_lost_only_messages_copies_nothing() {
     let (mut master, replica) = pair(&[AOF]);
     master.call(&["PUBLISH", "channel", "message"]);
