@@ -48,7 +48,8 @@ fn memory_stats_has_the_fields_and_types_of_stock() {
 
 #[test]
 fn a_large_value_is_not_copied() {
-    const MEGABYTES: u64 = 100;
+    // A replica that is held up also reads up to 64 MB ahead, which must be well below half of this.
+    const MEGABYTES: u64 = 250;
     let value = "x".repeat(MEGABYTES as usize * 1_000_000);
     let grown = |server: &Server, command: &[&str]| {
         let before = peak_megabytes(server);
