@@ -29,7 +29,7 @@ const SILENCE_MS: i64 = 5000;
 const SLOW_ANSWER: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a replica that has answered a restarted master stays in its record without a connection.
-const RECONNECT_MS: i64 = 600_000;
+const RECONNECT_MS: i64 = 60_000;
 /// The delay before a running master repeats a failed call.
 const CALL_AGAIN_MS: i64 = 10_000;
 

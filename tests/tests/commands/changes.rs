@@ -95,7 +95,8 @@ const HIDDEN_BY_REDIS: &str = "
     XGROUP CREATECONSUMER x g d; XGROUP DELCONSUMER x g c; XREADGROUP GROUP g c STREAMS x >; XREADGROUP GROUP g c STREAMS x 0
     XREADGROUP GROUP end c STREAMS x >; XACK x g 1; XCLAIM x g d 0 1; XCLAIM x g c 0 2; XCLAIM x g c 0 9 LASTID 3
     XAUTOCLAIM x g d 0 0; XDELEX x DELREF IDS 1 2; XACKDEL x g IDS 1 2; XIDMPRECORD x p i 1; XCFGSET x IDMP-MAXSIZE 5
-    XNACK x g FAIL IDS 1 1; XREADGROUP GROUP g c CLAIM 0 STREAMS x >; XREADGROUP GROUP end c CLAIM 0 STREAMS x >";
+    XNACK x g FAIL IDS 1 1; XREADGROUP GROUP g c CLAIM 0 STREAMS x >; XREADGROUP GROUP end c CLAIM 0 STREAMS x >
+    XADD x IDMP p i * a b & XADD x IDMP p i * a b";
 
 fn lines(table: &str) -> impl Iterator<Item = &str> {
     table.split([';', '\n']).map(str::trim).filter(|line| !line.is_empty())
