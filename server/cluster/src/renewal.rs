@@ -197,6 +197,17 @@ mod tests {
     }
 
     #[test]
+    fn a_password_stands_in_for_the_secret_only_while_that_is_optional() {
+        let hash = PasswordHash::of(b"password");
+        let link = LinkSecurity { secret: Some(BusSecret::password(&hash)), has_tls: false };
+        for auth in [ClusterAuth::Optional, ClusterAuth::Auto, ClusterAuth::Required] {
+            let policy = SecurityPolicy::new(&settings("s", auth), &ClusterAdminLogin::Passwords(vec![hash]));
+            assert_eq!(policy.knows_secret_of(link), auth == ClusterAuth::Optional);
+            assert!(!policy.prefers(link) && policy.prefers(proof("s")));
+        }
+    }
+
+    #[test]
     fn a_link_is_current_with_any_password_that_still_works() {
         let [old, new] = [b"old", b"new"].map(|text| PasswordHash::of(text));
         let with = |hashes: &[PasswordHash]| {
