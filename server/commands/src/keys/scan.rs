@@ -197,7 +197,7 @@ fn randomkey(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     /// The maximum number of draws that find a hidden key, or an expired key on a replica, which never removes them.
     const ATTEMPTS_MAX: usize = 100;
     /// The number of keys that are then searched for a visible one.
-    const SEARCHED_KEYS: usize = 50_000;
+    const SEARCHED_KEYS: usize = 25_000;
     cx.stop_other_threads()?;
     cx.keys.unlock();
     let rules = *cx.keys.rules();
