@@ -61,6 +61,13 @@ struct FoundFiles {
 }
 
 impl StartPlan {
+    /// Whether the writer of the file to load knew the RDB file, and has written later data. It is then no import.
+    pub fn supersedes_dump(&self) -> bool {
+        let loaded =
+            |found: &FoundFiles| if self.loads == DataFile::Journal { found.journal } else { found.aof };
+        self.found.as_ref().and_then(loaded).is_some_and(FoundAof::is_newer_than_dump)
+    }
+
     /// Returns the plan of a check that reads only the AOF.
     pub fn of_aof(settings: &Settings) -> StartPlan {
         StartPlan {

@@ -123,7 +123,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
             }
             Err(error) => return Err(error),
         };
-        if self.server.replication.is_first_import() {
+        if self.server.replication.is_first_import() && !start.supersedes_dump() {
             log::warning(&format!(
                 "The AOF has never contained a key, but {} has data: it replaces the AOF.",
                 self.settings.dbfilename
