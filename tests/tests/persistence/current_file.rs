@@ -1,5 +1,6 @@
 //! The choice between the AOF and the RDB file after crashes, stops and changes of the settings.
 
+use balas_tests::cluster::Cluster;
 use balas_tests::dir::TempDir;
 use balas_tests::operate::{fill, fill_with, preload, wait_for};
 use balas_tests::server::{Kind, Server};
@@ -231,4 +232,27 @@ fn enabling_the_aof_does_not_interrupt_the_protection_of_the_journal() {
         choose(&server, lines);
         assert_eq!(keys_after_crash(&mut server), "110", "{lines} {is_rewriting}");
     }
+}
+
+/// The restart record lags behind, so it can still say that the shard has never had a key.
+#[test]
+fn a_dump_that_the_aof_has_superseded_is_no_first_import() {
+    let mut cluster = Cluster::start(&[Kind::Balas], &["appendonly yes"]);
+    cluster.form(1);
+    let node = &mut cluster.nodes[0];
+    let record = node.dir.join(format!("replication-{}.state", node.port));
+    let mut blank = String::new();
+    wait_until("the record is saved", SOON, || {
+        blank = fs::read_to_string(&record).unwrap_or_default();
+        blank.contains("blank") && blank.ends_with("end\n")
+    });
+    node.ok(&["SET", "deleted", "1"]);
+    node.ok(&["SAVE"]);
+    assert_eq!(node.ask_line("DEL deleted"), "1");
+    node.call(&["BGREWRITEAOF"]);
+    wait_until_idle(node);
+    node.kill();
+    fs::write(&record, blank).expect("the record is writable");
+    node.restart();
+    assert_eq!(node.ask_line("DBSIZE"), "0", "{}", node.log());
 }
