@@ -42,6 +42,8 @@ TRIAL_ITERATIONS = 3_000_000
 SYNC_MS = 40
 # The narrow link carries this share of the writes that the master had accepted before.
 LINK_SHARE = 0.1
+# It also takes at least this long for one write of each client. A master keeps waiting for a replica within 10 ms.
+LINK_ROUND_SECONDS = 0.025
 
 # Makes the replica slow. It takes the writes per second before that.
 Slowdown = Callable[[Stage, float], AbstractContextManager[None]]
@@ -80,7 +82,8 @@ def _slow_disk(stage: Stage, rate: float) -> AbstractContextManager[None]:
 
 
 def _narrow_link(stage: Stage, rate: float) -> AbstractContextManager[None]:
-    return stage.network.limited_rate(machine_of(MASTER), max(8, round(LINK_SHARE * rate * len(WRITE) * 8 / 1000)))
+    writes = min(LINK_SHARE * rate, CLIENTS / LINK_ROUND_SECONDS)
+    return stage.network.limited_rate(machine_of(MASTER), max(8, round(writes * len(WRITE) * 8 / 1000)))
 
 
 @dataclass(frozen=True)
