@@ -86,11 +86,13 @@ class Releases(unittest.TestCase):
         cluster = Cluster(self, VALUES, LAST_CHART)
         release = cluster.release
         config_map = release.config_map
+        # The charts may be equal, so a new setting makes sure that the pods are replaced.
+        changed: Values = VALUES | {"config": f"{VALUES['config']}\nhz 20"}
         with cluster.writes() as written:
             with self.assertRaisesRegex(ToolFailure, "deadline exceeded"):
-                release.upgrade(VALUES, "--wait", "--timeout=5s")
+                release.upgrade(changed, "--wait", "--timeout=5s")
             self.assertIsNotNone(release.get(f"configmaps/{config_map}"))
-            release.upgrade(VALUES, *WAIT)
+            release.upgrade(changed, *WAIT)
             cluster.wait_until_whole()
             templates = {pod["spec"]["terminationGracePeriodSeconds"] for pod in release.items("pods").values()}
             self.assertEqual(templates - {1}, {600})
