@@ -61,7 +61,7 @@ struct FoundFiles {
 }
 
 impl StartPlan {
-    /// Whether the writer of the file to load knew the RDB file, and has written later data. It is then no import.
+    /// Whether the file record shows that the AOF or journal to load is newer than the RDB file on disk.
     pub fn supersedes_dump(&self) -> bool {
         let loaded =
             |found: &FoundFiles| if self.loads == DataFile::Journal { found.journal } else { found.aof };

@@ -42,7 +42,7 @@ TRIAL_ITERATIONS = 3_000_000
 SYNC_MS = 40
 # The narrow link carries this share of the writes that the master had accepted before.
 LINK_SHARE = 0.1
-# It also takes at least this long for one write of each client. A master keeps waiting for a replica within 10 ms.
+# The minimum time in which the link carries one write per client. A master drops a replica only above 10 ms.
 LINK_ROUND_SECONDS = 0.025
 
 # Makes the replica slow. It takes the writes per second before that.
