@@ -28,17 +28,19 @@ bitflags::bitflags! {
         const SUBKEYEVENT = 1 << 18;
         const SUBKEYSPACE_ITEM = 1 << 19;
         const SUBKEYSPACE_EVENT = 1 << 20;
+        /// Redis has this class for its compressed bitmaps. Here, it selects the events of the commands that write bits.
+        const BITMAP = 1 << 22;
         const FIELD_CHANNELS = Self::SUBKEYSPACE.bits() | Self::SUBKEYEVENT.bits() | Self::SUBKEYSPACE_ITEM.bits()
             | Self::SUBKEYSPACE_EVENT.bits();
         /// The `A` alias: all event classes except key misses and new, overwritten and retyped keys.
         const ALL = Self::GENERIC.bits() | Self::STRING.bits() | Self::LIST.bits() | Self::SET.bits()
             | Self::HASH.bits() | Self::ZSET.bits() | Self::EXPIRED.bits() | Self::EVICTED.bits()
-            | Self::STREAM.bits() | Self::MODULE.bits() | Self::ARRAY.bits();
+            | Self::STREAM.bits() | Self::MODULE.bits() | Self::ARRAY.bits() | Self::BITMAP.bits();
     }
 }
 
 /// Each class and its letter, in the order CONFIG GET shows them.
-const LETTERS: [(EventClasses, char); 21] = [
+const LETTERS: [(EventClasses, char); 22] = [
     (EventClasses::GENERIC, 'g'),
     (EventClasses::STRING, '$'),
     (EventClasses::LIST, 'l'),
@@ -49,6 +51,7 @@ const LETTERS: [(EventClasses, char); 21] = [
     (EventClasses::EVICTED, 'e'),
     (EventClasses::STREAM, 't'),
     (EventClasses::MODULE, 'd'),
+    (EventClasses::BITMAP, 'b'),
     (EventClasses::ARRAY, 'a'),
     (EventClasses::NEW, 'n'),
     (EventClasses::OVERWRITTEN, 'o'),
@@ -84,8 +87,8 @@ impl EventClasses {
 impl fmt::Display for EventClasses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = *self;
-        // Redis before 8.8 shows `A` without the class of arrays.
-        if rest.contains(EventClasses::ALL - EventClasses::ARRAY) {
+        // Redis 7 shows `A` without the classes of newer types.
+        if rest.contains(EventClasses::ALL - EventClasses::ARRAY - EventClasses::BITMAP) {
             f.write_str("A")?;
             rest -= EventClasses::ALL;
         }
@@ -102,7 +105,8 @@ mod tests {
 
     #[test]
     fn letters_round_trip() {
-        for (text, canonical) in [("KEA", "AKE"), ("xKg", "gxK"), ("", ""), ("Ezm", "zEm")] {
+        for (text, canonical) in [("KEA", "AKE"), ("xKg", "gxK"), ("", ""), ("Ezm", "zEm"), ("Eab$", "$baE")]
+        {
             assert_eq!(EventClasses::parse(text).unwrap().to_string(), canonical);
         }
         assert_eq!(EventClasses::parse("KQ"), None);

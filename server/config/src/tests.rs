@@ -128,3 +128,17 @@ fn each_directive_works_or_is_harmless_or_gives_a_warning_or_an_error() {
         assert_eq!(kinds.iter().filter(|&&applies| applies).count(), 1, "{name}: {kinds:?}");
     }
 }
+
+#[test]
+fn sizes_have_the_forms_and_ranges_of_valkey() {
+    let parse = |name, word: &str| {
+        let param = &PARAMS[row_of(name).unwrap()];
+        param.parse(&[word.to_owned()], &param.default_value()).ok().map(|value| value.to_text(param))
+    };
+    let most = u64::MAX.to_string();
+    for name in ["commandlog-request-larger-than", "commandlog-reply-larger-than"] {
+        let parsed = ["1mb", "-1", "-2", "-1kb", &most].map(|word| parse(name, word));
+        assert_eq!(parsed, [Some("1048576".into()), Some("-1".into()), None, None, None]);
+    }
+    assert_eq!(parse("cluster-link-sendbuf-limit", &most), Some(most));
+}

@@ -32,7 +32,8 @@ pub enum ParamKind {
     /// `yes`, `no`, or one of these words.
     Bool(AllowedKeywords),
     Int(i64, i64),
-    /// Bytes, with units: `1k` is 1000, `1kb` is 1024, and so on up to `g`.
+    /// Bytes, with units: `1k` is 1000, `1kb` is 1024, and so on up to `g`. If the range has negative numbers, they have
+    /// no unit.
     Memory(i64, i64),
     /// Like `Memory`, but with the full `u64` range.
     Bytes,
@@ -331,7 +332,8 @@ impl Param {
                 within(n.ok_or("argument couldn't be parsed into an integer")?, min, max)
             }
             ParamKind::Memory(min, max) => {
-                within(memory(word).ok_or("argument must be a memory value")?, min, max)
+                let signed = || protocol::number::parse_i64(word.as_bytes()).filter(|_| min < 0);
+                within(memory(word).or_else(signed).ok_or("argument must be a memory value")?, min, max)
             }
             ParamKind::BytesOrShare if word.ends_with('%') => share(word),
             ParamKind::Bytes | ParamKind::BytesOrShare => {
@@ -424,9 +426,9 @@ fn within(n: i64, min: i64, max: i64) -> Result<ParamValue, String> {
 }
 
 /// The sentinel value for a size that overflows `i64`. It fails the range check of every size parameter.
-const TOO_LARGE: i64 = -1;
+const TOO_LARGE: i64 = i64::MIN;
 
-/// Like [`parse_bytes`], but returns an `i64` for range checks. Returns -1 if the size is too large.
+/// Like [`parse_bytes`], but returns an `i64` for range checks. Returns a negative number if the size is too large.
 pub fn memory(text: &str) -> Option<i64> {
     parse_bytes(text).map(|bytes| bytes.try_into().unwrap_or(TOO_LARGE))
 }

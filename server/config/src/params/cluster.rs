@@ -106,8 +106,7 @@ macro_rules! rows {
         Param::int("cluster-ping-interval", 0, 0..=i64::MAX).hidden() => cluster_ping_interval_ms: u64;
         /// A cluster bus link is closed if its send buffer exceeds this size. With 0, the buffer is limited by free memory and by
         /// `maxmemory`, if set. For this purpose, a `maxmemory` below 256 MB is treated as 256 MB.
-        Param::memory("cluster-link-sendbuf-limit", 0, 0..=i64::MAX).differs() =>
-            cluster_link_sendbuf_limit_bytes: usize;
+        Param::bytes("cluster-link-sendbuf-limit", 0).differs() => cluster_link_sendbuf_limit_bytes: usize;
     } };
 }
 pub(super) use rows;

@@ -4,6 +4,8 @@ macro_rules! rows {
     ($($earlier:tt)*) => { table! { $($earlier)*
         /// Balas handles this automatically, or has no equivalent component.
         Param::bool("io-threads-do-reads", false).immutable().harmless();
+        /// IO threads serve all kinds of clients.
+        Param::custom("io-threads-client-types", "all", |words, _| Ok(words.join(" "))).multi().constant().harmless();
         /// The path of a Unix socket for clients. Balas replaces an old socket, an empty file or a dangling link there,
         /// but never a file with contents.
         Param::text("unixsocket", "").immutable().differs() => unixsocket: String;

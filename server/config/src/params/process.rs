@@ -107,13 +107,15 @@ macro_rules! rows {
         /// The maximum number of bytes stored per argument in the slow log.
         Param::int("slowlog-entry-max-string-len", 128, 1..=i64::MAX) => slowlog_entry_max_arg_bytes: usize;
         /// The size threshold in bytes for recording a request in COMMANDLOG. -1 disables this log.
-        Param::int("commandlog-request-larger-than", 1048576, -1..=i64::MAX) => large_request_bytes: i64;
+        Param::memory("commandlog-request-larger-than", 1048576, -1..=i64::MAX) => large_request_bytes: i64;
         /// The number of large requests that COMMANDLOG keeps.
         Param::int("commandlog-large-request-max-len", 128, 0..=i64::MAX) => large_request_log_max_len: usize;
         /// The size threshold in bytes for recording a reply in COMMANDLOG. -1 disables this log.
-        Param::int("commandlog-reply-larger-than", 1048576, -1..=i64::MAX) => large_reply_bytes: i64;
+        Param::memory("commandlog-reply-larger-than", 1048576, -1..=i64::MAX) => large_reply_bytes: i64;
         /// The number of large replies that COMMANDLOG keeps.
         Param::int("commandlog-large-reply-max-len", 128, 0..=i64::MAX) => large_reply_log_max_len: usize;
+        /// CONFIG REWRITE works the same way with either value.
+        Param::bool("config-rewrite-source-aware", false).constant().hidden();
         /// How many milliseconds a script can run before other clients get `BUSY` and can kill it. 0 means no limit.
         Param::int("busy-reply-threshold", 5000, 0..=i64::MAX).alias("lua-time-limit") =>
             busy_reply_threshold_ms: u64;

@@ -56,7 +56,7 @@ fn change_bits<T>(
         cx.keys.insert(key, NewValue::made(&mut bytes), None);
         changes
     };
-    cx.keys.changed_by(changes, key, EventClasses::STRING, "setbit");
+    cx.keys.changed_by(changes, key, EventClasses::STRING | EventClasses::BITMAP, "setbit");
     Ok(())
 }
 

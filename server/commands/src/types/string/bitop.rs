@@ -213,7 +213,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, is_portable: bool) -> HandlerResu
         crate::common::delete(cx, target);
     } else {
         cx.keys.insert(target, NewValue::made(&mut result), None);
-        cx.keys.changed(target, EventClasses::STRING, "set");
+        cx.keys.changed(target, EventClasses::STRING | EventClasses::BITMAP, "set");
     }
     cx.reply.integer(len as i64);
     Ok(())
