@@ -136,7 +136,10 @@ impl Incompatibilities {
                 key.escape_ascii()
             );
         }
-        let fatal_stream = self.ambiguous_stream.as_ref().filter(|_| server.backlens() != backlens);
+        let converts =
+            matches!((server, written_in), (Dialect::Valkey92, _) | (Dialect::Redis812, Dialect::Redis88));
+        let fatal_stream =
+            self.ambiguous_stream.as_ref().filter(|_| server.backlens() != backlens && !converts);
         if server.reads(written_in) && fatal_stream.is_none() && !self.has_enterprise_opcode {
             let needs_modules =
                 !self.modules.is_empty() || !self.module_keys.is_empty() || self.has_unsupported_module;

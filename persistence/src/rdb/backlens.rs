@@ -19,11 +19,15 @@ pub fn depends_on_reader(value: &ValueRef<'_>) -> bool {
 }
 
 impl Dialect {
+    /// Returns the form that Balas writes for these servers.
+    ///
+    /// Redis returned to the long form in 8.10.4. From that version on, it converts the short form only in the RDB versions of
+    /// Redis 8.8 and 8.10. So for Redis, **the short form must always be written in [`Dialect::Redis88`]**.
     pub fn backlens(self) -> BacklenEncoding {
         use Dialect::*;
         match self {
-            Redis70 | Redis72 | Redis74 | Valkey8 | Valkey90 => BacklenEncoding::Long,
-            Redis88 | Redis812 | Valkey9 | Valkey92 => BacklenEncoding::Short,
+            Redis70 | Redis72 | Redis74 | Redis812 | Valkey8 | Valkey90 | Valkey92 => BacklenEncoding::Long,
+            Redis88 | Valkey9 => BacklenEncoding::Short,
         }
     }
 

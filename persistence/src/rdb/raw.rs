@@ -4,6 +4,7 @@
 
 use std::io::{self, Read, Write};
 
+use keyspace::listpack::BacklenEncoding;
 use keyspace::types::EncodingLimits;
 use keyspace::{Entry, Object, Type};
 use protocol::Slot;
@@ -290,7 +291,9 @@ impl RawEncoding {
             && dialect.reads(Dialect::Redis88);
         let backlens =
             backlens_in(self.form.kind, || ChecksumReader::with_buffer(value, 1024)).ok().flatten();
-        let would_crash = backlens.is_some_and(|form| form != dialect.backlens());
+        // The short form is converted for every server, because its payload needs that server's RDB version.
+        let would_crash =
+            backlens.is_some_and(|form| [form, dialect.backlens()].contains(&BacklenEncoding::Short));
         (has_better_form || would_crash || !dialect.reads(self.oldest_dialect())).then_some(dialect)
     }
 

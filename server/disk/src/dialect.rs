@@ -86,10 +86,10 @@ impl DirDialect {
     }
 }
 
-/// Warns, at most once per minute, if a stream is written in an encoding that crashes newer Redis and Valkey versions.
+/// Warns, at most once per minute, if a stream is written in an encoding that crashes some Redis and Valkey versions.
 ///
-/// Each listpack element ends with its own length, the *backlen*. For three element sizes, Redis 8.8 and Valkey 9.1
-/// changed how the backlen is encoded. Balas writes the old encoding unless it knows that the reader needs the new one.
+/// Each listpack element ends with its own length, the *backlen*. For three element sizes, Redis 8.8 to 8.10.3 and
+/// Valkey 9.1 use a shorter backlen. Balas writes the long one unless it knows that the reader needs the short one.
 pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: BacklenEncoding) {
     const INTERVAL_MS: i64 = 60_000;
     static WARNED_AT_MS: Mutex<Option<i64>> = Mutex::new(None);
@@ -101,8 +101,8 @@ pub fn warn_if_ambiguous(key: &[u8], value: &ValueRef<'_>, backlens: BacklenEnco
     if warned_at_ms.is_none_or(|at_ms| now_ms - at_ms > INTERVAL_MS) {
         *warned_at_ms = Some(now_ms);
         log::warning(&format!(
-            "The stream '{}' has a field or value of 16378, 2097146 or 268435450 bytes. It is written for Balas, Redis up \
-             to 8.6 and Valkey up to 9.0. Newer servers crash on it. For them, set rdb-dialect to redis-8.8 or valkey-9.",
+            "The stream '{}' has a field or value of 16378, 2097146 or 268435450 bytes. Redis 8.8 to 8.10.3 and Valkey 9.1 \
+             crash on it as it is written. For these versions, set rdb-dialect to redis-8.8 or valkey-9.",
             log::key(key)
         ));
     }

@@ -113,6 +113,30 @@ fn payloads_and_files_follow_the_setting() {
 }
 
 #[test]
+fn redis_gets_the_short_form_only_in_the_version_that_later_releases_convert() {
+    let balas = start(Kind::Balas);
+    balas.call(&["XADD", "stream", "*", "f", &"x".repeat(16_378)]);
+    let is_short = |bytes: &[u8]| bytes.windows(3).any(|end| end == b"x\x7f\xff");
+    for (dialect, header, expected) in [
+        ("redis-8.8", "REDIS0014", true),
+        ("redis-8.12", "REDIS0017", false),
+        ("valkey-9", "VALKEY080", true),
+        ("valkey-9.2", "VALKEY081", false),
+    ] {
+        balas.ok(&["CONFIG", "SET", "rdb-dialect", dialect]);
+        balas.ok(&["SAVE"]);
+        let file = std::fs::read(balas.dir.join("dump.rdb")).unwrap();
+        assert_eq!((&file[..9], is_short(&file)), (header.as_bytes(), expected), "{dialect}");
+        assert_eq!(is_short(balas.call(&["DUMP", "stream"]).bytes().unwrap()), expected, "{dialect}");
+    }
+    balas.ok(&["CONFIG", "SET", "rdb-dialect", "redis-8.8"]);
+    let replica = start(Kind::Redis8);
+    replica.replicate(balas.port);
+    replica.wait_until_linked();
+    assert!(std::fs::read(replica.dir.join("dump.rdb")).unwrap().starts_with(b"REDIS0014"));
+}
+
+#[test]
 fn a_folder_goes_back_to_its_server() {
     for (kind, _) in readers() {
         let mut server = filled(kind, &[]);

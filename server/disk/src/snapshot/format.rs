@@ -76,10 +76,12 @@ impl SnapshotService {
             SnapshotRecipient::Named(named) => named,
             // Redis 8.8 changed how listpacks encode the trailing length (backlen) of some elements, but not its
             // handshake. Assume that the replica needs the same encoding as this node's own files.
-            SnapshotRecipient::Redis8 if own.backlens() == BacklenEncoding::Short => own,
+            SnapshotRecipient::Redis8 if own == Dialect::Redis88 => own,
             SnapshotRecipient::OwnFiles | SnapshotRecipient::Balas if own.reads(dialect) => own,
             _ => dialect,
         };
+        // Redis 8.10.4 and later read the short backlens only under the header of the versions that wrote them.
+        let dialect = if reader == Dialect::Redis88 && reader.reads(dialect) { reader } else { dialect };
         KeyEncodingOptions { dialect, backlens: reader.backlens() }
     }
 
