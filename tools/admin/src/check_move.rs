@@ -1,5 +1,6 @@
 //! `balas check-move`: finds all nodes of a deployment and reports any features in use that Balas does not support.
 
+mod costs;
 mod defaults;
 mod inspect;
 mod keys;

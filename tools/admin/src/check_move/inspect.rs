@@ -1,7 +1,7 @@
 //! Checks which features a single node uses.
 
 use super::keys::{KeyChecks, KeyInspector};
-use super::{defaults, replication, to_cluster};
+use super::{costs, defaults, replication, to_cluster};
 use client::{Client, ClientError, InfoReply, Value, attribute};
 use common::DeploymentCredentials;
 use protocol::{DataType, Module};
@@ -11,7 +11,7 @@ use survey::{NodeOverview, NodeRole};
 
 /// The server versions that Balas has been tested with.
 const TESTED: [(&str, RangeInclusive<(u32, u32)>); 2] =
-    [("Redis ", (7, 0)..=(8, 8)), ("Valkey ", (8, 0)..=(9, 1))];
+    [("Redis ", (7, 0)..=(8, 12)), ("Valkey ", (8, 0)..=(9, 2))];
 
 /// Modules bundled with Redis or Valkey. They block a migration only if unsupported commands or key types are in use.
 const BUNDLED_MODULES: [&str; 2] = ["json", "lua"];
@@ -212,8 +212,9 @@ impl SourceServerInspector<'_> {
         for name in used_commands(info) {
             let is_internal = INTERNAL_COMMANDS.iter().any(|start| name.starts_with(start));
             if !is_internal && !(self.abilities.has_command)(&name) {
+                let remedy = costs::replacement_of(&name).map(|text| format!(": {text}")).unwrap_or_default();
                 let name = name.to_ascii_uppercase().replace('|', " ");
-                self.report.add(Severity::Blocker, format!("the command {name} is in use"));
+                self.report.add(Severity::Blocker, format!("the command {name} is in use{remedy}"));
             }
             if info.is_in_cluster() && CROSS_SHARD_QUERIES.contains(&name.as_str()) {
                 let text = "it fails while the cluster has masters of both Redis and Balas. See \"Time series in a cluster\" in \
@@ -265,6 +266,7 @@ impl SourceServerInspector<'_> {
         warnings.into_iter().for_each(|text| self.report.add(Severity::Note, text));
         defaults::changed(info, &directives, self.report.has_sentinels)
             .for_each(|text| self.report.add(Severity::ChangedDefault, text));
+        self.report.findings.extend(costs::findings(info, &directives, &Vec::from_iter(used_commands(info))));
         let masteruser = ["masteruser", "primaryuser"].into_iter().find_map(|name| directives.remove(name));
         Ok((acl_lines, masteruser.unwrap_or_default()))
     }

@@ -1,6 +1,7 @@
 //! Finds the keys that block a move: those of unsupported types, module values that Balas cannot decode, and time series whose
 //! compaction rules would stop. Only module values are read.
 
+use super::costs::BITMAP_TYPE;
 use client::{Client, ClientError};
 use common::Error;
 use keyspace::Type;
@@ -114,7 +115,9 @@ fn supported<'k>(
         match (Type::ALL.iter().find(|known| known.name() == name), DataType::named(&name)) {
             (Some(&of), _) => typed.push((key, of)),
             (None, Some(known)) => problems.add(known.info().title.into(), key),
-            (None, None) if name != "none" => problems.add(format!("keys of type '{name}'"), key),
+            (None, None) if name != "none" && name != BITMAP_TYPE => {
+                problems.add(format!("keys of type '{name}'"), key)
+            }
             (None, None) => {}
         }
     }
