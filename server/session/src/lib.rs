@@ -18,6 +18,7 @@
 mod reader;
 mod addresses;
 mod debugger;
+mod decoding;
 mod feed;
 mod large_arguments;
 mod shared_link;
@@ -48,6 +49,7 @@ pub use audit::{AuditLog, check_audit_file};
 pub use client_type::{ClientType, has_memory_limit};
 pub use conn::{Conn, REPLIES_BYTES, SMALL_REPLIES_BYTES, WaitState};
 pub use debugger::{Debugger, DebuggerAction};
+pub use decoding::Decoding;
 pub use feed::{ReplicaFeed, ReplicaFeedState};
 pub use holds::{PauseHolds, PauseOwner, PauseScope, UNTIL_RELEASED};
 pub use io_state::{ConnectionTable, ExclusiveAccess};

@@ -165,6 +165,8 @@ pub struct Session {
     /// If the current command had to [wait for search indexing](crate::WaitCondition::Backlog), identifies the keys
     /// that were awaiting indexing when it arrived. A retry waits only for those keys, not for keys written since.
     pub(crate) stale_mark: Option<u64>,
+    /// Set while another thread decodes the value of the current command.
+    pub decoding: Option<Box<crate::Decoding>>,
     /// The write log offset after the client's last write. Used by WAIT and to decide when delayed replies can be sent.
     pub(crate) last_write_offset: u64,
     /// The writes that replicas must acknowledge before the client's latest replies are

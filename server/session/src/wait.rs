@@ -47,6 +47,8 @@ pub enum WaitCondition {
     /// There is not enough memory for a write, but pending compression may free some. Afterwards, the command runs as
     /// if it had just arrived.
     Compression,
+    /// Another thread [decodes](crate::Decoding) a large value from the master. Afterwards, the command runs again and stores it.
+    Decoding,
     /// Another thread runs the search, and sends the reply.
     Search,
     /// The client is writing faster than the search indexes can keep up. Another thread updates them, then sends the
@@ -87,6 +89,7 @@ impl WaitCondition {
                 | WaitCondition::Exclusive
                 | WaitCondition::Backlog
                 | WaitCondition::Compression
+                | WaitCondition::Decoding
         )
     }
 
@@ -122,6 +125,7 @@ impl WaitCondition {
                 | WaitCondition::Indexing
                 | WaitCondition::HandedOver
                 | WaitCondition::Compression
+                | WaitCondition::Decoding
         )
     }
 }

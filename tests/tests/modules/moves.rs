@@ -157,6 +157,37 @@ fn parts_reach_a_stock_replica_whole_and_damaged_ones_are_removed() {
 }
 
 #[test]
+fn a_replica_serves_clients_while_it_decodes_parts() {
+    let master = Server::start_for_replication(Kind::Balas, &["replication-mode async"]);
+    let mut replica = replica_of(&master, Kind::Balas, AOF);
+    run(&master, &["VADD v VALUES 2 1 2 m", "CMS.INITBYDIM c 1000 5", "TS.ADD t 1 2"]);
+    for (key, meanwhile) in [("v", "PING"), ("c", "CLIENT KILL TYPE master"), ("t", "BGREWRITEAOF")] {
+        let payload = master.call(&["DUMP", key]).bytes().unwrap().to_vec();
+        wait_until("a client is served before the value is decoded", SOON, || {
+            run(&master, &[&format!("DEL {key}")]);
+            payload.chunks(50).for_each(|part| _ = master.call(&[b"RPUSH", key.as_bytes(), part]));
+            replica.wait_until_in_sync(&master);
+            // The replica finds both requests waiting, and begins with its master's.
+            let mut client = replica.accepted_client();
+            replica.pause();
+            run(&master, &[&format!("RESTORE-PARTS {key}"), &format!("PEXPIREAT {key} 6000000000000")]);
+            client.send_all(&[vec!["TYPE", key], Vec::from_iter(meanwhile.split(' '))]);
+            replica.resume();
+            client.receive().to_string() == "list"
+        });
+        replica.wait_until_in_sync(&master);
+    }
+    assert_eq!(master.info("sync_full"), "1");
+    wait_until("the AOF is rewritten", SOON, || replica.info("aof_rewrite_in_progress") == "0");
+    let reads = ["VCARD v", "CMS.INFO c", "TS.GET t", "PEXPIRETIME v", "PEXPIRETIME c", "PEXPIRETIME t"];
+    let state = |server: &Server| reads.map(|line| server.ask_line(line));
+    assert_eq!(state(&replica), state(&master));
+    replica.terminate();
+    replica.restart();
+    assert_eq!(state(&replica), state(&master));
+}
+
+#[test]
 fn rules_are_compared_and_never_stop_silently_in_a_cluster() {
     let ([source, other], dir) = ([(); 2].map(|()| Server::start(Kind::Balas, &[])), TempDir::new());
     let diff = || tool(&format!("diff {} {}", source.address(), other.address()));

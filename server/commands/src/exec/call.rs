@@ -75,7 +75,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
         monitor::show(cx, command, argv);
     }
     // Do not count a blocked command yet: it is counted when it completes.
-    if matches!(cx.wait, Some(WaitCondition::Keys)) {
+    if matches!(cx.wait, Some(WaitCondition::Keys | WaitCondition::Decoding)) {
         cx.timer.skip();
         return;
     }

@@ -90,6 +90,8 @@ pub enum ExecutionOutcome {
     /// There is not enough memory. The command must be called again when value compression has freed memory or run out
     /// of values to compress. It has not changed anything.
     Compression,
+    /// Another thread is decoding the value of a command from the master. The command must be run again afterwards.
+    Decoding,
 }
 
 /// Runs the commands of one thread.
@@ -362,6 +364,7 @@ impl Executor {
             let outcome = match cx.wait {
                 None => ExecutionOutcome::Done,
                 Some(WaitCondition::Exclusive) => ExecutionOutcome::NeedsExclusive,
+                Some(WaitCondition::Decoding) => ExecutionOutcome::Decoding,
                 Some(wait) => ExecutionOutcome::Wait(wait),
             };
             if cx.keys.effects().has_ready() {

@@ -5,12 +5,16 @@ use crate::common::memory_check::MemoryCheck;
 use crate::common::optional_types;
 use crate::common::prelude::*;
 use keyspace::ValueType;
+use keyspace::object::TypedValue;
+use keyspace::types::EncodingLimits;
 use keyspace::types::list::{ListEnd, ListValue};
 use persistence::rdb;
+use session::{Decoding, IoThreadMessage, SessionFlags, WaitCondition};
 
 fn restore_parts(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let (room, must_obey) = (MemoryCheck::of(cx), cx.session.must_obey());
+    let decoded = cx.session.decoding.take().map(|decoding| decoding.finish());
     let Some(parts) = cx.keys.find_typed::<ListValue>(key)? else {
         cx.reply.integer(0);
         return Ok(());
@@ -21,10 +25,19 @@ fn restore_parts(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         )?;
     }
     drop(parts);
+    if cx.session.is(SessionFlags::MASTER) && !cx.in_transaction && decoded.is_none() {
+        cx.session.decoding = decode_elsewhere(cx, key).map(Box::new);
+        if cx.session.decoding.is_some() {
+            cx.wait = Some(WaitCondition::Decoding);
+            return Ok(());
+        }
+    }
     let parts = cx.keys.typed_mut::<ListValue>(key)?.map(|mut parts| std::mem::take(&mut *parts));
     cx.keys.effects().note_copy();
     cx.keys.remove(key);
-    let value = decode(cx, key, parts.unwrap_or_default()).inspect_err(|_| {
+    let value = decoded.unwrap_or_else(|| decode(key, parts.unwrap_or_default(), &cx.settings.limits));
+    let value = value.and_then(|value| optional_types::admit_value(cx, key, &value).map(|()| value));
+    let value = value.inspect_err(|_| {
         cx.keys.rewrite(&[b"DEL", key]);
         cx.keys.changed(key, EventClasses::GENERIC, "del");
     })?;
@@ -42,12 +55,22 @@ fn restore_parts(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn decode(cx: &Cx<'_>, key: &[u8], mut parts: ListValue) -> Result<Object, ReplyError> {
-    let limits = &cx.settings.limits;
+/// Decodes the parts, and frees each one once it is read.
+fn decode(key: &[u8], mut parts: ListValue, limits: &EncodingLimits) -> Result<Object, ReplyError> {
     let parts = &mut std::iter::from_fn(|| parts.pop(ListEnd::Head, limits));
-    let value = rdb::restore_parts(parts, limits).map_err(|error| payload::refusal(key, error))?;
-    optional_types::admit_value(cx, key, &value)?;
-    Ok(value)
+    rdb::restore_parts(parts, limits).map_err(|error| payload::refusal(key, error))
+}
+
+/// Starts to decode the parts on another thread, so that a replica keeps serving its clients. The list stays whole until
+/// the command runs again, because a snapshot may begin or the link may break before then.
+fn decode_elsewhere(cx: &Cx<'_>, key: &[u8]) -> Option<Decoding> {
+    let list = cx.keys.held(key)?.object_arc()?.clone();
+    let (key, limits, mailboxes) = (key.to_vec(), cx.settings.limits, cx.server.mailboxes.clone());
+    let decode = move || {
+        let parts = ListValue::from_object(&list).ok_or(ReplyError::WRONG_TYPE)?;
+        rdb::restore_parts(&mut *parts.texts(), &limits).map_err(|error| payload::refusal(&key, error))
+    };
+    Decoding::start(decode, move || mailboxes.post(0, IoThreadMessage::Wake)).ok()
 }
 
 pub(crate) const COMMANDS: &[CommandSpec] = &[row::server("restore-parts", 2, flags!(WRITE), restore_parts)

@@ -258,8 +258,7 @@ impl IoThread {
         let now_ms = clock::steady_ms();
         let mut check = WaitConditionChecker::new(server, now_ms);
         for token in self.waits.to_poll(&server.data) {
-            let waiting = guard.state().get(token).and_then(|conn| conn.waiting());
-            if waiting.is_some_and(|waiting| check.is_over(&waiting.wait)) {
+            if guard.state().get(token).is_some_and(|conn| check.is_over(conn)) {
                 self.resume(guard, token, None);
             }
         }

@@ -101,7 +101,7 @@ pub(super) fn is_abandoned(conn: &Conn, now_ms: i64) -> bool {
     let idle_ms = now_ms - conn.session().last_used_ms();
     conn.peer_closed()
         && match conn.wait() {
-            Some(WaitCondition::Indexing | WaitCondition::Compression) => false,
+            Some(WaitCondition::Indexing | WaitCondition::Compression | WaitCondition::Decoding) => false,
             Some(WaitCondition::Search | WaitCondition::Backlog) => idle_ms > SEARCH_LINGER_MS,
             Some(WaitCondition::Delayed) => conn.session().metered_usage().is_some_and(|usage| {
                 usage.is_at_connection_limit()

@@ -418,6 +418,7 @@ impl Outbox {
                         | WaitCondition::Search
                         | WaitCondition::Backlog
                         | WaitCondition::Compression
+                        | WaitCondition::Decoding
                 )
             )
         {

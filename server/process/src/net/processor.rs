@@ -387,6 +387,7 @@ impl RequestProcessor {
             ExecutionOutcome::SlotHeld => conn
                 .start_waiting(WaitCondition::SlotHeld { changes: guard.server.data.holds().slot_changes() }),
             ExecutionOutcome::Compression => conn.start_waiting(WaitCondition::Compression),
+            ExecutionOutcome::Decoding => conn.start_waiting(WaitCondition::Decoding),
             ExecutionOutcome::Backlog => conn.start_waiting(WaitCondition::Backlog),
             ExecutionOutcome::Wait(wait) => conn.start_waiting(wait),
             ExecutionOutcome::NeedsFirstThread => {
@@ -406,6 +407,7 @@ impl RequestProcessor {
                 | ExecutionOutcome::SlotHeld
                 | ExecutionOutcome::Backlog
                 | ExecutionOutcome::Compression
+                | ExecutionOutcome::Decoding
                 | ExecutionOutcome::NeedsFirstThread
         )
     }

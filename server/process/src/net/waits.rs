@@ -180,6 +180,7 @@ pub(super) fn write_reply(
         | WaitCondition::ReportedWrites
         | WaitCondition::SlotHeld { .. }
         | WaitCondition::Compression
+        | WaitCondition::Decoding
         | WaitCondition::Exclusive
         | WaitCondition::Delayed
         | WaitCondition::HandedOver
@@ -203,9 +204,10 @@ impl<'s> WaitConditionChecker<'s> {
         WaitConditionChecker { server, now_ms, unmet: None }
     }
 
-    /// Whether a polled wait is over.
-    pub(super) fn is_over(&mut self, wait: &WaitCondition) -> bool {
+    /// Whether a client's polled wait is over.
+    pub(super) fn is_over(&mut self, conn: &Conn) -> bool {
         let server = self.server;
+        let Some(WaitState { wait, .. }) = conn.waiting() else { return false };
         match wait {
             WaitCondition::Replicas { replicas, offset, deadline_ms, disks, .. } => {
                 let enough = match disks {
@@ -227,6 +229,7 @@ impl<'s> WaitConditionChecker<'s> {
             WaitCondition::SlotHeld { changes } => server.data.holds().slot_changes() > *changes,
             WaitCondition::ReportedWrites => server.replication.request_role_change(),
             WaitCondition::Compression => !server.data.must_await_compression(),
+            WaitCondition::Decoding => conn.session().decoding.as_ref().is_none_or(|it| it.is_done()),
             WaitCondition::Stalled => {
                 server.stalls.service() == ServiceLevel::Normal
                     && server.data.paused() != PauseScope::Keys
