@@ -102,7 +102,7 @@ impl Replication {
             _ => {}
         }
         let is_from_redis = conn.is_master() && conn.session().json_writer().is_redis();
-        let marked = is_from_redis.then(|| crate::projection_mark::marked(argv, bytes)).flatten();
+        let marked = is_from_redis.then(|| crate::redis_marks::marked(argv, bytes)).flatten();
         let bytes = marked.as_deref().unwrap_or(bytes);
         self.append_to_log(conn, bytes, large.unwrap_or(&LargeArguments::default()), out);
     }

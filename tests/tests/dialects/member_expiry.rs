@@ -1,6 +1,7 @@
-//! The expiry of set members, as the documentation of Redis 8.12 describes it.
+//! The expiry of set members, as in Redis 8.12.
 
 use super::admission::SILENT;
+use super::assert_events;
 use super::dirs::rewrite_aof;
 use super::sample::run;
 use super::values::expect;
@@ -20,12 +21,21 @@ const WRITES: &[(&str, &str)] = &[
     ("SADDEX b MXX MEMBERS 1 x", "1"),
     ("SADDEX b EX 0 MEMBERS 2 y z", "1"),
     ("SUNIONSTORE union a b", "5"),
-    ("SEXPIRETIME union MEMBERS 5 1 2 3 4 x", "6000000000 5000000000 -1 -1 -1"),
+    ("SEXPIRETIME union MEMBERS 5 1 2 3 4 x", "6000000000 5000000000 6000000000 -1 -1"),
     ("SINTERSTORE common a b", "2"),
     ("SEXPIRETIME common MEMBERS 2 1 3", "5000000000 6000000000"),
     ("SDIFFSTORE a a b", "2"),
     ("SMOVE a b 2", "1"),
     ("SPEXPIRETIME b MEMBERS 1 2", "T"),
+    ("SADD p 1 x", "2"),
+    ("SMOVE p b 1", "1"),
+    ("SMOVE common p 3", "1"),
+    ("SMOVE p union 3", "1"),
+    ("SPEXPIREAT p T MEMBERS 1 x", "1"),
+    ("SMOVE p b x", "1"),
+    ("SPEXPIRETIME b MEMBERS 2 1 x", "-1 T"),
+    ("SMOVE b common 3", "1"),
+    ("SEXPIRE b 9 XX GT MEMBERS 1 x", "-ERR Multiple condition flags specified"),
     ("SEXPIRE a 0 MEMBERS 1 4", "2"),
     ("COPY b a", "1"),
     ("ZUNION 1 a", "-ERR sets with members that expire cannot be used as sorted sets"),
@@ -73,6 +83,40 @@ fn expiries_reach_replicas_and_files() {
             master.restart();
             assert_eq!(state(&master), expected, "{preamble:?}");
         }
+    }
+}
+
+#[test]
+fn only_changes_of_members_publish_events() {
+    assert_events(&[
+        ("SADDEX s EXAT 6000000000 MEMBERS 3 a b c", "1", "new s, sadd s, sexpire s"),
+        ("SADDEX s EXAT 6000000000 MEMBERS 1 a", "0", ""),
+        ("SMOVE s t a", "1", "srem s, new t, sadd t, sexpire t"),
+        ("SADD t b", "1", "sadd t"),
+        ("SMOVE s t b", "1", "srem s, sexpire t"),
+        ("SADD s a", "1", "sadd s"),
+        ("SMOVE s t a", "1", "srem s, spersist t"),
+        ("SADD s a", "1", "sadd s"),
+        ("SMOVE s t a", "1", "srem s"),
+    ]);
+}
+
+#[test]
+fn a_logged_move_has_the_meaning_of_its_writer() {
+    // Without a preamble, the AOF does not name Balas as its writer.
+    for (preamble, name, expected) in
+        [("yes", "SMOVE", "-1"), ("yes", "sMoVe", "6000000000"), ("no", "SMOVE", "6000000000")]
+    {
+        let mut server = start(&["appendonly yes", &format!("aof-use-rdb-preamble {preamble}")]);
+        run(&server, &["SADDEX from EXAT 6000000000 MEMBERS 1 m", "SADD to m"]);
+        server.kill();
+        let path = server.dir.join("appendonlydir/appendonly.aof.1.incr.aof");
+        let mut log = std::fs::read(&path).unwrap();
+        balas_tests::resp::encode(&[name, "from", "to", "m"], &mut log);
+        std::fs::write(&path, log).unwrap();
+        server.restart();
+        assert_eq!(server.ask_line("SEXPIRETIME to MEMBERS 1 m"), expected, "{preamble} {name}");
+        assert_eq!(server.ask_line("EXISTS from"), "0");
     }
 }
 

@@ -27,11 +27,27 @@ mod users;
 mod values;
 
 use balas_tests::resp::Client;
+use balas_tests::server::{Kind, Server};
 
 /// Sends each line to stock and to Balas, and asserts that the replies are equal. Lines are separated by `;`.
 #[track_caller]
 fn assert_same_replies(stock: &mut Client, balas: &mut Client, lines: &str) {
     for line in lines.split(';').map(str::trim) {
         assert_eq!(balas.call_line(line), stock.call_line(line), "{line}");
+    }
+}
+
+/// Runs each command on a new server, and asserts its reply and its keyspace events.
+#[track_caller]
+fn assert_events(script: &[(&str, &str, &str)]) {
+    let server = Server::start(Kind::Balas, &["notify-keyspace-events EAn"]);
+    let (mut client, mut listener) = (server.client(), server.client());
+    listener.call(&["PSUBSCRIBE", "*"]);
+    for &(line, reply, events) in script {
+        values::expect(&mut client, &[(line, reply)]);
+        client.call_line("PUBLISH end x");
+        let messages = std::iter::repeat_with(|| listener.receive().texts());
+        let event = |words: Vec<String>| Some(format!("{} {}", words[2].split_once(':')?.1, words[3]));
+        assert_eq!(Vec::from_iter(messages.map_while(event)).join(", "), events, "{line}");
     }
 }

@@ -1,4 +1,4 @@
-//! The commands of Redis 8.10, Redis 8.12 and Valkey 9.2, with the replies that their documentation describes. A null is -1.
+//! The commands of Redis 8.10, Redis 8.12 and Valkey 9.2, with the replies of these servers. A null is -1.
 
 use super::sample::assert_follows;
 use super::values::expect;
@@ -13,6 +13,28 @@ fn expect_with_old_replica(script: &[(&str, &str)]) {
     replica.wait_until_in_sync(&master);
     expect(&mut master.client(), script);
     assert_follows(&master, &replica);
+}
+
+#[test]
+fn moves_between_sorted_sets_publish_the_events_of_redis() {
+    super::assert_events(&[
+        ("ZADD z 1 a 2 b 3 c 4 d", "4", "new z, zadd z"),
+        ("ZMOVE z y MIN", "a 1", "new y, zpopmin z, zadd y"),
+        ("ZADD y 2 b 9 c", "2", "zadd y"),
+        ("ZMOVE z y BYSCORE 2 2", "b 2", "zrem z"),
+        ("BZMOVE z y MAX 0", "d 4", "zpopmax z, zadd y"),
+        ("ZMOVEMEMBER z y MEMBERS 2 c c", "c 3", "zrem z, del z, zadd y"),
+    ]);
+}
+
+#[test]
+fn the_event_class_of_bitmaps_selects_writes_of_bits() {
+    super::assert_events(&[
+        ("CONFIG SET notify-keyspace-events Eb", "OK", ""),
+        ("SET s 1", "OK", ""),
+        ("SETBIT b 1 1", "0", "setbit b"),
+        ("BITOP NOT c b", "1", "set c"),
+    ]);
 }
 
 #[test]

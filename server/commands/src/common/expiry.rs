@@ -154,6 +154,15 @@ impl ExpiryConditions {
         }
     }
 
+    /// Like [`ExpiryConditions::read`], but fails at a second condition, as Redis does for set members.
+    pub(crate) fn read_single(&mut self, args: &mut Args<'_>) -> HandlerResult {
+        self.read(args);
+        if [self.nx, self.xx, self.gt, self.lt].into_iter().filter(|&is_set| is_set).count() > 1 {
+            return Err(ReplyError::fixed("ERR Multiple condition flags specified"));
+        }
+        Ok(())
+    }
+
     /// Fails if the conditions are mutually exclusive.
     pub(crate) fn check(&self) -> HandlerResult {
         if self.nx && (self.xx || self.gt || self.lt) {

@@ -141,7 +141,7 @@ type ExpiryByMember = foldhash::HashMap<Vec<u8>, i64>;
 
 impl SetOperation {
     /// Returns the expiry time that each member of the result inherits from the input sets: the latest for a union, and
-    /// otherwise the earliest. A member without a TTL is treated as expiring last.
+    /// otherwise the earliest. A set that has the member without a TTL does not count.
     fn expiries(self, result: &SetValue, sets: &[Option<LiveMembers<'_>>]) -> ExpiryByMember {
         let choose = if matches!(self, SetOperation::Unite) { i64::max } else { i64::min };
         let mut expiries = ExpiryByMember::default();
@@ -154,15 +154,6 @@ impl SetOperation {
                         .and_modify(|old| *old = choose(*old, at_ms))
                         .or_insert(at_ms);
                 }
-            }
-        }
-        if matches!(self, SetOperation::Unite) && !expiries.is_empty() {
-            for live in sets.iter().flatten() {
-                let lasting = live
-                    .iter()
-                    .map(|member| member.to_text())
-                    .filter(|member| live.expires_at(member).is_none());
-                lasting.for_each(|member| _ = expiries.remove(&*member));
             }
         }
         expiries

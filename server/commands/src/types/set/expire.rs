@@ -46,12 +46,12 @@ fn members<'a>(
 
 fn expire(cx: &mut Cx<'_>, args: &mut Args<'_>, unit: ExpiryUnit) -> HandlerResult {
     let key = args.key()?;
-    let at_ms = at_ms(cx, unit, args.bytes()?)?;
     let mut conditions = ExpiryConditions::default();
-    let fields = members(args, |args| {
-        conditions.read(args);
-        conditions.check()
-    })?;
+    let parsed = at_ms(cx, unit, args.bytes()?)
+        .and_then(|at_ms| Ok((at_ms, members(args, |args| conditions.read_single(args))?)));
+    // Redis checks the key's type first.
+    let (at_ms, fields) =
+        parsed.map_err(|error| cx.keys.find_typed::<SetValue>(key).err().unwrap_or(error))?;
     field_expiry::expire::<SetValue>(cx, key, ExpireArgs { at_ms, conditions, fields })
 }
 
@@ -126,6 +126,7 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: ExpiryUpdate) -> 
     for member in members.iter() {
         let is_new = set.insert(member, limits);
         match expiry {
+            ExpiryUpdate::At(at_ms) if set.stored().expires_at(member) == Some(at_ms) => continue,
             ExpiryUpdate::At(at_ms) => _ = set.set_expiry(member, Some(at_ms), limits),
             ExpiryUpdate::Remove if set.stored().expires_at(member).is_some() => {
                 set.set_expiry(member, None, limits);
@@ -138,9 +139,10 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: ExpiryUpdate) -> 
     }
     drop(set);
     cx.keys.changed_by(changes, key, EventClasses::SET, "sadd");
-    if changes > 0 {
-        cx.keys.rewrite_with(&[b"SADD", key], members);
+    if changes == 0 {
+        return Ok(0);
     }
+    cx.keys.rewrite_with(&[b"SADD", key], members);
     if let ExpiryUpdate::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
         cx.keys.event(EventClasses::SET, "sexpire", key);

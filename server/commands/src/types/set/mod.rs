@@ -9,6 +9,7 @@ use crate::common::{
     ScanElementKind, ScanOptions, delete, element, positive, random_count, random_rounds, reply_empty_scan,
     reply_scan, scan_cursor,
 };
+use crate::types::field_expiry;
 use keyspace::types::ExpiringFields;
 use keyspace::types::set::SetValue;
 use protocol::Argv;
@@ -57,7 +58,7 @@ fn remove(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>) -> Result<usize, Reply
     Ok(removed)
 }
 
-/// SMOVE. The member keeps its expiry, unless the destination already contains that member.
+/// SMOVE. The member keeps its expiry, or its lack of one, even if the destination already contains it.
 fn smove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let from = args.key()?;
     let to = args.key()?;
@@ -70,17 +71,35 @@ fn smove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.find_typed::<SetValue>(to)?;
     cx.reply.integer(i64::from(found.is_some()));
     let Some(at_ms) = found.filter(|_| from != to) else { return Ok(()) };
-    remove(cx, from, args.argv().tail(3))?;
+    let members = args.argv().tail(3);
+    remove(cx, from, members)?;
+    // Balas 0.7.0 kept the destination's expiry, and its logs must keep their results.
+    let replaces_expiry = !cx.session.must_obey() || replication::is_of_redis(cx.session, cx.argv);
     let mut set = cx.keys.get_or_create_timed::<SetValue>(to, [member])?;
     let is_new = set.insert(member, &cx.settings.limits);
-    if is_new {
+    let old_ms = set.stored().expires_at(member);
+    let sets_expiry = (is_new || replaces_expiry) && at_ms.or(old_ms).is_some();
+    if sets_expiry {
         set.set_expiry(member, at_ms, &cx.settings.limits);
     }
     drop(set);
-    if at_ms.is_some() {
-        cx.keys.note_field_expiry(to);
+    if is_new {
+        cx.keys.changed(to, EventClasses::SET, "sadd");
     }
-    cx.keys.changed_by(usize::from(is_new), to, EventClasses::SET, "sadd");
+    if !sets_expiry {
+        cx.keys.unchanged();
+        return Ok(());
+    }
+    cx.keys.note_field_expiry(to);
+    cx.keys.changed(to, EventClasses::SET, if at_ms.is_some() { "sexpire" } else { "spersist" });
+    if !is_new {
+        // These commands have the same effect in every version.
+        cx.keys.rewrite(&[b"SREM", from, member]);
+        match at_ms {
+            Some(at_ms) => field_expiry::log_times::<SetValue>(cx, to, at_ms, 1, |_| member),
+            None => field_expiry::log_persist::<SetValue>(cx, to, members),
+        }
+    }
     Ok(())
 }
 

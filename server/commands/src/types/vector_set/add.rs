@@ -121,9 +121,9 @@ impl<'a> Addition<'a> {
     }
 }
 
-/// Returns the rounding of the server that has accepted this VADD. See [`replication::VADD_OF_REDIS`].
+/// Returns the rounding of the server that has accepted this VADD.
 fn rounding_of(cx: &Cx<'_>) -> ScaleRounding {
-    let is_from_redis = cx.session.json_writer().is_redis() || cx.argv.name() == replication::VADD_OF_REDIS;
+    let is_from_redis = replication::is_of_redis(cx.session, cx.argv);
     if cx.session.must_obey() && !is_from_redis { ScaleRounding::Twice } else { ScaleRounding::Once }
 }
 

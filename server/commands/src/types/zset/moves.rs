@@ -7,7 +7,7 @@ use crate::common::{count_to_pop, counted_members, deadline_ms, score};
 use crate::exec::wait::{must_queue, wait};
 use crate::types::string::options::existence;
 use keyspace::types::number::append_double;
-use keyspace::types::zset::{ScoreRange, ScoredMember, ZSetValue};
+use keyspace::types::zset::{AddOptions, AddOutcome, ScoreRange, ScoredMember, ZSetValue};
 use protocol::ArgVec;
 use session::BlockedOn;
 
@@ -22,10 +22,11 @@ fn outermost(zset: &ZSetValue, end: PopEnd, count: usize) -> SelectedMembers {
 }
 
 /// Moves members to another sorted set, and replies with the moved members and their scores. `choose` selects the
-/// members, given the source and destination sets.
+/// distinct members, given the source and destination sets. `event` is published for the source.
 fn move_members(
     cx: &mut Cx<'_>,
     (from, to): (&[u8], &[u8]),
+    event: &str,
     choose: impl FnOnce(&ZSetValue, Option<&ZSetValue>) -> SelectedMembers,
 ) -> HandlerResult {
     let mut chosen = Vec::new();
@@ -39,22 +40,28 @@ fn move_members(
         cx.reply.null_array();
         return Ok(());
     }
-    let mut source = cx.keys.get_or_create::<ZSetValue>(from)?;
-    // Remove the members from the source. This also drops duplicates, in case the command names a member twice.
-    chosen.retain(|(member, _)| source.remove(member).is_some());
-    drop(source);
-    cx.keys.changed_by(chosen.len(), from, EventClasses::ZSET, "zrem");
-    cx.keys.remove_if_empty(from);
     let mut target = cx.keys.get_or_create::<ZSetValue>(to)?;
+    let mut has_changed = false;
     cx.reply.array(chosen.len());
     for (member, value) in &chosen {
-        target.insert(member, *value, &cx.settings.limits);
+        let outcome = target.add(member, *value, AddOptions::default(), &cx.settings.limits);
+        has_changed |= matches!(outcome, Ok(AddOutcome::New(_) | AddOutcome::Updated(_)));
         cx.reply.array(2);
         cx.reply.bulk(member);
         score(&mut cx.reply, *value);
     }
     drop(target);
-    cx.keys.changed_by(chosen.len(), to, EventClasses::ZSET, "zadd");
+    if !has_changed {
+        cx.keys.unchanged();
+    }
+    let mut source = cx.keys.get_or_create::<ZSetValue>(from)?;
+    chosen.iter().for_each(|(member, _)| _ = source.remove(member));
+    drop(source);
+    cx.keys.changed_by(chosen.len(), from, EventClasses::ZSET, event);
+    cx.keys.remove_if_empty(from);
+    if has_changed {
+        cx.keys.changed_by(chosen.len(), to, EventClasses::ZSET, "zadd");
+    }
     if cx.keys.is_logged() {
         log(cx, (from, to), &chosen);
     }
@@ -81,11 +88,13 @@ fn zmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.left() >= 3 && args.flag("BYSCORE") {
         let range = ScoreRange::parse(args.bytes()?, args.bytes()?).ok_or(NOT_SCORES)?;
         let count = if args.is_empty() { usize::MAX } else { count_to_pop(args)? };
-        return move_members(cx, keys, |source, _| first(count, source.range(source.ranks_by_score(&range))));
+        return move_members(cx, keys, "zrem", |source, _| {
+            first(count, source.range(source.ranks_by_score(&range)))
+        });
     }
     let end = end_to_pop(args)?;
     let count = count_to_pop(args)?;
-    move_members(cx, keys, |source, _| outermost(source, end, count))
+    move_members(cx, keys, end.event(), |source, _| outermost(source, end, count))
 }
 
 fn bzmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -99,7 +108,7 @@ fn bzmove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         wait(cx, BlockedOn::SortedSet, &[from], deadline_ms, cx.argv.into());
         return Ok(());
     }
-    move_members(cx, (from, to), |source, _| outermost(source, end, count))
+    move_members(cx, (from, to), end.event(), |source, _| outermost(source, end, count))
 }
 
 fn zmovemember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -114,9 +123,11 @@ fn zmovemember(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         }
     }
     let members = members.ok_or(ReplyError::SYNTAX)?;
-    move_members(cx, keys, |source, target| {
+    move_members(cx, keys, "zrem", |source, target| {
         let exists = |member| target.is_some_and(|target| target.contains(member));
-        let allowed = members.iter().filter(|&member| must_exist.is_none_or(|must| must == exists(member)));
+        let mut seen = foldhash::HashSet::default();
+        let distinct = members.iter().filter(|&member| members.len() == 1 || seen.insert(member));
+        let allowed = distinct.filter(|&member| must_exist.is_none_or(|must| must == exists(member)));
         allowed.filter_map(|member| Some((member.to_vec(), source.score(member)?))).collect()
     })
 }

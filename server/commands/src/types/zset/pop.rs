@@ -23,7 +23,7 @@ pub(super) enum PopEnd {
 
 impl PopEnd {
     /// Returns the name of the keyspace event.
-    fn event(self) -> &'static str {
+    pub(super) fn event(self) -> &'static str {
         if self == PopEnd::Min { "zpopmin" } else { "zpopmax" }
     }
 
