@@ -45,6 +45,11 @@ impl Aggregator {
         matches!(self, Count | CountNan | CountAll)
     }
 
+    /// Whether a sample with this value can be part of the result.
+    pub(crate) fn uses(self, value: f64) -> bool {
+        self == CountAll || value.is_nan() == (self == CountNan)
+    }
+
     pub(crate) fn is_spread(self) -> bool {
         matches!(self, StdP | StdS | VarP | VarS)
     }
@@ -69,6 +74,7 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
+    #[inline]
     pub(crate) fn of(aggregators: &[Aggregator]) -> Needs {
         let squares = aggregators.iter().any(|it| it.is_spread());
         Needs {
@@ -94,7 +100,7 @@ pub struct Totals {
     pub max: f64,
     pub first: f64,
     pub last: f64,
-    /// `None` unless an aggregator needs it, and in a saved state.
+    /// `None` unless an aggregator needs it, and in Redis' format.
     pub spread: Option<Spread>,
 }
 
@@ -134,20 +140,12 @@ impl Totals {
     }
 
     #[inline]
-    pub(crate) fn add_to_sum(&mut self, value: f64) {
+    fn add_to_sum(&mut self, value: f64) {
         // Knuth's TwoSum.
         let sum = self.sum + value;
         let added = sum - self.sum;
         self.sum_error += (self.sum - (sum - added)) + (value - added);
         self.sum = sum;
-    }
-
-    /// Takes a number out of the totals that the variance uses.
-    pub(crate) fn remove_from_spread(&mut self, value: f64) {
-        self.count -= 1;
-        self.add_to_sum(-value);
-        self.squares -= value * value;
-        self.spread.iter_mut().for_each(|spread| spread.remove(value));
     }
 
     /// Adds the values of samples. Totals that are not in `needs` become meaningless.

@@ -41,6 +41,7 @@ pub use range::{BucketBudget, RangeQuery, Rows, TooManyBuckets};
 pub use rule::{DestinationWrite, OpenBucket, Rule};
 pub use samples::{ChunkInfo, DefragPolicy, Samples};
 pub use series::{CompactionLinks, DuplicatePolicy, SeriesSettings, TimeSeries, WriteError};
+pub use spread::Spread;
 pub use syntax::{CHUNK_BYTES, SeriesOptions, parse_duplicate_option, parse_rule, parse_span, position_of};
 pub use weighted::WeightedMean;
 pub use writes::{Compaction, RuleWrite};

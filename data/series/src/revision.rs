@@ -1,224 +1,226 @@
-//! Updates the buckets of a rule after a change that is not an append.
+//! Computes the buckets of a rule from its summary and the source's samples, and keeps the summary up to date.
 //!
-//! A bucket is recomputed from the source, unless it is *cut*: some of its samples have expired. A cut bucket is
-//! [amended](Bucket::amended) instead, starting from the open bucket or from the value in the destination.
+//! **Invariant:** a sample that retention removes is first [summarized](Rule::summarize). Hidden samples count like any other.
 
-use crate::bucket::Difference;
 use crate::samples::RetainedSamples;
-use crate::{Aggregator, Bucket, DestinationWrite, Direction, OpenBucket, Rule, Sample, Semantics};
+use crate::{
+    Aggregator::Twa, Bucket, DestinationWrite, Direction, OpenBucket, Rule, Sample, Samples, Semantics,
+    Totals,
+};
+use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-/// A change to a source that has been made.
-pub(crate) struct SourceEdit<'s> {
-    pub(crate) times: RangeInclusive<u64>,
-    pub(crate) semantics: Semantics,
-    /// The samples before the change. `None` if no bucket is treated as cut.
-    pub(crate) before: Option<RetainedSamples<'s>>,
-    pub(crate) after: RetainedSamples<'s>,
-    /// The newest sample that has expired.
-    pub(crate) expired: Option<Sample>,
-    /// Whether saving the series before the change would have kept `expired`.
-    pub(crate) is_expired_saved: bool,
-    /// Whether the series was loaded, and so may lack `expired` although samples have expired.
-    pub(crate) was_loaded: bool,
-    /// The time of the last sample before the change.
-    pub(crate) old_last: u64,
+/// The samples that a rule's buckets consist of.
+#[derive(Clone, Copy)]
+pub(crate) struct History<'h> {
+    rule: &'h Rule,
+    summary: Option<&'h Bucket>,
+    stored: RetainedSamples<'h>,
+    semantics: Semantics,
 }
 
-impl SourceEdit<'_> {
-    /// Returns the last number before `time`, even if it has expired.
-    fn number_before(&self, time: u64) -> Option<Sample> {
-        let expired = self.expired.filter(|expired| expired.time < time && !expired.value.is_nan());
-        self.after.number_before(time).or(expired)
-    }
+/// The buckets that a change to `times` affects, latest first. It is made before the change.
+pub(crate) struct Revision {
+    times: RangeInclusive<u64>,
+    buckets: Vec<AffectedBucket>,
+    newest_time: Option<u64>,
+}
 
+struct AffectedBucket {
+    times: RangeInclusive<u64>,
+    /// Whether the bucket is written with [`DestinationWrite::Replace`].
+    is_conditional: bool,
+    old: Option<f64>,
+}
+
+impl History<'_> {
     /// Returns the time that is in the open bucket.
-    fn newest_time(&self) -> Option<u64> {
-        self.after.samples.last().or(self.expired).map(|newest| newest.time)
-    }
-}
-
-pub(crate) struct Revision<'r> {
-    rule: &'r mut Rule,
-    edit: &'r SourceEdit<'r>,
-    destination: Option<RetainedSamples<'r>>,
-    /// The changes to the destination, and whether [`Semantics::Legacy`] makes them too.
-    pub(crate) writes: Vec<(DestinationWrite, bool)>,
-    /// False if a result depends on expired samples. A closed bucket then keeps its value, and the open one is recomputed.
-    pub(crate) is_exact: bool,
-}
-
-impl<'r> Revision<'r> {
-    pub(crate) fn new(
-        rule: &'r mut Rule,
-        edit: &'r SourceEdit<'r>,
-        destination: Option<RetainedSamples<'r>>,
-    ) -> Revision<'r> {
-        Revision { rule, edit, destination, writes: Vec::new(), is_exact: true }
+    fn newest_time(self) -> Option<u64> {
+        let summarized = self.summary.and(self.rule.summarized_until());
+        self.stored.samples.last().map(|last| last.time).max(summarized)
     }
 
-    /// Revises all buckets that the change affects.
-    pub(crate) fn revise_all(&mut self) {
-        let (buckets, edit) = (self.rule.buckets, self.edit);
-        self.is_exact &= !self.moves_unknown_line();
-        let [first, last] = [edit.times.start(), edit.times.end()].map(|&time| buckets.around(time));
-        let newest = edit.newest_time().map(|time| buckets.around(time));
-        let reopened = newest.clone().filter(|newest| !newest.contains(&edit.old_last));
-        let mut affected = Vec::from_iter([first.clone(), last.clone()].into_iter().chain(reopened.clone()));
-        affected.extend(self.neighbors());
-        affected.sort_by_key(|times| *times.start());
-        affected.dedup();
-        if first != last {
-            self.writes.push((DestinationWrite::Remove(first.end() + 1..=last.start() - 1), true));
-        }
-        // Revising the newest bucket replaces the open one, so the later buckets come first.
-        affected.into_iter().rev().for_each(|times| self.revise(times));
-        match (newest, reopened) {
-            (None, _) => self.rule.open = None,
-            (_, Some(times)) if self.rule.open_at(*times.start()).is_some() => {
-                let is_portable = !self.is_cut(&times);
-                self.writes.push((DestinationWrite::Remove(*times.start()..=*times.start()), is_portable));
-            }
-            _ => {}
-        }
+    /// Returns the last number before `time`, if the aggregator needs it.
+    fn previous(self, time: u64) -> Option<Sample> {
+        (self.rule.aggregator == Twa).then_some(())?;
+        let summarized =
+            self.summary.and_then(|summary| summary.weighted.previous).filter(|it| it.time < time);
+        summarized.into_iter().chain(self.stored.number_before(time)).max_by_key(|number| number.time)
     }
 
-    /// Revises the closed bucket whose line leads to a sample that was appended.
-    pub(crate) fn revise_predecessor(&mut self) {
-        let (neighbors, time) = (self.neighbors(), *self.edit.times.start());
-        neighbors.into_iter().filter(|times| *times.end() < time).for_each(|times| self.revise(times));
+    /// Returns the first number after `time`, if the aggregator needs it and it has not been removed.
+    fn next(self, time: u64) -> Option<Sample> {
+        (self.rule.aggregator == Twa).then_some(())?;
+        let removed = self.summary.and_then(|summary| summary.span).filter(|&(first, _)| time < first);
+        self.stored.number_after(time).filter(|next| removed.is_none_or(|(first, _)| next.time <= first))
     }
 
-    /// Returns the existing buckets of the numbers beside the change, whose time-weighted averages depend on it.
-    fn neighbors(&self) -> Vec<RangeInclusive<u64>> {
-        let SourceEdit { times, semantics, after, expired, .. } = self.edit;
-        if self.rule.aggregator != Aggregator::Twa || *semantics == Semantics::Legacy {
-            return Vec::new();
-        }
-        let earlier = after.number_before(*times.start()).or(*expired);
-        // An open bucket without numbers still holds the previous one.
-        let later = after.number_after(*times.end()).or(after.samples.last());
-        let exists = |times: &RangeInclusive<u64>| {
-            self.rule.open_at(*times.start()).is_some() || self.stored(times).is_some()
-        };
-        earlier.into_iter().chain(later).map(|it| self.rule.buckets.around(it.time)).filter(exists).collect()
-    }
-
-    /// Returns the destination's sample for a bucket.
-    fn stored(&self, times: &RangeInclusive<u64>) -> Option<Sample> {
-        self.destination?.get(*times.start())
-    }
-
-    /// Whether the line of a time-weighted average may lead to the first retained number from an unknown one.
-    fn has_unknown_line(&self) -> bool {
-        let (rule, edit) = (&*self.rule, self.edit);
-        let Some(before) = edit.before.filter(|_| rule.aggregator == Aggregator::Twa) else { return false };
-        if let Some(expired) = edit.expired {
-            return expired.value.is_nan();
-        }
-        let has_earlier_bucket = || {
-            let start = *rule.buckets.around(before.first_number()?.time).start();
-            self.destination?.number_before(start)
-        };
-        rule.open.as_ref().is_some_and(|open| open.has_unknown_samples)
-            || edit.was_loaded && has_earlier_bucket().is_some()
-    }
-
-    fn moves_unknown_line(&self) -> bool {
-        let SourceEdit { before, after, .. } = self.edit;
-        self.has_unknown_line() && before.and_then(RetainedSamples::first_number) != after.first_number()
-    }
-
-    fn is_cut(&self, times: &RangeInclusive<u64>) -> bool {
-        let (edit, start) = (self.edit, *times.start());
-        let is_erased = edit.times.contains(&start) && edit.times.contains(times.end());
-        edit.before.is_some()
-            && !is_erased
-            && (edit.expired.is_some_and(|expired| expired.time >= start)
-                || self.has_unknown_line() && edit.after.number_before(start).is_none()
-                || self.rule.open_at(start).is_some_and(|open| open.has_unknown_samples))
-    }
-
-    fn revise(&mut self, times: RangeInclusive<u64>) {
-        let (aggregator, start, is_cut) = (self.rule.aggregator, *times.start(), self.is_cut(&times));
-        let is_newest = self.edit.newest_time().is_some_and(|time| times.contains(&time));
-        let revised = match (self.rule.open_at(start), is_cut.then(|| self.stored(&times)).flatten()) {
-            (Some(open), _) if is_cut && is_newest => self.amended(open.clone()).unwrap_or_else(|| {
-                self.is_exact = false;
-                self.recomputed(times.clone())
-            }),
-            (None, Some(stored)) => {
-                // A reader of the write log that has lost `expired` would reopen the bucket without its expired samples.
-                self.is_exact &= !is_newest || self.edit.is_expired_saved;
-                let known = Bucket::with_result(times.clone(), aggregator, stored.value);
-                let Some(amended) = known.and_then(|known| self.amended(known.into())) else {
-                    self.is_exact &= !is_newest && self.is_unchanged(&times);
-                    self.rule.open.take_if(|_| is_newest);
-                    return self.writes.push((DestinationWrite::Correct(stored), false));
-                };
-                amended
-            }
-            _ => self.recomputed(times.clone()),
-        };
-        if is_newest {
-            self.rule.open = Some(revised);
-            return;
-        }
-        let bucket = revised.whole(aggregator);
-        let next =
-            (aggregator == Aggregator::Twa).then(|| self.edit.after.number_after(*times.end())).flatten();
-        let result = bucket.result(aggregator, next, self.edit.semantics);
-        let write = result.map_or(DestinationWrite::Remove(start..=start), DestinationWrite::Correct);
-        self.writes.push((write, !is_cut && bucket.is_portable(aggregator)));
-    }
-
-    fn recomputed(&self, times: RangeInclusive<u64>) -> OpenBucket {
-        let aggregator = self.rule.aggregator;
-        let previous =
-            (aggregator == Aggregator::Twa).then(|| self.edit.number_before(*times.start())).flatten();
-        let mut bucket = OpenBucket::from(Bucket::empty(times.clone(), aggregator, previous));
-        self.edit.after.iter(times, Direction::Forward).for_each(|sample| bucket.add(aggregator, sample));
+    /// Returns the bucket that contains `time`, with the samples before `end`.
+    fn bucket(self, time: u64, end: u64) -> Bucket {
+        let (aggregator, times) = (self.rule.aggregator, self.rule.buckets.around(time));
+        let summary = self.summary.filter(|summary| summary.times == times).cloned();
+        let mut bucket = summary
+            .unwrap_or_else(|| Bucket::empty(times.clone(), aggregator, self.previous(*times.start())));
+        let stored = self.stored.iter(times, Direction::Forward);
+        stored.take_while(|sample| sample.time < end).for_each(|sample| bucket.add(aggregator, sample));
         bucket
     }
 
-    fn amended(&self, known: OpenBucket) -> Option<OpenBucket> {
-        let change = self.difference(&known.settled.times, known.newest)?;
-        let settled = known.settled.amended(self.rule.aggregator, &change)?;
-        Some(OpenBucket {
-            settled,
-            newest: known.newest.and_then(|it| self.edit.after.get(it.time)),
-            ..known
-        })
+    fn result(self, bucket: &Bucket) -> Option<f64> {
+        bucket.result(self.rule.aggregator, self.next(*bucket.times.end()), self.semantics)
     }
 
-    /// Compares the retained samples of a bucket, without `newest`, before and after the change.
-    fn difference(&self, times: &RangeInclusive<u64>, newest: Option<Sample>) -> Option<Difference> {
-        let (edit, aggregator) = (self.edit, self.rule.aggregator);
-        let expired = edit.expired.filter(|expired| times.contains(&expired.time) && !expired.value.is_nan());
-        let [(old, removed), (new, added)] = [edit.before?, edit.after].map(|samples| {
-            let mut changed = Vec::new();
-            let mut bucket = Bucket::empty(times.clone(), aggregator, expired);
-            bucket.weighted.begin = expired.map(|expired| expired.time);
-            let settled = samples.iter(times.clone(), Direction::Forward);
-            let settled = settled.take_while(|sample| newest.is_none_or(|newest| sample.time < newest.time));
-            for sample in settled {
-                bucket.add(aggregator, sample);
-                changed.extend(
-                    (edit.times.contains(&sample.time) && !sample.value.is_nan()).then_some(sample.value),
-                );
-            }
-            (bucket, changed)
+    /// Computes the open bucket. `known` is a closed bucket that need not be computed again.
+    fn open(self, known: Option<Bucket>) -> Option<OpenBucket> {
+        let time = self.newest_time()?;
+        let newest =
+            self.stored.samples.last().filter(|last| last.time == time && self.semantics == Semantics::Exact);
+        let Some(newest) = newest else { return Some(self.bucket(time, u64::MAX).into()) };
+        let earlier = self.previous(time).map(|previous| {
+            let known = known.filter(|known| known.times.contains(&previous.time));
+            known.unwrap_or_else(|| self.bucket(previous.time, time))
         });
-        Some(Difference { old, new, expired: expired.map(|expired| expired.value), removed, added })
+        let settled = earlier.filter(|it| it.span.is_some()).unwrap_or_else(|| self.bucket(time, time));
+        Some(OpenBucket { times: self.rule.buckets.around(time), settled, newest: Some(newest) })
+    }
+}
+
+impl Rule {
+    fn history<'h>(&'h self, source: RetainedSamples<'h>, semantics: Semantics) -> History<'h> {
+        let is_exact = semantics == Semantics::Exact;
+        let stored = if is_exact { source.samples.with_hidden() } else { source };
+        History { rule: self, summary: self.summary.as_ref().filter(|_| is_exact), stored, semantics }
     }
 
-    /// Whether a closed bucket depends on the same numbers as before.
-    fn is_unchanged(&self, times: &RangeInclusive<u64>) -> bool {
-        let beside = |samples: RetainedSamples<'_>| {
-            (samples.number_before(*times.start()), samples.number_after(*times.end()))
+    /// Prepares for a change to the samples in `times`.
+    pub(crate) fn plan(
+        &self,
+        source: RetainedSamples<'_>,
+        times: RangeInclusive<u64>,
+        semantics: Semantics,
+    ) -> Revision {
+        let (history, (from, to)) = (self.history(source, semantics), times.clone().into_inner());
+        let is_exact = semantics == Semantics::Exact;
+        // A bucket that has lost samples without a summary keeps its value, unless the change covers all of it.
+        let is_forgotten = |bucket: &RangeInclusive<u64>| {
+            let is_covered = times.contains(bucket.start()) && times.contains(bucket.end());
+            let is_summarized = self.summary.as_ref().is_some_and(|summary| summary.times == *bucket);
+            is_exact && *bucket.start() < self.horizon && !is_summarized && !is_covered
         };
-        self.difference(times, None).is_some_and(|change| change.keeps_numbers())
-            && (self.rule.aggregator != Aggregator::Twa
-                || self.edit.before.map(beside) == Some(beside(self.edit.after)))
+        let changed = [from, to].map(|time| self.buckets.around(time)).map(|it| (is_forgotten(&it), it));
+        let mut affected = Vec::from(changed);
+        if self.aggregator == Twa && is_exact {
+            // An open bucket without numbers still holds the previous one.
+            let later = history.next(to).or(source.samples.last().filter(|last| last.value.is_nan()));
+            let neighbors = history.previous(from).into_iter().chain(later);
+            affected.extend(neighbors.map(|neighbor| (true, self.buckets.around(neighbor.time))));
+        }
+        affected.sort_by_key(|(_, times)| Reverse(*times.start()));
+        affected.dedup_by_key(|(_, times)| *times.start());
+        let buckets = affected.into_iter().map(|(is_conditional, times)| {
+            let is_conditional = is_conditional && !self.is_open_at(*times.start());
+            let old =
+                is_conditional.then(|| history.result(&history.bucket(*times.start(), u64::MAX))).flatten();
+            AffectedBucket { times, is_conditional, old }
+        });
+        Revision { times, buckets: buckets.collect(), newest_time: history.newest_time() }
+    }
+
+    /// Follows a planned change. Returns the changes to the destination, and whether each is [portable](Bucket::is_portable).
+    pub(crate) fn revise(
+        &mut self,
+        source: RetainedSamples<'_>,
+        revision: Revision,
+        semantics: Semantics,
+    ) -> Vec<(DestinationWrite, bool)> {
+        let (history, mut writes, mut known) = (self.history(source, semantics), Vec::new(), None);
+        let open = history.newest_time().map(|time| self.buckets.around(time));
+        let reopened = open.clone().filter(|open| revision.newest_time > Some(*open.end()));
+        let mut is_stale = open.is_none() || reopened.is_some();
+        let [first, last] =
+            [revision.times.start(), revision.times.end()].map(|&time| self.buckets.around(time));
+        if first != last {
+            writes.push((DestinationWrite::Remove(first.end() + 1..=last.start() - 1), true));
+        }
+        for AffectedBucket { times, is_conditional, old } in revision.buckets {
+            if open.as_ref() == Some(&times) {
+                is_stale = true;
+                continue;
+            }
+            is_stale |=
+                self.aggregator == Twa && self.open.as_ref().is_some_and(|it| it.settled.times == times);
+            let (time, bucket) = (*times.start(), history.bucket(*times.start(), u64::MAX));
+            let new = history.result(&bucket);
+            let replace = is_conditional.then_some(DestinationWrite::Replace { time, old, new });
+            writes.push((
+                replace.unwrap_or(DestinationWrite::setting(time, new)),
+                bucket.is_portable(self.aggregator),
+            ));
+            known = known.or(new.and(Some(bucket)));
+        }
+        writes.extend(reopened.map(|times| (DestinationWrite::setting(*times.start(), None), true)));
+        if is_stale {
+            self.open = history.open(known);
+        }
+        writes
+    }
+
+    /// Adds the samples up to `until` to the summary. Retention must then remove them.
+    pub(crate) fn summarize(&mut self, samples: &Samples, until: u64) {
+        let history = self.history(samples.with_hidden(), Semantics::Exact);
+        let start = self.summary.as_ref().map_or(0, |summary| *summary.times.start());
+        let last =
+            history.stored.iter(start..=until, Direction::Backward).find(|it| self.aggregator.uses(it.value));
+        if let Some(last) = last {
+            self.summary = Some(history.bucket(last.time, until + 1));
+        }
+        self.horizon = self.horizon.max(until + 1);
+    }
+
+    /// Forgets the removed samples that a deletion of `times` covers, as far as they can be told apart.
+    pub(crate) fn erase(&mut self, times: &RangeInclusive<u64>) {
+        let is_covered = |(first, last)| times.contains(&first) && times.contains(&last);
+        self.summary.take_if(|summary| summary.span.is_some_and(is_covered));
+        if self.horizon.checked_sub(1).is_some_and(|newest| times.contains(&newest)) {
+            self.horizon = *times.start();
+        }
+    }
+
+    /// Empties the summary if a sample at `time` completes another import of its samples, which would otherwise count twice.
+    pub(crate) fn notice_import(&mut self, samples: &Samples, time: u64) {
+        let (aggregator, Some(summary)) = (self.aggregator, &mut self.summary) else { return };
+        let span = summary.span.filter(|&(first, last)| (first..=last).contains(&time) && aggregator != Twa);
+        let Some((first, last)) = span else { return };
+        let mut imported = Bucket::empty(summary.times.clone(), aggregator, None);
+        samples
+            .with_hidden()
+            .iter(first..=last, Direction::Forward)
+            .for_each(|it| imported.add(aggregator, it));
+        if imported.span == span
+            && imported.totals.count_for(aggregator) >= summary.totals.count_for(aggregator)
+        {
+            *summary = Bucket::empty(imported.times, aggregator, None);
+        }
+    }
+
+    /// Completes an open bucket in Redis' format. Whatever the samples do not explain of it becomes the summary.
+    pub(crate) fn infer_summary(&mut self, samples: &Samples) {
+        let (aggregator, Some(saved)) = (self.aggregator, self.open_bucket()) else { return };
+        let (history, start) = (self.history(samples.with_hidden(), Semantics::Exact), *saved.times.start());
+        let own = history.bucket(start, u64::MAX);
+        let count = saved.totals.count_for(aggregator);
+        let [saved_result, own_result] =
+            [&saved, &own].map(|it| it.result(aggregator, None, Semantics::Legacy));
+        let is_explained = saved_result == own_result
+            && saved.weighted.begin == own.weighted.begin
+            && [Totals::UNKNOWN_COUNT, own.totals.count_for(aggregator)].contains(&count);
+        let has_earlier_sample = samples.chunks().next().is_some_and(|first| first.first_time <= start);
+        if is_explained && history.newest_time().is_some_and(|time| saved.times.contains(&time)) {
+            self.open = history.open(None);
+        } else if count > 0 && (own.weighted.begin != Some(start) && aggregator == Twa || !has_earlier_sample)
+        {
+            self.summary = saved.without(aggregator, &own);
+            self.horizon = self.summarized_until().map_or(0, |until| until + 1);
+        }
     }
 }

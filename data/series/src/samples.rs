@@ -2,7 +2,8 @@
 //!
 //! **Invariant:** each closed chunk has `CLOSED_MIN` to `CLOSED_MAX` samples, and the open chunk is empty only if there are no
 //! others. The boundaries between chunks depend only on the writes and the series' name, and loading a saved series restores
-//! them. Retention removes samples when a chunk is closed, and always leaves the newest expired one.
+//! them. Retention removes samples when a chunk is closed, and leaves the newest expired one, which tells
+//! Balas 0.7.0 that a bucket has lost samples.
 
 use crate::closed::{ALL_TIMES, ClosedChunk, places_of};
 use crate::open::OpenChunk;
@@ -74,26 +75,38 @@ impl Samples {
     }
 
     /// Closes the open chunk if it is full, and then removes samples before `earliest_time`. This must follow each change.
+    /// `on_expiry` is called before the samples up to some time are removed.
     #[inline]
-    pub(crate) fn close_if_full(&mut self, name: &[u8], earliest_time: u64) {
+    pub(crate) fn close_if_full(
+        &mut self,
+        name: &[u8],
+        earliest_time: u64,
+        on_expiry: impl FnOnce(&Samples, u64),
+    ) {
         let target = (self.len / TARGET_SHARE).clamp(*TARGET_LENS.start(), *TARGET_LENS.end());
         if self.open.len().checked_sub(target + KEPT_OPEN).is_some_and(|extra| extra >= delay_of(name)) {
-            self.close(target, earliest_time);
+            self.close(target, earliest_time, on_expiry);
         }
     }
 
-    fn close(&mut self, target: usize, earliest_time: u64) {
-        let expired =
+    #[inline(never)]
+    fn close(&mut self, target: usize, earliest_time: u64, on_expiry: impl FnOnce(&Samples, u64)) {
+        let expired_chunks =
             self.chunks().take_while(|chunk| chunk.first_time < earliest_time).count().saturating_sub(1);
-        self.len -= self.closed.drain(..expired).map(|chunk| chunk.len()).sum::<usize>();
         // A short chunk takes more memory per sample, so the next samples join it.
-        let fits = |last: &mut ClosedChunk| last.len() + target <= *TARGET_LENS.end();
-        let mut samples = Vec::new();
-        if let Some(last) = self.closed.pop_if(fits) {
-            last.decode(&ALL_TIMES, &mut samples);
-        }
+        let joined =
+            self.closed[expired_chunks..].last().filter(|last| last.len() + target <= *TARGET_LENS.end());
+        let (kept_chunks, mut samples) = (self.closed.len() - usize::from(joined.is_some()), Vec::new());
+        joined.inspect(|last| last.decode(&ALL_TIMES, &mut samples));
         self.open.decode(&mut samples);
         let expired = samples.partition_point(|sample| sample.time < earliest_time).saturating_sub(1);
+        if expired > 0 {
+            on_expiry(self, samples[expired - 1].time);
+        } else if let Some(last) = self.closed[..expired_chunks].last() {
+            on_expiry(self, last.last_time);
+        }
+        self.closed.truncate(kept_chunks);
+        self.len -= self.closed.drain(..expired_chunks).map(|chunk| chunk.len()).sum::<usize>();
         self.len -= samples.drain(..expired).count();
         let closed_len = if samples.len() >= CLOSED_MIN + KEPT_OPEN { samples.len() - KEPT_OPEN } else { 0 };
         if closed_len > 0 {
@@ -298,6 +311,11 @@ impl Samples {
         })
     }
 
+    /// Returns all samples, including those that have expired and are still stored.
+    pub(crate) fn with_hidden(&self) -> RetainedSamples<'_> {
+        RetainedSamples { samples: self, earliest_time: 0 }
+    }
+
     pub fn chunks(&self) -> impl Iterator<Item = ChunkInfo> {
         let closed = self.closed.iter().map(|chunk| {
             let ClosedChunk { first_time, last_time, .. } = *chunk;
@@ -376,11 +394,6 @@ impl<'s> RetainedSamples<'s> {
     pub(crate) fn get(self, time: u64) -> Option<Sample> {
         let last = self.samples.last().filter(|last| last.time == time);
         last.or_else(|| self.iter(time..=time, Direction::Forward).next())
-    }
-
-    /// Returns the first sample that is not NaN.
-    pub(crate) fn first_number(self) -> Option<Sample> {
-        self.iter(0..=u64::MAX, Direction::Forward).find(|sample| !sample.value.is_nan())
     }
 
     /// Returns the last sample before `time` that is not NaN.

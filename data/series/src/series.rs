@@ -72,10 +72,6 @@ impl Default for SeriesSettings {
 pub struct CompactionLinks {
     pub source: Option<KeyName>,
     pub rules: Vec<Rule>,
-    /// The newest expired sample, once the series cannot keep it hidden among its samples. It is not saved.
-    pub(crate) purged: Option<Sample>,
-    /// Whether the series was loaded, and so may have lost `purged`.
-    pub(crate) was_loaded: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,8 +79,6 @@ pub enum WriteError {
     /// The sample is older than the retention allows.
     TooOld,
     Duplicate,
-    /// A rule would need expired samples to update a bucket.
-    CutsBucket,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -143,28 +137,5 @@ impl TimeSeries {
 
     pub(crate) fn retained(&self) -> RetainedSamples<'_> {
         RetainedSamples { samples: &self.samples, earliest_time: self.earliest_time() }
-    }
-
-    /// Returns the newest sample that has expired.
-    pub(crate) fn newest_expired(&self) -> Option<Sample> {
-        self.newest_hidden().or(self.purged())
-    }
-
-    /// Returns the newest expired sample that is still among the samples, and therefore saved.
-    pub(crate) fn newest_hidden(&self) -> Option<Sample> {
-        self.samples.batches(0..=self.earliest_time().checked_sub(1)?, Direction::Backward).flatten().next()
-    }
-
-    pub(crate) fn was_loaded(&self) -> bool {
-        self.links.as_ref().is_some_and(|links| links.was_loaded)
-    }
-
-    pub(crate) fn purged(&self) -> Option<Sample> {
-        self.links.as_ref()?.purged
-    }
-
-    /// Returns a time that is later than all expired samples.
-    pub(crate) fn horizon(&self) -> u64 {
-        self.earliest_time().max(self.purged().map_or(0, |purged| purged.time + 1))
     }
 }

@@ -3,11 +3,11 @@
 /// Sums of the distances from the first value, in units of the greatest distance. They neither cancel nor overflow.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 pub struct Spread {
-    origin: Option<f64>,
+    pub origin: Option<f64>,
     /// Half of the greatest distance, which is finite for any two finite values.
-    unit: f64,
-    sum: f64,
-    squares: f64,
+    pub unit: f64,
+    pub sum: f64,
+    pub squares: f64,
 }
 
 impl Spread {
@@ -25,22 +25,6 @@ impl Spread {
             self.sum += scaled;
             self.squares += scaled * scaled;
         }
-    }
-
-    /// Takes out a value that was added. The unit stays.
-    pub(crate) fn remove(&mut self, value: f64) {
-        let distance = value / 2.0 - self.origin.unwrap_or(value) / 2.0;
-        if distance != 0.0 {
-            let scaled = distance / self.unit;
-            self.sum -= scaled;
-            self.squares -= scaled * scaled;
-        }
-    }
-
-    /// Returns how many times larger the sums have been than what they yield for `count` values.
-    pub(crate) fn cancellation(self, count: f64) -> f64 {
-        let rest = self.squares - self.sum * self.sum / count;
-        if self.unit == 0.0 { 1.0 } else { self.squares.max(1.0) / rest.abs() }
     }
 
     /// Returns the standard deviation of `count` values. `divisor` is their count, or one less for a sample.

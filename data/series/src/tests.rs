@@ -57,7 +57,7 @@ fn every_bit_survives_appends_late_samples_deletions_and_a_reload() {
                 model.insert(newest, value.to_bits());
                 samples.push(Sample { time: newest, value });
             }
-            samples.close_if_full(&[seed as u8], 0);
+            samples.close_if_full(&[seed as u8], 0, |_, _| {});
         }
         let loaded = reloaded(&samples);
         let layout = |of: &Samples| {
@@ -95,7 +95,7 @@ fn small_changes_to_closed_chunks_keep_every_bit() {
             let sample = random_sample(&mut rng, at);
             model.insert(sample.time, sample.value.to_bits());
             samples.push(sample);
-            samples.close_if_full(b"", 0);
+            samples.close_if_full(b"", 0, |_, _| {});
         }
         for _ in 0..150 {
             let from = rng.u64(..14_000);
@@ -125,7 +125,7 @@ fn deleted_samples_do_not_stay_in_memory() {
     let (mut samples, mut rng) = (Samples::new(true), Rng::with_seed(1));
     for time in 0..20_000 {
         samples.push(Sample { time, value: rng.f64() });
-        samples.close_if_full(b"", 0);
+        samples.close_if_full(b"", 0, |_, _| {});
     }
     for chunk in Vec::from_iter(samples.chunks()) {
         samples.remove(chunk.first_time..=chunk.first_time.midpoint(chunk.last_time));

@@ -105,7 +105,7 @@ fn time_series(mut series: TimeSeriesValue) {
         series.rules().iter().for_each(|rule| _ = rule.latest());
         let _ = series.add(Sample { time, value: 1.5 }, DuplicatePolicy::Last, &mut compaction);
     }
-    series.remove(last / 3..=u64::MAX, &mut compaction).expect("no rule has a destination");
+    series.remove(last / 3..=u64::MAX, &mut compaction);
     assert_eq!(series.iter(0..=u64::MAX, Direction::Backward).count(), series.first_time_and_len().1);
 }
 

@@ -5,15 +5,18 @@
 //!           │ 0, or 1 and the source │ IGNORE's time and value, from version 8 │ labels │ rules │ chunks
 //! ```
 //!
-//! Each list begins with its length. Version 8 is written unless a rule needs 9, so that Redis 8.2 can load the value.
+//! Each list begins with its length. Version 8 is written unless a rule needs 9, so that Redis 8.2 can load the value. What the format
+//! cannot hold of a rule is in a [supplement](summaries).
 
 mod chunks;
 mod rules;
+mod summaries;
 
 use super::prelude::*;
 use crate::rdb::input::ChecksumReader;
 use crate::rdb::module_value::{ModuleWriter, rebuild_by_restore};
 use keyspace::object::TypedValue;
+use keyspace::types::EncodingLimits;
 use keyspace::types::time_series::TimeSeriesValue;
 use series::{DuplicatePolicy, Labels, SeriesSettings, TimeSeries};
 
@@ -88,6 +91,18 @@ impl ValueCodec for TimeSeriesValue {
 
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]) {
         rebuild_by_restore(out, key, self);
+    }
+
+    fn supplement(&self, _: &Encoder) -> Option<Vec<u8>> {
+        summaries::write(self.rules())
+    }
+
+    fn read_supplement(
+        &mut self,
+        input: &mut ChecksumReader<impl Read>,
+        _: &EncodingLimits,
+    ) -> Result<(), RdbError> {
+        summaries::read(input, self.links.as_mut().map_or(&mut [], |links| &mut links.rules))
     }
 }
 

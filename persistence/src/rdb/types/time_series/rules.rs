@@ -114,8 +114,9 @@ pub(super) fn read(input: &mut ChecksumReader<impl Read>, version: u64) -> Resul
         }
     }
     let totals = if has_samples { totals } else { Totals::default() };
-    let open = (start != NOT_OPEN).then(|| Bucket { times: buckets.around(start), totals, weighted }.into());
-    Ok(Rule { destination, aggregator, buckets, open })
+    let open = (start != NOT_OPEN)
+        .then(|| Bucket { times: buckets.around(start), span: None, totals, weighted }.into());
+    Ok(Rule { open, ..Rule::new(destination, aggregator, buckets) })
 }
 
 #[cfg(test)]

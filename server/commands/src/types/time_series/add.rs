@@ -21,10 +21,6 @@ const DUPLICATE: ReplyError = ReplyError::of(
     "ERR TSDB: Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode, or either current or new \
      value is NaN and DUPLICATE_POLICY is MAX/MIN/SUM",
 );
-const CUTS_BUCKET: ReplyError = ReplyError::of(
-    ErrorKind::State,
-    "ERR TSDB: Timestamp is older than retention allows for a compaction, whose bucket depends on expired samples",
-);
 const DELETION_CUTS_BUCKET: ReplyError = ReplyError::of(
     ErrorKind::State,
     "ERR TSDB: When a series has compactions, deleting samples or compaction buckets beyond the series retention period is \
@@ -70,16 +66,16 @@ fn add_sample(
     if rules > 0 && (is_restricted || series.reaches_destinations(sample.time)) {
         drop(series);
         let names = links::writable_destinations(cx, argv, key)?;
-        let add = |series: &mut TimeSeries, compaction: &mut Compaction<'_>| {
-            add_to(series, sample, policy, compaction)
+        let add = |series: &mut TimeSeries, compaction: &mut Compaction| {
+            add_to(series, sample, policy, is_forced, compaction)
         };
         return Ok(AddedSample {
             time: links::write_through(cx, (key, &names), propagation, add)?,
             default_policy,
         });
     }
-    let mut compaction = Compaction { semantics: propagation.semantics, is_forced, ..Compaction::default() };
-    let time = add_to(&mut series, sample, policy, &mut compaction)?;
+    let mut compaction = Compaction { semantics: propagation.semantics, writes: Vec::new() };
+    let time = add_to(&mut series, sample, policy, is_forced, &mut compaction)?;
     let names = Vec::from_iter(series.rules().iter().map(|rule| rule.destination.clone()));
     drop(series);
     cx.keys.count_changes(1);
@@ -92,18 +88,18 @@ fn add_to(
     series: &mut TimeSeries,
     sample: Sample,
     policy: DuplicatePolicy,
-    compaction: &mut Compaction<'_>,
+    is_forced: bool,
+    compaction: &mut Compaction,
 ) -> Result<u64, ReplyError> {
     match series.add(sample, policy, compaction) {
         Ok(time) => Ok(time),
         // A Redis master has accepted the sample, with other defaults or another clock. An error would cause a full sync, and
         // so would the next such sample.
-        Err(_) if compaction.is_forced => {
+        Err(_) if is_forced => {
             Ok(series.add(sample, DuplicatePolicy::Last, compaction).unwrap_or(sample.time))
         }
         Err(WriteError::TooOld) => Err(TOO_OLD),
         Err(WriteError::Duplicate) => Err(DUPLICATE),
-        Err(WriteError::CutsBucket) => Err(CUTS_BUCKET),
     }
 }
 
@@ -243,13 +239,22 @@ fn del(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let times = parse_span(args.bytes()?, args.bytes()?).map_err(|error| refusal(cx, error))?;
     series_of(cx.keys.find(key))?;
     let names = links::writable_destinations(cx, args.argv(), key)?;
+    let series = series_of(cx.keys.held(key))?;
+    let (earliest_time, retention) = (series.earliest_time(), series.settings.retention);
+    let mut rules = series.rules().iter().zip(&names).filter(|(_, name)| name.is_some());
+    let is_cut = rules.any(|(rule, _)| *rule.buckets.around(*times.start()).start() < earliest_time);
+    // Samples with a mistaken time in the future keep out all current ones, so deleting them must be possible.
+    let deletes_all = || {
+        let ends = [series.first_time_and_len().0, series.samples.last().map(|last| last.time)];
+        *times.start() >= earliest_time && ends.iter().flatten().all(|time| times.contains(time))
+    };
+    if is_cut && !cx.session.must_obey() && !deletes_all() {
+        return Err(DELETION_CUTS_BUCKET);
+    }
     let mut propagation = Propagation { needs_mark: true, ..Propagation::of(cx, args.argv()) };
-    let (removed, refusing_retention) =
-        links::write_through(cx, (key, &names), &mut propagation, |series, compaction| {
-            let retention =
-                series.is_bucket_cut_at(*times.start(), compaction).then_some(series.settings.retention);
-            Ok((series.remove(times, compaction).map_err(|_| DELETION_CUTS_BUCKET)?, retention))
-        })?;
+    let remove = |series: &mut TimeSeries, compaction: &mut Compaction| Ok(series.remove(times, compaction));
+    let removed = links::write_through(cx, (key, &names), &mut propagation, remove)?;
+    let refusing_retention = is_cut.then_some(retention);
     // Redis and Balas 0.6.0 refuse to delete from a cut bucket, so the retention is lifted for the deletion.
     let log_retention = |cx: &mut Cx<'_>, retention: u64| {
         cx.keys.rewrite(&[

@@ -10,7 +10,6 @@ use crate::common::prelude::*;
 use crate::exec::permissions::{database_scope, restricted_user};
 use acl::{CommandToCheck, DenialReason};
 use command_table::{Acl, Command, Flags};
-use keyspace::object::TypedValue;
 use keyspace::types::time_series::TimeSeriesValue;
 use protocol::{Argv, DataType, Slot};
 use series::{Compaction, DestinationWrite, KeyName, RuleWrite, Sample, TimeSeries};
@@ -160,19 +159,11 @@ pub(super) fn write_through<R>(
     cx: &mut Cx<'_>,
     (key, names): (&[u8], &[Option<KeyName>]),
     propagation: &mut Propagation,
-    write: impl FnOnce(&mut TimeSeries, &mut Compaction<'_>) -> Result<R, ReplyError>,
+    write: impl FnOnce(&mut TimeSeries, &mut Compaction) -> Result<R, ReplyError>,
 ) -> Result<R, ReplyError> {
-    let (semantics, is_forced) = (propagation.semantics, cx.session.must_obey());
-    let (result, mut writes) = {
-        let objects =
-            Vec::from_iter(names.iter().map(|name| cx.keys.held(name.as_ref()?)?.object_arc().cloned()));
-        let series =
-            objects.iter().map(|object| TimeSeriesValue::from_object(object.as_ref()?).map(|it| &**it));
-        let destinations = Vec::from_iter(series);
-        let mut compaction =
-            Compaction { semantics, is_forced, destinations: &destinations, writes: Vec::new() };
-        (edit(cx, key, |series| write(series, &mut compaction))??, compaction.writes)
-    };
+    let mut compaction = Compaction { semantics: propagation.semantics, writes: Vec::new() };
+    let result = edit(cx, key, |series| write(series, &mut compaction))??;
+    let Compaction { semantics, mut writes } = compaction;
     cx.keys.count_changes(1);
     for (at, name) in names.iter().enumerate().filter_map(|(at, name)| Some((at, name.as_ref()?))) {
         // Each destination is used once, whether it changes or not.

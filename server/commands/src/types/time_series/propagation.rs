@@ -3,6 +3,7 @@
 //! Redis 8.8 and Balas 0.6.0 have other [semantics](Semantics) for the same commands. A write with exact semantics is therefore
 //! *marked* by the capitalization of its name, such as `tS.ADD`, and an unmarked one from a master or an AOF is replayed with
 //! legacy semantics. Those servers ignore the mark, so the write is followed by each bucket that they may compute differently.
+//! The same holds for Balas 0.7.0, which knows the mark but has no summaries of expired samples.
 
 use super::series_of;
 use crate::common::prelude::*;

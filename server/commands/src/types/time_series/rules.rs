@@ -1,5 +1,6 @@
 //! Creates and deletes compaction rules.
 
+use super::propagation::Propagation;
 use super::{edit, links, refusal, series_of};
 use crate::common::prelude::*;
 use series::{Aggregator, Buckets, Rule, parse_rule};
@@ -15,7 +16,7 @@ pub(super) fn link(
     aggregator: Aggregator,
     buckets: Buckets,
 ) -> HandlerResult {
-    let rule = Rule { destination: destination.into(), aggregator, buckets, open: None };
+    let rule = Rule::new(destination.into(), aggregator, buckets);
     edit(cx, source, |series| {
         series.edit_links(|links| {
             links.source = None;
@@ -46,8 +47,14 @@ fn create_rule(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return state_error("ERR TSDB: the destination key already has a src rule");
     }
     let others = links::destinations(cx, source)?;
-    edit(cx, source, |series| series.edit_links(|links| links::keep_rules(&mut links.rules, &others)))?;
+    let propagation = Propagation { needs_mark: true, ..Propagation::of(cx, args.argv()) };
+    edit(cx, source, |series| {
+        series.edit_links(|links| links::keep_rules(&mut links.rules, &others));
+        // The rule must not count samples that have expired before it.
+        series.purge(propagation.semantics);
+    })?;
     link(cx, (source, destination), aggregator, buckets)?;
+    propagation.log_as(cx, b"TS.CREATERULE", args.argv());
     cx.keys.changed(source, EventClasses::MODULE, "ts.createrule:src");
     cx.keys.event(EventClasses::MODULE, "ts.createrule:dest", destination);
     cx.reply.ok();
