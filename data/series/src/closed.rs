@@ -20,6 +20,7 @@ use triomphe::Arc;
 pub(crate) const ALL_TIMES: RangeInclusive<u64> = 0..=u64::MAX;
 /// The default of 8 saves 3% of the memory, and takes twice as long.
 const LEVEL: usize = 4;
+const DELTA_ORDER_MAX: usize = 4;
 const NOTES_MAX: u8 = 16;
 /// Deleted samples stay encoded only up to this fraction of the others.
 const DELETED_SHARE: u16 = 4;
@@ -81,7 +82,10 @@ impl ClosedChunk {
         let values = match form {
             PLAIN => Vec::from_iter(values.map(f64::to_le_bytes)).into_flattened(),
             FLOATS => compress(values, DeltaSpec::Auto),
-            scale => compress(values.map(|value| decimal::integer_of(value, scale)), DeltaSpec::Auto),
+            scale => {
+                let integers = values.map(|value| decimal::integer_of(value, scale));
+                compress(integers.clone(), delta_for(integers))
+            }
         };
         let mut bytes = if is_regular {
             pair_bytes(first_time, step).to_vec()
@@ -225,6 +229,24 @@ pub(crate) fn places_of<T>(
 ) -> Range<usize> {
     items.partition_point(|item| time_of(item) < *times.start())
         ..items.partition_point(|item| time_of(item) <= *times.end())
+}
+
+/// Chooses the order of differences that lie closest to their median. `pco` would compress several on trial, which takes longer
+/// than the compression itself.
+fn delta_for(integers: impl Iterator<Item = i64>) -> DeltaSpec {
+    const RUN_LEN: usize = 128;
+    let (mut run, mut best) = (Vec::from_iter(integers.take(RUN_LEN)), (f64::INFINITY, 0));
+    for order in 0..run.len().min(DELTA_ORDER_MAX + 1) {
+        let median = *run.clone().select_nth_unstable(run.len() / 2).1;
+        let bits = run.iter().map(|it| it.abs_diff(median).bit_width()).sum::<u32>();
+        let mean_bits = f64::from(bits) / run.len() as f64;
+        if mean_bits >= best.0 {
+            break;
+        }
+        best = (mean_bits, order);
+        run = run.array_windows().map(|[a, b]| b.wrapping_sub(*a)).collect();
+    }
+    DeltaSpec::TryConsecutive(best.1)
 }
 
 fn compress<T: Number>(numbers: impl Iterator<Item = T>, delta: DeltaSpec) -> Vec<u8> {
