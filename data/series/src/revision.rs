@@ -31,6 +31,8 @@ struct AffectedBucket {
     /// Whether the bucket is written with [`DestinationWrite::Replace`].
     is_conditional: bool,
     old: Option<f64>,
+    /// The state of an earlier bucket, of which only the line to the next number changes.
+    unchanged: Option<Bucket>,
 }
 
 impl History<'_> {
@@ -119,9 +121,9 @@ impl Rule {
         affected.dedup_by_key(|(_, times)| *times.start());
         let buckets = affected.into_iter().map(|(is_conditional, times)| {
             let is_conditional = is_conditional && !self.is_open_at(*times.start());
-            let old =
-                is_conditional.then(|| history.result(&history.bucket(*times.start(), u64::MAX))).flatten();
-            AffectedBucket { times, is_conditional, old }
+            let bucket = is_conditional.then(|| history.bucket(*times.start(), u64::MAX));
+            let old = bucket.as_ref().and_then(|bucket| history.result(bucket));
+            AffectedBucket { unchanged: bucket.filter(|_| *times.end() < from), times, is_conditional, old }
         });
         Revision { times, buckets: buckets.collect(), newest_time: history.newest_time() }
     }
@@ -142,14 +144,15 @@ impl Rule {
         if first != last {
             writes.push((DestinationWrite::Remove(first.end() + 1..=last.start() - 1), true));
         }
-        for AffectedBucket { times, is_conditional, old } in revision.buckets {
+        for AffectedBucket { times, is_conditional, old, unchanged } in revision.buckets {
             if open.as_ref() == Some(&times) {
                 is_stale = true;
                 continue;
             }
             is_stale |=
                 self.aggregator == Twa && self.open.as_ref().is_some_and(|it| it.settled.times == times);
-            let (time, bucket) = (*times.start(), history.bucket(*times.start(), u64::MAX));
+            let time = *times.start();
+            let bucket = unchanged.unwrap_or_else(|| history.bucket(time, u64::MAX));
             let new = history.result(&bucket);
             let replace = is_conditional.then_some(DestinationWrite::Replace { time, old, new });
             writes.push((

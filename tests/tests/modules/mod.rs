@@ -13,6 +13,7 @@ mod presence;
 mod recorded_valkey;
 mod sketches;
 mod time_series;
+mod time_series_copies;
 mod time_series_logs;
 mod valkey_json;
 mod values;

@@ -156,28 +156,41 @@ fn a_restart_keeps_what_a_rule_knows_of_expired_samples() {
 }
 
 #[test]
-fn a_late_sample_is_exact_or_refused_after_a_restart() {
-    let refusal = "-ERR TSDB: Timestamp is older than retention allows for a compaction, whose bucket depends on expired samples";
+fn a_late_sample_is_exact_after_a_restart() {
     assert_replies(
         &Server::start(Kind::Balas, LOGGING),
-        &format!(
-            "TS.CREATE a RETENTION 10 DUPLICATE_POLICY LAST => +OK
-             TS.CREATE a:var => +OK
-             TS.CREATERULE a a:var AGGREGATION var.p 100 => +OK
-             TS.MADD a 1 1 a 50 2 => *[:1, :50]
-             TS.CREATE b RETENTION 30 DUPLICATE_POLICY LAST => +OK
-             TS.CREATE b:twa => +OK
-             TS.CREATERULE b b:twa AGGREGATION twa 100 => +OK
-             TS.MADD b 90 80 b 130 0 b 150 0 => *[:90, :130, :150]
-             TS.ADD b 125 1 => {refusal}
-             TS.ALTER b RETENTION 1000 => +OK
-             DEBUG RELOAD => +OK
-             TS.MADD a 50 5 b 140 10 => *[:50, :140]
-             TS.ADD b 130 1 => {refusal}
-             TS.GET a:var LATEST => *[:0, +4]
-             TS.GET b:twa LATEST => *[:100, +20]"
-        ),
+        "TS.CREATE a RETENTION 10 DUPLICATE_POLICY LAST => +OK
+         TS.CREATE a:var => +OK
+         TS.CREATERULE a a:var AGGREGATION var.p 100 => +OK
+         TS.MADD a 1 1 a 50 2 => *[:1, :50]
+         TS.CREATE b RETENTION 30 DUPLICATE_POLICY LAST => +OK
+         TS.CREATE b:twa => +OK
+         TS.CREATERULE b b:twa AGGREGATION twa 100 => +OK
+         TS.MADD b 80 80 b 90 80 b 130 0 b 150 0 => *[:80, :90, :130, :150]
+         TS.ALTER b RETENTION 1000 => +OK
+         DEBUG RELOAD => +OK
+         TS.MADD a 50 5 b 130 80 b 150 80 => *[:50, :130, :150]
+         TS.GET a:var LATEST => *[:0, +4]
+         TS.RANGE b:twa - + LATEST => *[*[:0, +80], *[:100, +80]]",
     );
+}
+
+#[test]
+fn a_rule_does_not_count_samples_that_expired_before_it() {
+    let master = Server::start_for_replication(Kind::Balas, &[]);
+    let replica = Server::start(Kind::Balas, &[]);
+    replica.replicate(master.port);
+    replica.wait_until_linked();
+    assert_replies(
+        &master,
+        "TS.CREATE s RETENTION 10 => +OK
+         TS.CREATE sums => +OK
+         TS.MADD s 1 1 s 50 2 => *[:1, :50]
+         TS.CREATERULE s sums AGGREGATION sum 100 => +OK
+         TS.ADD s 45 4 => :45",
+    );
+    replica.wait_until_in_sync(&master);
+    [master, replica].iter().for_each(|server| assert_replies(server, "TS.GET sums LATEST => *[:0, +6]"));
 }
 
 #[test]
