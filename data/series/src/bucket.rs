@@ -79,7 +79,9 @@ impl Bucket {
     /// Whether Redis gets the same result, provided that none of the samples has expired.
     pub(crate) fn is_portable(&self, aggregator: Aggregator) -> bool {
         let [exact, plain] = [self.totals.value(aggregator), self.totals.plain_value(aggregator)];
-        aggregator != Twa && self.totals.nans == 0 && exact.map(f64::to_bits) == plain.map(f64::to_bits)
+        !matches!(aggregator, Twa | CountNan)
+            && self.totals.nans == 0
+            && exact.map(f64::to_bits) == plain.map(f64::to_bits)
     }
 
     /// Returns what this bucket has in addition to `rest`, which are its last samples.

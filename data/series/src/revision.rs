@@ -113,7 +113,8 @@ impl Rule {
         let mut affected = Vec::from(changed);
         if self.aggregator == Twa && is_exact {
             // An open bucket without numbers still holds the previous one.
-            let later = history.next(to).or(source.samples.last().filter(|last| last.value.is_nan()));
+            let later =
+                history.stored.number_after(to).or(source.samples.last().filter(|last| last.value.is_nan()));
             let neighbors = history.previous(from).into_iter().chain(later);
             affected.extend(neighbors.map(|neighbor| (true, self.buckets.around(neighbor.time))));
         }

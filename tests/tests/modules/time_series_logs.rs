@@ -193,6 +193,24 @@ fn a_rule_does_not_count_samples_that_expired_before_it() {
     [master, replica].iter().for_each(|server| assert_replies(server, "TS.GET sums LATEST => *[:0, +6]"));
 }
 
+/// Redis would otherwise store the bucket twice.
+#[test]
+fn a_bucket_that_a_late_sample_creates_last_is_deleted_before_it_is_logged() {
+    let mut server = Server::start(Kind::Balas, LOGGING);
+    assert_replies(
+        &server,
+        "TS.CREATE s RETENTION 30 => +OK
+         TS.CREATE sums => +OK
+         TS.CREATERULE s sums AGGREGATION sum 100 => +OK
+         TS.ADD s 110 1 => :110
+         TS.ADD s 90 2 => :90",
+    );
+    server.kill();
+    let log = std::fs::read(server.dir.join(INCREMENT)).unwrap();
+    let expected = encoded(&["tS.ADD s 90 2", "tS.DEL sums 0 0", "TS.ADD sums 0 2 ON_DUPLICATE LAST"]);
+    assert!(log.windows(expected.len()).any(|bytes| bytes == expected), "{}", String::from_utf8_lossy(&log));
+}
+
 #[test]
 fn a_rule_that_began_inside_a_bucket_does_not_count_as_expiry_after_a_restart() {
     assert_replies(

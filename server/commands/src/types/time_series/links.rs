@@ -4,7 +4,7 @@
 //! anything, and otherwise runs again with exclusive access. A transaction or script cannot run again, so it asks
 //! [`reaches_other_locks`] first.
 
-use super::propagation::Propagation;
+use super::propagation::{LoggedBucket, Propagation};
 use super::{edit, series_of};
 use crate::common::prelude::*;
 use crate::exec::permissions::{database_scope, restricted_user};
@@ -169,8 +169,12 @@ pub(super) fn write_through<R>(
         // Each destination is used once, whether it changes or not.
         cx.keys.find(name);
         for RuleWrite { write, is_portable, .. } in writes.extract_if(.., |write| write.rule == at) {
-            propagation.buckets.extend((!is_portable).then(|| (name.clone(), write.time())));
-            let is_closed = matches!(write, DestinationWrite::Close(_));
+            let (time, is_closed) = (write.time(), matches!(write, DestinationWrite::Close(_)));
+            propagation.buckets.extend((!is_portable).then(|| LoggedBucket {
+                key: name.clone(),
+                time,
+                is_closed,
+            }));
             edit(cx, name, |series| series.apply(write, semantics))?;
             cx.keys.count_changes(1);
             if is_closed {

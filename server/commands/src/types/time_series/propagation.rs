@@ -17,8 +17,16 @@ pub(super) struct Propagation {
     pub(super) semantics: Semantics,
     /// Whether the result can depend on the semantics.
     pub(super) needs_mark: bool,
-    /// The destinations and times of the buckets that must follow the command.
-    pub(super) buckets: Vec<(KeyName, u64)>,
+    pub(super) buckets: Vec<LoggedBucket>,
+}
+
+/// A bucket whose value must follow the command.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LoggedBucket {
+    pub(super) key: KeyName,
+    pub(super) time: u64,
+    /// Whether an append has closed the bucket.
+    pub(super) is_closed: bool,
 }
 
 impl Propagation {
@@ -56,21 +64,26 @@ impl Propagation {
         if self.is_marked() && cx.keys.is_logged() {
             self.buckets.sort_unstable();
             self.buckets.dedup();
-            self.buckets.iter().for_each(|(key, time)| log_bucket(cx, key, *time));
+            self.buckets.iter().for_each(|bucket| log_bucket(cx, bucket));
         }
     }
 }
 
-fn log_bucket(cx: &mut Cx<'_>, key: &[u8], time: u64) {
+fn log_bucket(cx: &mut Cx<'_>, bucket: &LoggedBucket) {
+    let (key, time) = (&*bucket.key, bucket.time);
     let series = series_of(cx.keys.held(key)).ok().filter(|series| time >= series.earliest_time());
-    let Some(sample) = series.map(|series| series.iter(time..=time, Direction::Forward).next()) else {
-        return;
-    };
+    let Some(series) = series else { return };
+    let sample = series.iter(time..=time, Direction::Forward).next();
+    let is_last = series.samples.last().is_some_and(|last| last.time == time);
     let mut buffer = itoa::Buffer::new();
     let time = buffer.format(time).as_bytes();
     match sample {
         None => cx.keys.rewrite(&[b"tS.DEL", key, time, time]),
         Some(sample) if sample.value.is_finite() => {
+            // If a late sample creates the last bucket, Redis does not notice that it is the last, and would store it twice.
+            if is_last && !bucket.is_closed {
+                cx.keys.rewrite(&[b"tS.DEL", key, time, time]);
+            }
             let mut value = Vec::new();
             append_value(&mut value, sample.value);
             cx.keys.rewrite(&[b"TS.ADD", key, time, &value, b"ON_DUPLICATE", b"LAST"]);
