@@ -139,6 +139,9 @@ impl Rule {
         let (history, mut writes, mut known) = (self.history(source, semantics), Vec::new(), None);
         let open = history.newest_time().map(|time| self.buckets.around(time));
         let reopened = open.clone().filter(|open| revision.newest_time > Some(*open.end()));
+        // The open bucket's line can begin in a closed one.
+        let has_line = self.aggregator == Twa && semantics == Semantics::Exact;
+        let line_from = self.open.as_ref().filter(|_| has_line).map(|open| open.settled.times.clone());
         let mut is_stale = open.is_none() || reopened.is_some();
         let [first, last] =
             [revision.times.start(), revision.times.end()].map(|&time| self.buckets.around(time));
@@ -150,8 +153,7 @@ impl Rule {
                 is_stale = true;
                 continue;
             }
-            is_stale |=
-                self.aggregator == Twa && self.open.as_ref().is_some_and(|it| it.settled.times == times);
+            is_stale |= line_from.as_ref() == Some(&times);
             let time = *times.start();
             let bucket = unchanged.unwrap_or_else(|| history.bucket(time, u64::MAX));
             let new = history.result(&bucket);

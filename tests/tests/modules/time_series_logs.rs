@@ -112,6 +112,10 @@ fn unmarked_writes_keep_the_results_that_their_writer_had() {
         "TS.MADD b 5 0 b 15 40 b 25 0",
         "TS.DEL b 15 15",
         "TS.DELETERULE b b:twa",
+        "TS.CREATE c",
+        "TS.CREATE c:twa",
+        "TS.CREATERULE c c:twa AGGREGATION twa 10",
+        "TS.MADD c 5 0 c 15 0 c 8 40 c 25 0",
         "TS.MADD b 101 1000000000001 b 102 1000000000003 b 201 0",
     ]));
     assert_replies(
@@ -120,6 +124,7 @@ fn unmarked_writes_keep_the_results_that_their_writer_had() {
          TS.RANGE a:avg - + => *[*[:0, +3]]
          TS.RANGE a - 50 => *[*[:1, +1000]]
          TS.RANGE b:twa - + => *[*[:0, +10]]
+         TS.RANGE c:twa 10 10 => *[*[:10, +0]]
          TS.RANGE b:var 100 100 => *[*[:100, +0]]",
     );
 }
