@@ -175,10 +175,12 @@ impl Rule {
     pub(crate) fn summarize(&mut self, samples: &Samples, until: u64) {
         let history = self.history(samples.with_hidden(), Semantics::Exact);
         let start = self.summary.as_ref().map_or(0, |summary| *summary.times.start());
+        let is_used = |sample: &Sample| self.aggregator.uses(sample.value);
+        let earlier = || history.stored.iter(start..=until, Direction::Backward).find(is_used);
         let last =
-            history.stored.iter(start..=until, Direction::Backward).find(|it| self.aggregator.uses(it.value));
-        if let Some(last) = last {
-            self.summary = Some(history.bucket(last.time, until + 1));
+            (start <= until).then(|| history.bucket(until, until + 1)).filter(|last| last.span.is_some());
+        if let Some(last) = last.or_else(|| Some(history.bucket(earlier()?.time, until + 1))) {
+            self.summary = Some(last);
         }
         self.horizon = self.horizon.max(until + 1);
     }
