@@ -31,6 +31,8 @@ from tables import common_tables
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 PEERS = {"valkey9": "valkey9/bin/valkey-server", "redis8": "redis8/bin/redis-server"}
+# No package has these servers. The environment variable of the same name, in capitals, has the path of each.
+NEWEST_PEERS = ("redis810", "redis812", "valkey92")
 DEFAULT_MINUTES = 10
 DEFAULT_JOBS = 4
 DEFAULT_SYNC_JOBS = 2
@@ -57,7 +59,7 @@ def arguments() -> argparse.Namespace:
     add("--binary", type=Path, default=default_binary(), help="by default $BALAS_BIN, or the newest optimised build")
     peers = Path(os.environ.get("BALAS_PEERS", TARGET / "peers"))
     add("--peers", type=Path, default=peers, help="the folder of stock servers: $BALAS_PEERS, or target/peers")
-    add("--peer", choices=PEERS, help="compare with this one only. By default, they take turns")
+    add("--peer", choices=[*PEERS, *NEWEST_PEERS], help="compare with this one. By default, the first two take turns")
     add("--modules", type=Path, nargs=2, default=[], metavar=("JSON", "BLOOM"), help="compare these types of the peer")
     add("--search", action="store_true", help="give Balas a search index, and compare what the other clients notice")
     add("--seed", type=int, help="run this scenario, or with --minutes begin with it. By default, a random one")
@@ -88,8 +90,8 @@ def arguments() -> argparse.Namespace:
     options = parser.parse_args()
     if options.sync and (options.only or options.mix_with or options.quick or options.peer):
         parser.error("--sync takes none of --only, --mix-with, --quick and --peer")
-    if options.migrate and (options.sync or options.only or options.mix_with or options.peer):
-        parser.error("--migrate takes none of --sync, --only, --mix-with and --peer")
+    if options.migrate and (options.sync or options.only or options.mix_with or "redis" in (options.peer or "")):
+        parser.error("--migrate takes none of --sync, --only and --mix-with, and only Valkey as --peer")
     if options.life and (options.sync or options.migrate or options.only or options.peer):
         parser.error("--life takes none of --sync, --migrate, --only and --peer")
     if options.restarts and (not options.faults or options.sync or options.migrate or options.life):
@@ -143,9 +145,13 @@ def arguments() -> argparse.Namespace:
     if options.search and (options.faults or options.quick or options.modules):
         parser.error("--search takes none of --faults, --quick and --modules")
     modules = tuple(module.absolute() for module in options.modules)
-    options.stock = [Program(name, (options.peers / PEERS[name]).absolute(), False, modules) for name in names]
+    paths = {name: options.peers / path for name, path in PEERS.items()}
+    paths |= {name: Path(os.environ[name.upper()]) for name in NEWEST_PEERS if name.upper() in os.environ}
+    if options.peer and options.peer not in paths:
+        parser.error(f"--peer {options.peer} needs the path of that server in {options.peer.upper()}")
+    options.stock = [Program(name, paths[name].absolute(), False, modules) for name in names]
     # A stock server in the place of Balas shows how much noise the machine makes.
-    is_stock = any(options.binary.resolve() == (options.peers / path).resolve() for path in PEERS.values())
+    is_stock = any(options.binary.resolve() == path.resolve() for path in paths.values())
     options.ours = Program(options.binary.name, options.binary.absolute(), not is_stock, modules)
     options.mixed = options.mix_with and Program(str(options.mix_with), options.mix_with.absolute(), is_balas=True)
     options.others = [Program(str(path), path.absolute(), is_balas=False) for path in options.beside]

@@ -13,8 +13,9 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
+from boundaries import Subject, refused_values
 from harness.connection import HOST, Connection
-from harness.server import Server, reserve_port, temporary_folder
+from harness.server import Server, plain_bus_directives, reserve_port, temporary_folder
 from harness.waiting import ServerFailure
 
 TOPICS = ["commands", "options", "ACL categories", "directives", "values", "INFO fields", "CLUSTER INFO fields"]
@@ -67,11 +68,15 @@ def refusal(connection: Connection, name: str, value: str) -> str:
     raise ServerFailure("CONFIG SET accepts an invalid value")
 
 
-def directive_gaps(ours: Connection, theirs: Connection) -> Iterator[Gap]:
+def defaults(server: Connection) -> dict[str, str]:
     # The file also gets the directives that no pattern shows.
-    theirs.call("DEBUG", "CONFIG-REWRITE-FORCE-ALL")
-    saved = re.findall(r"^[\w.-]+", Path(theirs.info()["config_file"]).read_text(), re.MULTILINE)
-    for name, default in pairs(theirs.call("CONFIG", "GET", "*", *saved)).items():
+    server.call("DEBUG", "CONFIG-REWRITE-FORCE-ALL")
+    saved = re.findall(r"^[\w.-]+", Path(server.info()["config_file"]).read_text(), re.MULTILINE)
+    return pairs(server.call("CONFIG", "GET", "*", *saved))
+
+
+def directive_gaps(ours: Connection, theirs: Connection) -> Iterator[Gap]:
+    for name, default in defaults(theirs).items():
         if not ours.call("CONFIG", "GET", name):
             yield "directives", name
             continue
@@ -88,15 +93,31 @@ def start_sentinel(cleanup: ExitStack, program: Path, directives: list[str]) -> 
     return Server(cleanup, program, config, port, "--sentinel")
 
 
+def common_directives(modules: list[Path]) -> list[str]:
+    return ["enable-debug-command yes", *(f'loadmodule "{path.absolute()}"' for path in modules)]
+
+
+def identity_of(server: Connection) -> list[str]:
+    return ["server-identity valkey"] if "valkey_version" in server.info() else []
+
+
+def boundary_gaps(cleanup: ExitStack, balas: Path, other: Path, modules: list[Path]) -> Iterator[Gap]:
+    directives = [*common_directives(modules), 'save ""']
+    with closing(Server.temporary(cleanup, other, directives).connect()) as connection:
+        known, identity = defaults(connection), identity_of(connection)
+    ours, theirs = Subject(cleanup, balas, directives + identity), Subject(cleanup, other, directives)
+    yield from (("directives", name) for name in known if not ours.connection.call("CONFIG", "GET", name))
+    yield from (("values", line) for line in refused_values(ours, theirs, known))
+
+
 def gaps(cleanup: ExitStack, balas: Path, other: Path, modules: list[Path]) -> Iterator[Gap]:
     def connect(server: Server) -> Connection:
         return cleanup.enter_context(closing(server.connect()))
 
-    common = ["enable-debug-command yes", "appendonly yes", *(f'loadmodule "{path.absolute()}"' for path in modules)]
     for in_cluster in ("no", "yes"):
-        directives = [*common, f"cluster-enabled {in_cluster}"]
-        theirs = connect(Server.temporary(cleanup, other, directives))
-        identity = ["server-identity valkey"] if "valkey_version" in theirs.info() else []
+        directives = [*common_directives(modules), "appendonly yes", f"cluster-enabled {in_cluster}"]
+        theirs = connect(Server.temporary(cleanup, other, [*directives, *plain_bus_directives(other)]))
+        identity = identity_of(theirs)
         ours = connect(Server.temporary(cleanup, balas, directives + identity))
         yield from field_gaps(ours, theirs, "INFO fields", "INFO", "everything")
     yield from field_gaps(ours, theirs, "CLUSTER INFO fields", "CLUSTER", "INFO")
@@ -122,15 +143,19 @@ def main() -> int:
     parser.add_argument("balas", type=program, help="the program of Balas")
     parser.add_argument("server", type=program, help="Redis 7 or later, Valkey, or another release of Balas")
     parser.add_argument("--module", type=Path, action="append", default=[], help="a library that the server loads")
+    parser.add_argument(
+        "--boundaries", action="store_true", help="compare only directives, with values at their limits"
+    )
     arguments = parser.parse_args()
+    find, topics = (boundary_gaps, ["directives", "values"]) if arguments.boundaries else (gaps, TOPICS)
     found = defaultdict(set)
     try:
         with ExitStack() as cleanup:
-            for topic, name in gaps(cleanup, arguments.balas, arguments.server, arguments.module):
+            for topic, name in find(cleanup, arguments.balas, arguments.server, arguments.module):
                 found[topic].add(name)
     except (ServerFailure, OSError) as error:
         parser.exit(2, f"The comparison has failed: {error}\n")
-    for topic in TOPICS:
+    for topic in topics:
         print(f"Missing {topic}: {len(found[topic])}", *sorted(found[topic]), sep="\n  ")
     return int(any(found.values()))
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness.compression import compression_directives
-from harness.server import Server
+from harness.server import Server, plain_bus_directives
 
 # Where the defaults of the servers differ, or would start background work that the scenario does not name.
 COMMON_DIRECTIVES = ["auto-aof-rewrite-percentage 0", "repl-diskless-sync-delay 0", "cluster-node-timeout 60000"]
@@ -20,5 +20,5 @@ class Program:
 
     def start(self, cleanup: ExitStack, *directives: str) -> Server:
         modules = [f'loadmodule "{module}"' for module in self.modules]
-        common = [*COMMON_DIRECTIVES, *compression_directives(self.path)]
+        common = [*COMMON_DIRECTIVES, *compression_directives(self.path), *plain_bus_directives(self.path)]
         return Server.temporary(cleanup, self.path, [*modules, *common, *directives])

@@ -1,5 +1,7 @@
 """A server with its ports and its folder. An `ExitStack` releases each of them."""
 
+import functools
+import re
 import socket
 import subprocess
 import tempfile
@@ -8,7 +10,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from harness.connection import HOST, Connection
-from harness.process import Process
+from harness.process import Process, run
 from harness.waiting import PATIENCE_SECONDS, ServerFailure, require, wait_until
 
 
@@ -22,6 +24,13 @@ def reserve_port(cleanup: ExitStack) -> int:
     reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     reservation.bind((HOST, 0))
     return int(reservation.getsockname()[1])
+
+
+@functools.cache
+def plain_bus_directives(program: Path) -> tuple[str, ...]:
+    """Returns what a cluster node needs to run without TLS. Redis refuses that by default since 8.12."""
+    redis = re.match(r"Redis server v=(\d+)\.(\d+)", run(str(program), "--version"))
+    return ("cluster-bus-port-protected-mode no",) if redis and (int(redis[1]), int(redis[2])) >= (8, 12) else ()
 
 
 class Server:

@@ -10,6 +10,7 @@ from faults.disk import Disk
 from faults.journal import Journal
 from harness.compression import compression_directives
 from harness.process import Process
+from harness.server import plain_bus_directives
 
 # Longer than the default of `shutdown-timeout`.
 GRACE_SECONDS = 12
@@ -40,7 +41,7 @@ class Host:
         config = self.disk.directory / CONFIG_FILE
         resets_config = self._deployment.resets_sentinel_config if monitors else self._deployment.resets_config
         if resets_config or not config.exists():
-            further = () if monitors else compression_directives(self.program)
+            further = () if monitors else (*compression_directives(self.program), *plain_bus_directives(self.program))
             self.disk.write(config, "\n".join([*self._deployment.config(self.name), *further, ""]))
         role = ["--sentinel"] if monitors else []
         command = ["env", *self.disk.environment, str(self.program), str(config), *role, *options]

@@ -92,7 +92,7 @@ def _print(job: Job, options: argparse.Namespace) -> None:
         for verdict, findings in [("as with Valkey", job.as_valkey), ("BROKEN", job.findings)]:
             lines += [f"{verdict}, in move {outcome.last_move}: {name}: {text}" for name, text in findings.items()]
     if job.findings or options.verbose or (job.as_valkey and not job.scenario.is_reference):
-        programs = ["--binary", str(options.binary), "--peers", str(options.peers)]
+        programs = ["--binary", str(options.binary), "--peers", str(options.peers), "--peer", options.stock[0].name]
         lines.append(f"logs: {keep_logs(job.title, job.files, options.logs)}")
         lines.append(f"repeat: {shlex.join(['tests/compare/run', '--migrate', *job.repeat, *programs])}")
     attempts = [f"{'moved' if each.has_moved else 'failed'} {each.longest_gap:.1f} s" for each in outcome.attempts]
