@@ -1,5 +1,6 @@
 //! Clusters of server processes, and `redis-cli --cluster`.
 
+use crate::certificates::Authority;
 use crate::server::{Kind, Server};
 use crate::wait::{SOON, now, wait_until};
 use std::collections::BTreeSet;
@@ -85,13 +86,26 @@ pub struct Cluster {
 impl Cluster {
     /// Starts nodes that do not know each other yet.
     pub fn start(kinds: &[Kind], directives: &[&str]) -> Cluster {
+        Cluster::start_with(kinds, directives, |node| {
+            if node.kind == Kind::Redis812 {
+                node.add_directives(&["cluster-bus-port-protected-mode no"]);
+            }
+        })
+    }
+
+    /// As [`Cluster::start`], with TLS between the nodes.
+    pub fn start_with_tls(kinds: &[Kind], directives: &[&str], authority: &Authority) -> Cluster {
+        Cluster::start_with(kinds, directives, |node| node.use_tls(authority))
+    }
+
+    fn start_with(kinds: &[Kind], directives: &[&str], prepare: impl Fn(&mut Server)) -> Cluster {
         let common = [
             "bind 127.0.0.1",
             "cluster-enabled yes",
             "cluster-node-timeout 2000",
             "repl-diskless-sync-delay 0",
         ];
-        Cluster { nodes: Server::start_all(kinds, &[&common, directives].concat()) }
+        Cluster { nodes: Server::start_all_with(kinds, &[&common, directives].concat(), prepare) }
     }
 
     /// Starts and forms a cluster of six Balas nodes. Nodes 0 to 2 are masters, and node `n + 3` is the replica of
@@ -113,7 +127,7 @@ impl Cluster {
                 node.ok(&["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &last.to_string()]);
             }
             if n > 0 {
-                self.nodes[0].ok(&["CLUSTER", "MEET", "127.0.0.1", &node.port.to_string()]);
+                self.nodes[0].ok(&["CLUSTER", "MEET", "127.0.0.1", &node.peer_port().to_string()]);
             }
         }
         self.wait_until_all_have_met();

@@ -11,6 +11,8 @@ pub enum Compare {
     AnyOrder,
     /// The same list of pairs, in any order: a map, or keys and values alternately.
     PairsInAnyOrder,
+    /// The same nested lists, each in any order.
+    AnyOrderWithin,
     /// Integers, or lists of them, that differ by at most this number.
     Near(i64),
     /// Replies of DUMP: the same bytes, for encodings in which the bytes depend only on the commands that made the
@@ -91,6 +93,7 @@ pub fn agree(how: Compare, stock: &Value, balas: &Value) -> bool {
         (Compare::PairsInAnyOrder, Value::List(a, x), Value::List(b, y)) => {
             a == b && sorted(x, 2) == sorted(y, 2)
         }
+        (Compare::AnyOrderWithin, stock, balas) => sorted_within(stock) == sorted_within(balas),
         (Compare::Near(_), Value::List(a, x), Value::List(b, y)) => {
             a == b && x.len() == y.len() && x.iter().zip(y).all(|(stock, balas)| agree(how, stock, balas))
         }
@@ -151,4 +154,12 @@ pub fn sorted(items: &[Value], size: usize) -> Vec<&[Value]> {
     let mut groups: Vec<_> = items.chunks(size).collect();
     groups.sort();
     groups
+}
+
+/// A reply whose lists are sorted, at any depth.
+fn sorted_within(value: &Value) -> Value {
+    let Value::List(kind, items) = value else { return value.clone() };
+    let mut items = Vec::from_iter(items.iter().map(sorted_within));
+    items.sort();
+    Value::List(*kind, items)
 }

@@ -13,6 +13,7 @@
 pub mod json;
 mod modules;
 mod newer;
+mod newest;
 pub mod scripts;
 
 use crate::compare::{Choice, Compare};
@@ -24,6 +25,8 @@ pub const DATABASES: usize = 2;
 pub struct Step {
     pub argv: Vec<Vec<u8>>,
     pub compare: Compare,
+    /// Whether an argument was removed, replaced or added at random.
+    pub is_malformed: bool,
 }
 
 /// Templates of commands for one type. The keys of a type begin with the same letter.
@@ -481,7 +484,7 @@ impl Generator {
 
     /// Whether a word is one of the keys in random commands.
     pub fn is_key(word: &[u8]) -> bool {
-        matches!(word, [letter, b'0'..=b'9'] if LETTERS.contains(*letter as char) || *letter == b'x')
+        matches!(word, [b'a'..=b'z', b'0'..=b'9'])
     }
 
     /// One of the keys in random commands, of any type.
@@ -512,13 +515,14 @@ impl Generator {
         // A wrong argument could give the members of a `<lexkey>` different scores. And stock 7.0 accepts a last ID
         // that is smaller than those of deleted entries.
         let must_be_valid = template.contains("<lexkey>") || template.contains("<nextid>");
-        if !must_be_valid && self.rng.u32(..12) == 0 {
+        let is_malformed = !must_be_valid && self.rng.u32(..12) == 0;
+        if is_malformed {
             self.make_wrong(&mut argv, compare);
         }
         if self.rng.u32(..8) == 0 {
             argv[0].make_ascii_lowercase();
         }
-        Step { argv, compare }
+        Step { argv, compare, is_malformed }
     }
 
     /// The commands of a transaction, without random choices and scans.
@@ -603,6 +607,8 @@ impl Generator {
             }
             "element" => self.element(),
             "field" => self.pick(&["a", "b", "c", "", "7"]).into(),
+            "path" => self.pick(&["", "a", "a/", "a/b", "a/b/c", "ab", "b", "\u{e9}"]).into(),
+            "fieldset" => self.pick(&["one", "two"]).into(),
             "newid" => self.new_id(),
             "nextid" => {
                 self.newest_ms += 1;
@@ -808,7 +814,9 @@ fn waits_long(argv: &[Vec<u8>]) -> bool {
     let at = match argv[0].to_ascii_uppercase().as_slice() {
         b"BLPOP" | b"BRPOP" | b"BLMOVE" | b"BRPOPLPUSH" | b"BZPOPMIN" | b"BZPOPMAX" => argv.len() - 1,
         b"BLMPOP" | b"BZMPOP" => 1,
-        b"XREAD" | b"XREADGROUP" => return blocks_long(argv),
+        b"BZMOVE" => 4,
+        b"BLMOVEM" => 5,
+        b"XREAD" | b"XREADGROUP" | b"TS.READ" => return blocks_long(argv),
         // Stock Redis uses only 32 bits of the number of replicas.
         b"WAIT" => return argv.get(1).is_some_and(|replicas| replicas != b"0"),
         // 1 was meant as an absolute time. Without ABSTTL, the key would expire during the test. With the largest

@@ -1,5 +1,7 @@
 //! The accepted differences between replies of Balas and of stock Redis 7.2, and the additional ones of Redis 7.0.
 
+pub mod newer;
+
 use crate::compare::{sorted, without_fields, without_times};
 use crate::resp::Value;
 use crate::server::stock_is_7_0;

@@ -68,6 +68,13 @@ pub fn skip(needed: &str) -> ! {
     resume_unwind(Box::new(Skipped))
 }
 
+/// Like [`skip`], for something that cannot be installed and is therefore never required.
+#[track_caller]
+pub fn skip_anywhere(needed: &str) -> ! {
+    leave_out_anywhere(needed);
+    resume_unwind(Box::new(Skipped))
+}
+
 /// Records that a part of the running test is skipped. Fails the test instead if `tests/all` requires all tools.
 #[track_caller]
 pub fn leave_out(needed: &str) {

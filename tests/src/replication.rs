@@ -50,12 +50,15 @@ impl Server {
     /// Waits until this replica has applied all writes of `master`.
     #[track_caller]
     pub fn wait_until_in_sync(&self, master: &Server) {
-        wait_until("the replica is in sync", SOON, || {
-            let offset = master.info_number("master_repl_offset");
-            self.is_linked()
-                && self.info_number("slave_repl_offset") == offset
-                && master.info_number("master_repl_offset") == offset
-        });
+        wait_until("the replica is in sync", SOON, || self.is_in_sync(master));
+    }
+
+    /// Whether this replica has applied all writes of `master`.
+    pub fn is_in_sync(&self, master: &Server) -> bool {
+        let offset = master.info_number("master_repl_offset");
+        self.is_linked()
+            && self.info_number("slave_repl_offset") == offset
+            && master.info_number("master_repl_offset") == offset
     }
 
     /// How many full and partial syncs this master has done.

@@ -47,7 +47,7 @@ impl Group {
     }
 
     /// Waits until all Sentinels know each other and all replicas, and have connections to them.
-    fn wait_until_known(&self) {
+    pub fn wait_until_known(&self) {
         let has = |sentinel: &Server, what: &str, count: usize| {
             let list = sentinel.call(&["SENTINEL", what, MASTER]);
             let is_connected = |item: &crate::resp::Value| !item.to_string().contains("disconnected");
@@ -113,6 +113,14 @@ impl Group {
             sentinel.wait_until_ready();
         }
     }
+}
+
+/// Stops a Sentinel, and starts another program on its file.
+pub fn restart_as(sentinel: &mut Server, kind: Kind) {
+    sentinel.terminate();
+    sentinel.kind = kind;
+    launch(sentinel);
+    sentinel.wait_until_ready();
 }
 
 /// Starts a process as a Sentinel.

@@ -8,11 +8,13 @@
 //! assert_eq!(server.ask(&["GET", "key"]), "value");
 //! ```
 
+use crate::certificates::Authority;
 use crate::dir::TempDir;
 use crate::missing;
 use crate::process::Process;
 use crate::resp::{Client, Value};
 use crate::wait::{SOON, now, wait_until};
+use std::ffi::OsString;
 use std::fs;
 use std::io;
 use std::net::Shutdown;
@@ -27,6 +29,9 @@ pub use crate::process::signal;
 /// Lines of a server's log that a failed test prints.
 const LOG_LINES_SHOWN: usize = 40;
 
+/// The environment variables with the libraries of the modules of Redis 8.12.
+pub const MODULE_VARIABLES: [&str; 2] = ["BLOOM_MODULE", "TIMESERIES_MODULE"];
+
 /// Which program a server runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -36,7 +41,13 @@ pub enum Kind {
     Redis74,
     Redis8,
     Valkey9,
+    Redis810,
+    Redis812,
+    Valkey92,
 }
+
+/// The servers that no package provides. Each runs only if its [variable](Kind::variable) has the path of its program.
+pub const NEWEST: [Kind; 3] = [Kind::Redis810, Kind::Redis812, Kind::Valkey92];
 
 /// Stock Redis and Balas, for tests that expect the same of both.
 pub const BOTH: [Kind; 2] = [Kind::Stock, Kind::Balas];
@@ -49,7 +60,29 @@ pub fn both() -> impl Iterator<Item = Kind> {
 impl Kind {
     /// Returns the path of the program. Ends the test if it is missing.
     pub fn program(self) -> PathBuf {
-        self.find().unwrap_or_else(|| missing::skip(self.name()))
+        self.find().unwrap_or_else(|| match self.variable() {
+            Some(variable) => missing::skip_anywhere(&format!("{} in {variable}", self.name())),
+            None => missing::skip(self.name()),
+        })
+    }
+
+    /// The environment variable that names one of [`NEWEST`].
+    pub fn variable(self) -> Option<&'static str> {
+        match self {
+            Kind::Redis810 => Some("REDIS810"),
+            Kind::Redis812 => Some("REDIS812"),
+            Kind::Valkey92 => Some("VALKEY92"),
+            _ => None,
+        }
+    }
+
+    pub fn is_valkey(self) -> bool {
+        matches!(self, Kind::Valkey9 | Kind::Valkey92)
+    }
+
+    /// The directive with which Balas takes the place of this server.
+    pub fn identity(self) -> &'static str {
+        if self.is_valkey() { "server-identity valkey" } else { "server-identity redis" }
     }
 
     /// Balas is `BALAS_BIN`, or the one that was built with the test. Stock Redis is `REDIS_BIN`, or `redis-server` in
@@ -62,6 +95,15 @@ impl Kind {
             Kind::Redis74 => peers().join("redis74/bin/redis-server"),
             Kind::Redis8 => peers().join("redis8/bin/redis-server"),
             Kind::Valkey9 => peers().join("valkey9/bin/valkey-server"),
+            Kind::Redis810 | Kind::Redis812 | Kind::Valkey92 => {
+                let path = variable(self.variable()?)?;
+                assert!(
+                    path.is_absolute() && path.is_file(),
+                    "{} is no absolute path of a file",
+                    path.display()
+                );
+                path
+            }
         })
     }
 
@@ -72,19 +114,23 @@ impl Kind {
             Kind::Redis74 => "Redis 7.4",
             Kind::Redis8 => "Redis 8.8",
             Kind::Valkey9 => "Valkey 9.1",
+            Kind::Redis810 => "Redis 8.10",
+            Kind::Redis812 => "Redis 8.12",
+            Kind::Valkey92 => "Valkey 9.2",
         }
     }
 
     /// The path of the `cli` or `benchmark` that comes with a stock server.
     pub fn tool(self, name: &str) -> PathBuf {
-        let fork = if self == Kind::Valkey9 { "valkey" } else { "redis" };
+        let fork = if self.is_valkey() { "valkey" } else { "redis" };
         self.program().with_file_name(format!("{fork}-{name}"))
     }
 
-    /// Whether the program exists. If not, records that a part of the test is left out.
+    /// Whether the program exists. If not, records that a part of the test is left out. [`NEWEST`] are additions, without
+    /// which a test is still complete.
     pub fn is_installed(self) -> bool {
         let is_installed = self.find().is_some();
-        if !is_installed {
+        if !is_installed && !NEWEST.contains(&self) {
             missing::leave_out(self.name());
         }
         is_installed
@@ -123,6 +169,8 @@ pub fn run_ours(args: &[&str]) -> Output {
 pub struct Server {
     pub kind: Kind,
     pub port: u16,
+    /// The port for TLS, after [`Server::use_tls`].
+    tls_port: Option<u16>,
     /// The working directory, with `redis.conf`, the data files, and the output in `log`.
     pub dir: TempDir,
     /// Shell commands that run in the process before it becomes the server.
@@ -148,7 +196,13 @@ impl Server {
 
     /// Starts several servers at once.
     pub fn start_all(kinds: &[Kind], directives: &[&str]) -> Vec<Server> {
+        Server::start_all_with(kinds, directives, |_| {})
+    }
+
+    /// As [`Server::start_all`], and calls `prepare` for each server before it starts.
+    pub fn start_all_with(kinds: &[Kind], directives: &[&str], prepare: impl Fn(&mut Server)) -> Vec<Server> {
         let mut servers: Vec<Server> = kinds.iter().map(|&kind| Server::new(kind, directives)).collect();
+        servers.iter_mut().for_each(prepare);
         servers.iter_mut().for_each(Server::launch);
         servers.iter_mut().for_each(Server::wait_until_ready);
         servers
@@ -165,7 +219,26 @@ impl Server {
         }
         let conf = format!("{}\nport {port}\ndir {}\n", lines.join("\n"), dir.display());
         fs::write(dir.join("redis.conf"), conf).expect("redis.conf is written");
-        Server { kind, port, dir, preparations: String::new(), process: None }
+        Server { kind, port, tls_port: None, dir, preparations: String::new(), process: None }
+    }
+
+    /// Appends lines to redis.conf, for all later starts.
+    pub fn add_directives(&self, directives: &[&str]) {
+        let path = self.dir.join("redis.conf");
+        let conf = fs::read_to_string(&path).expect("redis.conf is read");
+        fs::write(path, format!("{conf}{}\n", directives.join("\n"))).expect("redis.conf is written");
+    }
+
+    /// Makes the cluster bus and replication use TLS from the next start. Tests keep connecting without it.
+    pub fn use_tls(&mut self, authority: &Authority) {
+        let port = *self.tls_port.insert(free_port());
+        let (files, port) = (authority.directives().join("\n"), format!("tls-port {port}"));
+        self.add_directives(&[&files, &port, "tls-cluster yes", "tls-replication yes"]);
+    }
+
+    /// The port to which other servers connect.
+    pub fn peer_port(&self) -> u16 {
+        self.tls_port.unwrap_or(self.port)
     }
 
     /// Starts the process, and does not wait until it is ready.
@@ -183,8 +256,22 @@ impl Server {
             .arg(self.kind.program())
             .arg(self.dir.join("redis.conf"))
             .args(options.flat_map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>()))
+            .args(self.module_options(directives))
             .current_dir(&self.dir);
         self.process = Some(Process::with_log(&mut command, &self.dir.join("log")).expect("sh runs"));
+    }
+
+    /// Returns the options that give Redis 8.12 the modules in [`MODULE_VARIABLES`], unless its file names them.
+    fn module_options(&self, directives: &[&str]) -> Vec<OsString> {
+        let has_modules = || {
+            let conf = fs::read_to_string(self.dir.join("redis.conf")).expect("redis.conf is read");
+            conf.lines().any(|line| line.starts_with("loadmodule "))
+        };
+        if self.kind != Kind::Redis812 || directives.contains(&"sentinel") || has_modules() {
+            return Vec::new();
+        }
+        let libraries = MODULE_VARIABLES.into_iter().filter_map(std::env::var_os);
+        libraries.flat_map(|library| ["--loadmodule".into(), library]).collect()
     }
 
     /// Waits until the server accepts connections and has loaded its dataset. It may require a password.

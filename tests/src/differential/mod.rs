@@ -1,8 +1,12 @@
 //! A differential run: random commands to stock Redis and Balas, whose replies and datasets must agree.
 
+mod contents;
 mod dataset;
+mod findings;
 pub mod newer;
+mod peer;
 mod random;
+pub mod transfers;
 
 use crate::compare::{Compare, agree};
 use crate::generate::{Generator, Step};
@@ -42,6 +46,9 @@ const COMMON: &[&str] = &["rdbcompression no", "hz 500"];
 
 /// Balas writes an AOF, which is loaded at the end.
 const AOF: &[&str] = &["appendonly yes", "appendfsync no"];
+
+/// Without the percentiles of hundreds of commands, an unoptimized server answers INFO much sooner.
+const QUICK_INFO: &str = "latency-tracking no";
 
 type Argv = Vec<Vec<u8>>;
 
@@ -124,6 +131,12 @@ pub fn run(seed: u64, commands: usize, resp: u8, thresholds: Thresholds) -> Coun
 
 fn words(words: &[&str]) -> Argv {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
+}
+
+/// A command as a failure shows it.
+fn line(argv: &Argv) -> String {
+    let words = argv.iter().map(|word| format!("\"{}\"", word.escape_ascii()));
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// Commands that are sent in the next pipeline.
@@ -303,10 +316,6 @@ impl Pair {
     }
 
     fn fail(&self, argv: &Argv, what: &str) -> ! {
-        let line = |argv: &Argv| {
-            let words = argv.iter().map(|word| format!("\"{}\"", word.escape_ascii()));
-            words.collect::<Vec<_>>().join(" ")
-        };
         let keys: BTreeSet<_> = argv.iter().skip(1).filter(|word| Generator::is_key(word)).collect();
         let related = self.recent.iter().filter(|recent| {
             recent.len() < 2 || recent.iter().any(|word| keys.contains(word)) || keys.is_empty()

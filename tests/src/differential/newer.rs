@@ -7,82 +7,241 @@
 //!        │                 │
 //!      Balas       stock servers, AOF   must have the contents of their master
 //! ```
+//!
+//! After a difference, both sides delete the keys concerned and the run continues, so that it finds all distinct ones.
 
-use super::{Argv, words};
-use crate::compare::{Compare, agree};
-use crate::generate::{Generator, Step};
-use crate::known::is_only_in_valkey;
+use super::contents::{Contents, Mismatch};
+use super::findings::{Findings, problem_in_log};
+use super::peer::{Peer, name};
+use super::random::collect;
+use super::{Argv, QUICK_INFO, line, words};
+use crate::compare::{Choice, Compare, agree};
+use crate::generate::{DATABASES, Generator, Step};
+use crate::known::newer::{reason_for_events, reason_for_replies};
 use crate::resp::{Client, Value};
-use crate::server::{Kind, Server};
+use crate::server::{Kind, NEWEST, Server};
+use crate::wait::{SOON, wait_until};
 
 /// Commands between two comparisons of all keys.
 const CHECK_EVERY: usize = 500;
-/// How many earlier commands with the same keys a failure shows.
-const SHOWN: usize = 20;
 /// How much expiries may differ between servers that have run the same command at different times.
 const SKEW_MS: i64 = 10_000;
 /// A channel that the subscribers of keyspace events hear, too.
 const END_OF_EVENTS: &str = "__keyevent@0__:end";
+const END_OF_REPLIES: &str = "end of replies";
 
-/// Sends `commands` random commands to `peer` and to Balas. `followers` are the kinds of the replicas of Balas. Panics at
-/// the first difference, and names the seed.
+/// The channel and the message of each keyspace event.
+type Events = Vec<Vec<String>>;
+
+/// Sends `commands` random commands to `peer` and to Balas. `followers` are the kinds of the replicas of Balas. Prints
+/// each distinct difference, and panics at the end if there was one.
 pub fn run(peer: Kind, followers: &[Kind], seed: u64, commands: usize, resp: u8) {
-    let identity = if peer == Kind::Valkey9 { "server-identity valkey" } else { "server-identity redis" };
-    let common = ["notify-keyspace-events EAn", "hash-max-listpack-entries 6"];
-    let own = [identity, "appendonly yes", "appendfsync no"];
-    let mut stock = Side::start(peer, &common, &[Kind::Balas], resp);
-    let mut balas = Side::start(Kind::Balas, &[&common[..], &own].concat(), followers, resp);
-    let mut generator = Generator::new(seed);
-    let mut history = History { run: format!("{peer:?}, seed {seed}, RESP{resp}"), commands: Vec::new() };
-    for number in 1..=commands {
-        let Step { argv, compare } = generator.newer_step(peer);
-        let (expected, expected_events) = stock.run(&argv);
-        if is_only_refused_by(peer, &argv, &expected) {
-            continue;
-        }
-        let (reply, events) = balas.run(&argv);
-        history.commands.push(argv.clone());
-        if !agree(compare, &expected, &reply) && !is_known(peer, &argv, &expected, &reply) {
-            history.fail(&argv, &format!("stock: {expected:?}\nbalas: {reply:?}"));
-        }
-        if events != expected_events {
-            history
-                .fail(&argv, &format!("events of stock: {expected_events:?}\nevents of balas: {events:?}"));
-        }
-        if number % CHECK_EVERY == 0 {
-            history.assert_same(&stock.master, &balas.master, SKEW_MS);
-            stock.check_replicas(&history);
-            balas.check_replicas(&history);
+    let mut run = Run::start(peer, followers, seed, resp);
+    let mut done = 0;
+    while done < commands {
+        let before = done;
+        done += run.next();
+        if before / CHECK_EVERY != done / CHECK_EVERY {
+            run.check_contents();
         }
     }
-    // A replica that has missed a command would have asked for another full sync.
-    assert_eq!(stock.master.syncs().0, 1, "{}", history.run);
-    balas.master.restart();
-    history.assert_same(&stock.master, &balas.master, SKEW_MS);
+    run.check_contents();
+    run.balas.master.restart();
+    let [stock, balas] = [&run.stock, &run.balas].map(|side| Contents::of(&side.master, &run.peer));
+    run.findings.add_mismatches("the AOF of Balas", &stock.mismatches(&balas, SKEW_MS), &[]);
+    run.findings.assert_none();
 }
 
-/// Whether `peer` has refused the syntax of the other fork, which Balas accepts.
-fn is_only_refused_by(peer: Kind, argv: &Argv, reply: &Value) -> bool {
-    peer == Kind::Redis8 && is_only_in_valkey(argv) && reply.is_error()
+struct Run {
+    peer: Peer,
+    generator: Generator,
+    findings: Findings,
+    stock: Side,
+    balas: Side,
 }
 
-/// Whether the difference between two replies is an accepted one.
-fn is_known(peer: Kind, argv: &Argv, stock: &Value, balas: &Value) -> bool {
-    match (peer, &argv[0].to_ascii_lowercase()[..]) {
-        // Balas has the error text of Redis 7.2 and Valkey.
-        (Kind::Redis8, b"xread") => {
-            [stock, balas].iter().all(|reply| reply.to_string().starts_with("-ERR Unbalanced"))
+impl Run {
+    fn start(kind: Kind, followers: &[Kind], seed: u64, resp: u8) -> Run {
+        let is_newest = NEWEST.contains(&kind);
+        let events = if is_newest && !kind.is_valkey() { "EAnocS" } else { "EAn" };
+        let events = format!("notify-keyspace-events {events}");
+        let common = [events.as_str(), "hash-max-listpack-entries 6"];
+        // A stock server may notice the timeout of a blocked client only in its cron.
+        let of_stock = [if is_newest { "hz 500" } else { "hz 10" }];
+        let own = [kind.identity(), "appendonly yes", "appendfsync no", QUICK_INFO];
+        let replicas: &[Kind] = if is_newest { &[kind, Kind::Balas] } else { &[Kind::Balas] };
+        let stock = Side::start(kind, &[&common[..], &of_stock].concat(), replicas, resp);
+        let balas = Side::start(Kind::Balas, &[&common[..], &own].concat(), followers, resp);
+        Run {
+            peer: Peer::new(&stock.master, &balas.master),
+            generator: Generator::new(seed).without_corruption(),
+            findings: Findings::new(format!("{kind:?}, seed {seed}, RESP{resp}")),
+            stock,
+            balas,
         }
-        // Balas has the error texts of Redis 7.4.
-        (Kind::Redis8, b"hexpire" | b"hpexpire" | b"hpexpireat") => stock.is_error() && balas.is_error(),
-        _ => false,
     }
+
+    /// Runs a random command or transaction on both sides. Returns the number of commands.
+    fn next(&mut self) -> usize {
+        let mut steps = self.generator.newer_steps(self.peer.kind);
+        // Each server would pop other members.
+        steps.retain(|step| self.peer.has(&step.argv) && step.compare != Compare::Random(Choice::Pop));
+        for Step { argv, .. } in steps.extract_if(.., |step| !self.peer.is_in_balas(&step.argv)) {
+            self.findings.add(format!("Balas lacks {}", name(&argv)), &Vec::new(), &line(&argv));
+        }
+        let Some(last) = steps.last() else { return 0 };
+        steps.iter().for_each(|step| self.findings.remember(&step.argv));
+        let (expected, expected_events) = self.stock.run(&steps);
+        let (replies, events) = self.balas.run(&steps);
+        let mut has_diverged = false;
+        for (step, stock, balas) in pair_replies(&steps, &expected, &replies) {
+            let may_have_written = steps.len() > 1 || self.peer.is_write(&step.argv);
+            has_diverged |= !self.compare_replies(step, stock, balas) && may_have_written;
+        }
+        if !has_diverged && events != expected_events {
+            self.add_events(&steps, &expected_events, &events);
+        }
+        let affects_all_keys =
+            |step: &Step| matches!(&*name(&step.argv), "select" | "swapdb" | "flushdb" | "flushall");
+        if has_diverged && steps.iter().any(affects_all_keys) {
+            self.start_afresh();
+        } else if has_diverged {
+            // In a malformed command, any word can take the place of a key.
+            let words = steps.iter().flat_map(|step| step.argv[1..].iter().map(move |word| (step, word)));
+            let keys = words.filter(|(step, word)| step.is_malformed || Generator::is_key(word));
+            self.delete(keys.map(|(_, word)| word));
+        } else if let (Compare::Dump, [Value::Blob(_, payload)]) = (last.compare, &expected[..]) {
+            self.generator.keep_payload(payload);
+        }
+        steps.len()
+    }
+
+    /// Notes a difference between two replies. Returns true if they agree, or if both servers have refused the command.
+    fn compare_replies(&mut self, step: &Step, stock: &Value, balas: &Value) -> bool {
+        let how = match step.compare {
+            // The payloads of these servers have other encodings. RESTORE gets them, and `transfers` compares them.
+            Compare::Dump | Compare::Random(_) => Compare::TypeOnly,
+            how => how,
+        };
+        if agree(how, stock, balas) {
+            return true;
+        }
+        if let Some(reason) = reason_for_replies(self.peer.kind, step, stock, balas) {
+            self.findings.add_deliberate(reason, &step.argv);
+        } else {
+            let title = format!("{} replies {} instead of {}", name(&step.argv), shape(balas), shape(stock));
+            self.findings.add(
+                title,
+                &step.argv,
+                &format!("{}\nstock: {stock:?}\nbalas: {balas:?}", line(&step.argv)),
+            );
+        }
+        stock.is_error() && balas.is_error()
+    }
+
+    fn add_events(&mut self, steps: &[Step], stock: &Events, balas: &Events) {
+        for Step { argv, .. } in steps {
+            if let Some(reason) = reason_for_events(argv, stock, balas) {
+                return self.findings.add_deliberate(reason, argv);
+            }
+        }
+        let at = stock.iter().zip(balas).take_while(|(stock, balas)| stock == balas).count();
+        let [expected, found] =
+            [stock, balas].map(|events| events.get(at).map_or("nothing", |event| kind_of(event)));
+        let argv = &steps[steps.len() - 1].argv;
+        let lines = Vec::from_iter(steps.iter().map(|step| line(&step.argv))).join("\n");
+        let title = format!("{} publishes {found} instead of {expected}", name(argv));
+        self.findings.add(title, argv, &format!("{lines}\nstock: {stock:?}\nbalas: {balas:?}"));
+    }
+
+    /// Compares the masters with each other and with their replicas, and deletes the keys that differ.
+    fn check_contents(&mut self) {
+        let [stock, balas] = [&self.stock, &self.balas].map(|side| Contents::of(&side.master, &self.peer));
+        let mut mismatches = stock.mismatches(&balas, SKEW_MS);
+        self.findings.add_mismatches("the Balas master", &mismatches, &[]);
+        for (side, contents) in [(&self.stock, &stock), (&self.balas, &balas)] {
+            mismatches.append(&mut side.check_replicas(contents, &self.peer, &mut self.findings));
+        }
+        if self.stock.has_lost_replica() || self.balas.has_lost_replica() {
+            self.start_afresh();
+        } else {
+            self.delete(mismatches.iter().map(|mismatch| &mismatch.key));
+        }
+    }
+
+    fn start_afresh(&mut self) {
+        self.findings.remember(&words(&["FLUSHALL"]));
+        self.stock.start_afresh();
+        self.balas.start_afresh();
+    }
+
+    /// Deletes keys in all databases of all servers. SET makes a master propagate that even if it lacks the key.
+    fn delete<'k>(&mut self, keys: impl Iterator<Item = &'k Vec<u8>>) {
+        let mut commands = Vec::new();
+        for key in keys {
+            let del = vec![b"DEL".to_vec(), key.clone()];
+            self.findings.remember(&del);
+            for db in 0..DATABASES {
+                let set = vec![b"SET".to_vec(), key.clone(), Vec::new()];
+                commands.extend([words(&["SELECT", &db.to_string()]), set, del.clone()]);
+            }
+        }
+        self.stock.run_unobserved(&commands);
+        self.balas.run_unobserved(&commands);
+    }
+}
+
+/// Returns each step with both replies. The items in the replies to EXEC count as replies to the queued steps.
+fn pair_replies<'r>(
+    steps: &'r [Step],
+    stock: &'r [Value],
+    balas: &'r [Value],
+) -> Vec<(&'r Step, &'r Value, &'r Value)> {
+    let zip = |steps: Vec<&'r Step>, stock: &'r [Value], balas: &'r [Value]| {
+        steps.into_iter().zip(stock).zip(balas).map(|((step, stock), balas)| (step, stock, balas))
+    };
+    let mut pairs = Vec::from_iter(zip(steps.iter().collect(), stock, balas));
+    let is_queued = |reply: &Value| reply.bytes() == Some(b"QUEUED");
+    if let [_multi, queue @ .., (_, stock, balas)] = &pairs[..] {
+        if let Some(refused) = queue.iter().position(|(_, stock, balas)| is_queued(stock) != is_queued(balas))
+        {
+            // The other differences follow from this one.
+            return vec![queue[refused]];
+        }
+        let queued = Vec::from_iter(queue.iter().filter(|pair| is_queued(pair.1)).map(|pair| pair.0));
+        let (stock, balas) = (stock.items(), balas.items());
+        if !queued.is_empty() && stock.len() == queued.len() && balas.len() == queued.len() {
+            pairs.pop();
+            pairs.extend(zip(queued, stock, balas));
+        }
+    }
+    pairs
+}
+
+/// What distinguishes one difference in replies from another: the type, or an error without the arguments that it quotes.
+fn shape(reply: &Value) -> String {
+    let text = format!("{reply:?}");
+    match reply {
+        _ if reply.is_error() => {
+            format!("'{}'", text.split(['\\', '[']).next().unwrap_or_default().trim_end())
+        }
+        Value::Line(b'$' | b'*' | b'_', _) => "a null".to_owned(),
+        _ => format!("a '{}'", reply.kind()),
+    }
+}
+
+/// The name of a keyspace event, or the channel's prefix for an event of fields.
+fn kind_of(event: &[String]) -> &str {
+    let (prefix, rest) = event[0].split_once('@').unwrap_or_default();
+    if prefix == "__keyevent" { rest.split_once(':').unwrap_or_default().1 } else { prefix }
 }
 
 /// A master with its replicas.
 struct Side {
     master: Server,
     replicas: Vec<Server>,
+    /// The master's number of full syncs when the replicas had connected.
+    full_syncs: i64,
     client: Client,
     subscriber: Client,
 }
@@ -90,91 +249,85 @@ struct Side {
 impl Side {
     fn start(kind: Kind, directives: &[&str], replicas: &[Kind], resp: u8) -> Side {
         let master = Server::start_for_replication(kind, directives);
-        let replicas = Server::start_all(replicas, &[&format!("replicaof 127.0.0.1 {}", master.port)]);
-        replicas.iter().for_each(Server::wait_until_linked);
         let (mut client, mut subscriber) = (master.client(), master.client());
         client.call(&["HELLO", &resp.to_string()]);
-        subscriber.call(&["PSUBSCRIBE", "__keyevent@*"]);
-        Side { master, replicas, client, subscriber }
+        subscriber.call(&["PSUBSCRIBE", "__*"]);
+        let mut side = Side { master, replicas: Vec::new(), full_syncs: 0, client, subscriber };
+        side.start_replicas(replicas);
+        side
     }
 
-    /// Returns the reply to a command, and the channel and key of each event that it has caused.
-    fn run(&mut self, argv: &Argv) -> (Value, Vec<Vec<String>>) {
-        self.client.send_all(&[argv.clone(), words(&["PUBLISH", END_OF_EVENTS, ""])]);
-        let reply = self.client.receive();
+    fn start_replicas(&mut self, kinds: &[Kind]) {
+        self.replicas.clear();
+        self.replicas =
+            Server::start_all(kinds, &[&format!("replicaof 127.0.0.1 {}", self.master.port), QUICK_INFO]);
+        self.replicas.iter().for_each(Server::wait_until_linked);
+        self.full_syncs = self.master.syncs().0;
+    }
+
+    /// Deletes all keys, selects database 0, and replaces the replicas.
+    fn start_afresh(&mut self) {
+        self.client.ok(&["SELECT", "0"]);
+        self.run_unobserved(&[words(&["FLUSHALL"])]);
+        self.start_replicas(&Vec::from_iter(self.replicas.iter().map(|replica| replica.kind)));
+    }
+
+    /// Returns the reply to each command, and the events that they have caused. A scan runs to its end.
+    fn run(&mut self, steps: &[Step]) -> (Vec<Value>, Events) {
+        let end = [words(&["PUBLISH", END_OF_EVENTS, ""]), words(&["ECHO", END_OF_REPLIES])];
+        self.client.send_all(&Vec::from_iter(steps.iter().map(|step| &step.argv).chain(&end)));
+        let replies = std::iter::repeat_with(|| self.client.receive());
+        let mut replies =
+            Vec::from_iter(replies.take_while(|reply| reply.bytes() != Some(END_OF_REPLIES.as_bytes())));
+        replies.pop();
         // Redis 8.8 sends two replies to SET with GET and an invalid digest.
-        let second = self.client.receive();
-        let reply = if second.is_error() { (second, self.client.receive()).0 } else { reply };
+        replies.drain(..replies.len() - steps.len());
+        if let [Step { argv, compare: Compare::Scan { pairs }, .. }] = steps {
+            replies = vec![collect(&mut self.client, argv, replies.remove(0), *pairs)];
+        }
         let events = std::iter::repeat_with(|| self.subscriber.receive().texts().split_off(2));
-        (reply, events.take_while(|event| event[0] != END_OF_EVENTS).collect())
+        (replies, events.take_while(|event| event[0] != END_OF_EVENTS).collect())
     }
 
-    fn check_replicas(&self, history: &History) {
+    /// Runs commands on another connection, and discards their events.
+    fn run_unobserved(&mut self, commands: &[Argv]) {
+        let mut client = self.master.client();
+        client.send_all(commands);
+        commands.iter().for_each(|_| _ = client.receive());
+        self.run(&[]);
+    }
+
+    /// Whether a replica has failed to apply a command. It then disconnects, asks for another full sync, or logs that.
+    fn is_lost(&self, replica: &Server) -> bool {
+        !replica.is_linked() || self.master.syncs().0 != self.full_syncs || problem_in_log(replica).is_some()
+    }
+
+    fn has_lost_replica(&self) -> bool {
+        self.replicas.iter().any(|replica| self.is_lost(replica))
+    }
+
+    /// Notes and returns the keys in which a replica differs from `contents`, which are those of the master. A stock
+    /// replica of a stock master comes first, and shows which changes are not replicated at all.
+    fn check_replicas(&self, contents: &Contents, peer: &Peer, findings: &mut Findings) -> Vec<Mismatch> {
+        let (mut all, mut unreplicated) = (Vec::new(), Vec::new());
         for replica in &self.replicas {
-            replica.wait_until_in_sync(&self.master);
-            history.assert_same(&self.master, replica, 0);
-        }
-    }
-}
-
-/// What a failure shows.
-struct History {
-    /// The parameters of the run.
-    run: String,
-    commands: Vec<Argv>,
-}
-
-impl History {
-    /// Compares all keys of two servers, whose expiries may differ by `skew_ms`.
-    fn assert_same(&self, model: &Server, other: &Server, skew_ms: i64) {
-        let (mut of_model, mut of_other) = (model.client(), other.client());
-        let mut compare = |argv: &[&str], how: Compare| {
-            let (expected, found) = (of_model.call(argv), of_other.call(argv));
-            if !agree(how, &expected, &found) {
-                self.fail(
-                    &words(argv),
-                    &format!("{:?}: {expected:?}\n{:?}: {found:?}", model.kind, other.kind),
-                );
+            let place = format!("the {:?} replica of {:?}", replica.kind, self.master.kind);
+            wait_until("the replica is in sync", SOON, || {
+                replica.is_in_sync(&self.master) || self.is_lost(replica)
+            });
+            if self.is_lost(replica) {
+                let problem = problem_in_log(replica).unwrap_or_else(|| "it has lost its link".to_owned());
+                findings.add_problem(&place, &problem);
+                continue;
             }
-            expected
-        };
-        for key in &compare(&["KEYS", "*"], Compare::AnyOrder).texts() {
-            compare(&["PEXPIRETIME", key], Compare::Near(skew_ms));
-            match compare(&["TYPE", key], Compare::Exactly).to_string().as_str() {
-                "string" => compare(&["GET", key], Compare::Exactly),
-                "zset" => compare(&["ZRANGE", key, "0", "-1", "WITHSCORES"], Compare::Exactly),
-                "hash" => {
-                    let pairs = compare(&["HGETALL", key], Compare::PairsInAnyOrder).texts();
-                    let count = (pairs.len() / 2).to_string();
-                    let mut times = vec!["HPEXPIRETIME", key, "FIELDS", &count];
-                    times.extend(pairs.iter().step_by(2).map(String::as_str));
-                    compare(&times, Compare::Near(skew_ms))
-                }
-                "stream" => {
-                    // Only the pending entries that still exist have the same owner and count on an older replica.
-                    let entries = compare(&["XRANGE", key, "-", "+"], Compare::Exactly);
-                    for id in entries.items().iter().map(|entry| entry.items()[0].to_string()) {
-                        for group in ["g1", "g2"] {
-                            compare(&["XPENDING", key, group, &id, &id, "1"], Compare::ExceptTimes);
-                        }
-                    }
-                    entries
-                }
-                kind => unreachable!("no command makes a {kind}"),
-            };
+            let mut mismatches = contents.mismatches(&Contents::of(replica, peer), 0);
+            if replica.kind == peer.kind && self.master.kind == peer.kind {
+                unreplicated = mismatches;
+            } else {
+                findings.add_mismatches(&place, &mismatches, &unreplicated);
+                all.append(&mut mismatches);
+            }
         }
-    }
-
-    fn fail(&self, argv: &Argv, what: &str) -> ! {
-        let line = |argv: &Argv| {
-            let words: Vec<_> = argv.iter().map(|word| format!("\"{}\"", word.escape_ascii())).collect();
-            words.join(" ")
-        };
-        let shares_key =
-            |other: &&Argv| other.iter().any(|word| Generator::is_key(word) && argv.contains(word));
-        let mut related: Vec<_> =
-            self.commands.iter().rev().filter(shares_key).take(SHOWN).map(line).collect();
-        related.reverse();
-        panic!("{}\n{}\n\n{}\n{what}", self.run, related.join("\n"), line(argv));
+        all.into_iter().chain(unreplicated).collect()
     }
 }

@@ -91,8 +91,12 @@ impl Pair {
 }
 
 /// Continues a scan until the cursor is 0. Returns the elements found, sorted and without duplicates.
-fn collect(client: &mut Client, argv: &Argv, first: Value, pairs: bool) -> Value {
-    let at = usize::from(!argv[0].eq_ignore_ascii_case(b"scan")) + 1;
+pub(super) fn collect(client: &mut Client, argv: &Argv, first: Value, pairs: bool) -> Value {
+    let at = match &argv[0].to_ascii_lowercase()[..] {
+        b"scan" => 1,
+        b"phscan" => 3,
+        _ => 2,
+    };
     let size = if pairs { 2 } else { 1 };
     let mut found: BTreeSet<Vec<Value>> = BTreeSet::new();
     let mut reply = first;

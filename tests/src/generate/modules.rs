@@ -25,7 +25,7 @@ const JSON: Family = Family {
     ],
 };
 
-const BLOOM: Family = Family {
+pub(super) const BLOOM: Family = Family {
     letter: 'b',
     templates: &[
         ("BF.RESERVE <key> 0.01|0.2 <offset> [ NONSCALING ]", EXACT),
@@ -36,7 +36,7 @@ const BLOOM: Family = Family {
     ],
 };
 
-const SKETCHES: [Family; 4] = [
+pub(super) const SKETCHES: [Family; 4] = [
     Family {
         letter: 'c',
         templates: &[
@@ -72,7 +72,7 @@ const SKETCHES: [Family; 4] = [
     },
 ];
 
-const ARRAY: Family = Family {
+pub(super) const ARRAY: Family = Family {
     letter: 'r',
     templates: &[
         ("ARSET|ARRING <key> <count> ( <element> )+", EXACT),
@@ -82,7 +82,7 @@ const ARRAY: Family = Family {
     ],
 };
 
-const VECTOR_SET: Family = Family {
+pub(super) const VECTOR_SET: Family = Family {
     letter: 'v',
     templates: &[
         ("VADD <key> VALUES 2 <int> <int> <element> [ CAS ] [ SETATTR <element> ]", EXACT),

@@ -2,7 +2,7 @@
 
 use super::{ANY, EXACT, Family, Generator, NEAR_MS, NEAR_SECONDS, Step};
 use crate::compare::Compare;
-use crate::server::Kind;
+use crate::server::{Kind, NEWEST};
 
 /// Strings come from a small set, so that comparisons often hold.
 const STRINGS: Family = Family {
@@ -162,9 +162,14 @@ const OF_VALKEY: &[&Family] =
     &[&STRINGS, &STRINGS, &STRINGS_OF_VALKEY, &HASHES, &HASHES, &HASHES_OF_VALKEY, &PLACES_OF_VALKEY];
 
 impl Generator {
-    /// Returns a random command that `peer` has, which is Redis 8 or Valkey 9.
-    pub fn newer_step(&mut self, peer: Kind) -> Step {
-        let family = self.pick(if peer == Kind::Valkey9 { OF_VALKEY } else { OF_REDIS });
+    /// Returns a random command that `peer` has, which is Redis 8 or Valkey 9. For the [`NEWEST`] servers, it can also
+    /// be a transaction, from MULTI to EXEC.
+    pub fn newer_steps(&mut self, peer: Kind) -> Vec<Step> {
+        if NEWEST.contains(&peer) { self.newest_steps(peer) } else { vec![self.newer_step(peer)] }
+    }
+
+    pub(super) fn newer_step(&mut self, peer: Kind) -> Step {
+        let family = self.pick(if peer.is_valkey() { OF_VALKEY } else { OF_REDIS });
         let step = self.step_of(family);
         // If a hash command lacks its key, the next word is the key. Valkey 9.1 takes it for an option, too.
         let lacks_key = family.letter == 'h' && step.argv.get(1).is_some_and(|key| !Generator::is_key(key));

@@ -1,5 +1,6 @@
 //! The directives and configuration files of Redis 7.4, Redis 8 and Valkey.
 
+use super::sample::NEWER;
 use balas_tests::known::OTHER_DEFAULTS;
 use balas_tests::missing::tool;
 use balas_tests::output::{assert_output, text};
@@ -13,13 +14,11 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 
-const PEERS: [Kind; 3] = [Kind::Redis74, Kind::Redis8, Kind::Valkey9];
-
 fn installed_peers() -> impl Iterator<Item = Kind> {
-    PEERS.into_iter().filter(|kind| kind.is_installed())
+    NEWER.into_iter().filter(|kind| kind.is_installed())
 }
 
-fn parameters(server: &Server) -> BTreeMap<String, String> {
+pub(super) fn parameters(server: &Server) -> BTreeMap<String, String> {
     let reply = server.call(&["CONFIG", "GET", "*"]);
     reply.items().chunks(2).map(|pair| (pair[0].to_string(), pair[1].to_string())).collect()
 }
@@ -35,7 +34,7 @@ fn config_get_shows_every_parameter_of_the_peers_with_its_default() {
         let theirs = parameters(&Server::start(kind, &[]));
         let missing: Vec<&String> = theirs.keys().filter(|name| !as_redis.contains_key(*name)).collect();
         assert!(missing.is_empty(), "{kind:?}: {missing:?}");
-        let ours = if kind == Kind::Valkey9 { &as_valkey } else { &as_redis };
+        let ours = if kind.is_valkey() { &as_valkey } else { &as_redis };
         let is_same = |name: &str| !OTHER_VALUES.contains(&name) && !OTHER_DEFAULTS.contains(&name);
         for (name, value) in theirs.iter().filter(|(name, _)| is_same(name)) {
             assert_eq!(ours[name], *value, "{kind:?}: {name}");
@@ -52,7 +51,7 @@ fn a_file_with_all_directives_of_a_peer_goes_to_balas_and_back() {
         server.ok(&["DEBUG", "CONFIG-REWRITE-FORCE-ALL"]);
         let (before, users) = (parameters(&server), server.ask(&["ACL", "LIST"]));
         server.kind = Kind::Balas;
-        server.restart_with(if kind == Kind::Valkey9 { &["server-identity valkey"] } else { &[] });
+        server.restart_with(if kind.is_valkey() { &["server-identity valkey"] } else { &[] });
         assert_eq!(server.client().config("slowlog-max-len"), "64");
         // The default of this directive is a restriction that Balas does not enforce.
         for warning in server.log().lines().filter(|line| line.contains("no effect")) {
