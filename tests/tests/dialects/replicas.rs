@@ -52,8 +52,8 @@ const WRITES_OF_VALKEY: &[&str] = &[
 
 fn writes_of(kind: Kind) -> Vec<&'static str> {
     match kind {
-        Kind::Redis8 => [WRITES_OF_BOTH, WRITES_OF_REDIS].concat(),
-        Kind::Valkey9 => [WRITES_OF_BOTH, WRITES_OF_VALKEY].concat(),
+        Kind::Redis8 | Kind::Redis810 | Kind::Redis812 => [WRITES_OF_BOTH, WRITES_OF_REDIS].concat(),
+        Kind::Valkey9 | Kind::Valkey92 => [WRITES_OF_BOTH, WRITES_OF_VALKEY].concat(),
         Kind::Balas => [WRITES_OF_BOTH, WRITES_OF_REDIS, &WRITES_OF_VALKEY[1..]].concat(),
         _ => vec!["HSET h a 1", "HEXPIRE h 100000 FIELDS 1 a", "HINCRBYFLOAT h a 1.5"],
     }

@@ -6,7 +6,8 @@ use balas_tests::server::{Kind, Server};
 use std::collections::BTreeMap;
 
 /// The stock servers that have fields that expire.
-pub(super) const NEWER: [Kind; 3] = [Kind::Redis74, Kind::Redis8, Kind::Valkey9];
+pub(super) const NEWER: [Kind; 6] =
+    [Kind::Redis74, Kind::Redis8, Kind::Valkey9, Kind::Redis810, Kind::Redis812, Kind::Valkey92];
 /// A time long after the test.
 pub(super) const LATER: &str = "4102444800000";
 pub(super) const LIBRARY: &str = "#!lua name=sample\nredis.register_function('one', function() return 1 end)";
