@@ -25,8 +25,9 @@ pub(super) fn parameters(server: &Server) -> BTreeMap<String, String> {
 
 #[test]
 fn config_get_shows_every_parameter_of_the_peers_with_its_default() {
-    /// Balas reloads certificates by default.
-    const OTHER_VALUES: [&str; 3] = ["port", "dir", "tls-auto-reload-interval"];
+    /// Balas reloads certificates by default, and allows a cluster bus without TLS.
+    const OTHER_VALUES: [&str; 4] =
+        ["port", "dir", "tls-auto-reload-interval", "cluster-bus-port-protected-mode"];
     let forks =
         ["redis", "valkey"].map(|fork| Server::start(Kind::Balas, &[&format!("server-identity {fork}")]));
     let [as_redis, as_valkey] = forks.each_ref().map(parameters);
