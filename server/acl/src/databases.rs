@@ -83,14 +83,15 @@ impl AllowedDatabases {
         let is_allowed = match spec.databases {
             DatabaseSpec::All => (0..scope.count).all(|db| allowed.contains(&db)),
             DatabaseSpec::First => allowed.contains(&0),
-            _ => !uses_selected(spec) || allowed.contains(&scope.selected),
+            _ => !uses_selected(spec, argv) || allowed.contains(&scope.selected),
         };
         if is_allowed { Ok(()) } else { Err(DenialReason::Database(None)) }
     }
 }
 
-fn uses_selected(spec: &CommandDefinition) -> bool {
-    let has_keys = spec.keys.iter().any(|keys| !keys.flags.contains(KeyFlags::NOT_KEY));
+fn uses_selected(spec: &CommandDefinition, argv: Argv<'_>) -> bool {
+    // EXEC has keys only if it has arguments.
+    let has_keys = argv.len() > 1 && spec.keys.iter().any(|keys| !keys.flags.contains(KeyFlags::NOT_KEY));
     let uses_data = spec.acl_categories().intersects(Acl::KEYSPACE | Acl::READ | Acl::WRITE);
     has_keys || uses_data && spec.databases == DatabaseSpec::Selected
 }

@@ -12,7 +12,7 @@ const CALLS_MAX: usize = 512;
 const BYTES_MAX: usize = 1 << 20;
 /// Of a larger reply, only the digest is kept, unless the batch has a single step.
 const KEPT_REPLY_BYTES: usize = 8 << 10;
-/// The error code for the commands of a transaction that did not run.
+/// The error that stands for the reply to a command that did not run, because of another command in its transaction.
 pub(crate) const ABORTED: &[u8] = b"EXECABORT";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -114,22 +114,28 @@ impl Batch {
         let connection = server.recorded.connection();
         connection.write(&self.encoded)?;
         let mut queued = Vec::new();
+        let mut is_any_refused = false;
         for &(framing, call) in &self.requests {
             match (framing, connection.reply()?) {
                 (Framing::Alone, Value::Error(text)) if call.is_none() => {
                     return Err(ClientError::Reply(String::from_utf8_lossy(&text).into_owned()));
                 }
                 (Framing::Queued, Value::Status(_)) => queued.push(call),
+                (Framing::Queued, refusal) => {
+                    is_any_refused = true;
+                    keep(call, refusal);
+                }
                 (Framing::Exec, Value::Array(results)) if results.len() == queued.len() => {
                     keep(call, Value::Integer(results.len() as i64));
                     queued.drain(..).zip(results).for_each(|(call, result)| keep(call, result));
                 }
                 (Framing::Exec, failure) => {
-                    keep(call, failure);
+                    keep(call, if is_any_refused { Value::Error(ABORTED.into()) } else { failure });
                     queued.drain(..).for_each(|call| keep(call, Value::Error(ABORTED.into())));
                 }
-                (_, value) => keep(call, value),
+                (Framing::Alone, value) => keep(call, value),
             }
+            is_any_refused &= framing != Framing::Exec;
         }
 
         let subscription = self.calls.last().filter(|_| self.ends_with_subscription);

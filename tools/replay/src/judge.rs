@@ -79,7 +79,10 @@ impl<'a> Judge<'a> {
         let expired = self.read_expiries()?;
         let mut unsettled = BTreeSet::from_iter(expired.keys().cloned());
         let mut are_messages_comparable = true;
-        for (at, (step, call)) in batch.calls.iter().enumerate() {
+        // EXEC evaluates its conditions before the queued commands run, so it is judged before they unsettle any key.
+        let mut calls = Vec::from_iter(batch.calls.iter().enumerate());
+        calls.sort_by_key(|(_, (step, call))| (*step, !call.command.has(Flags::RUNS_QUEUE)));
+        for (at, (step, call)) in calls {
             let replies = replies.each_ref().map(|replies| &replies.of_calls[at]);
             require_module(call, replies[0])?;
             let is_equal = self.judge(*step, call, replies, &mut unsettled) == Verdict::Equal;
@@ -128,7 +131,12 @@ impl<'a> Judge<'a> {
         let differs = match call.comparison {
             _ if agree(balas) && agree(second) => return Verdict::Equal,
             // The command that made the transaction fail is the difference.
-            _ if replies.iter().any(|reply| reply.error_code() == Some(ABORTED)) => false,
+            _ if replies
+                .iter()
+                .any(|reply| matches!(&reply.value, Value::Error(text) if text == ABORTED)) =>
+            {
+                false
+            }
             // A script may choose its own error codes by time or chance, but a failure has the code ERR.
             Comparison::Varies if call.command.has(Flags::RUNS_SCRIPT) => {
                 replies.map(Reply::error_code) == [None, Some(&b"ERR"[..]), None]
@@ -175,7 +183,7 @@ impl<'a> Judge<'a> {
                 unsettled.extend(keys);
             }
         }
-        if !call.command.spec.keys.is_empty() {
+        if !call.command.spec.keys.is_empty() && call.args.as_argv().len() > 1 {
             self.report.calls_on_keys += 1;
             self.report.compared_calls_on_keys += u64::from(verdict != Verdict::NotComparable);
         }

@@ -1,11 +1,14 @@
 //! MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 
+mod conditions;
+
 use crate::common::prelude::*;
 use crate::exec::usage::{self, CommandSizes};
-use crate::exec::{call, needs_exclusive, permissions};
+use crate::exec::{call, discarded_because, needs_exclusive, permissions};
 use acl::AclLogContext;
-use command_table::Flags;
+use command_table::{Flags, collect_slots};
 use os::clock;
+use protocol::Argv;
 use session::{MultiState, QueuedCommand};
 
 fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
@@ -20,7 +23,7 @@ fn multi(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 /// Returns the error for MULTI or WATCH inside a transaction. When emulating Valkey, also aborts the transaction; Redis
 /// lets it continue.
 fn refuse_in_transaction(cx: &mut Cx<'_>, of_redis: ReplyError) -> ReplyError {
-    if cx.settings.identity != Identity::Valkey || cx.session.must_obey() {
+    if !cx.checks_like_valkey() {
         return of_redis;
     }
     cx.session.abort_multi();
@@ -35,12 +38,22 @@ fn discard(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
+fn exec(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let argv = args.argv();
+    if cx.settings.identity == Identity::Redis && !conditions::are_valid(argv) {
+        // In Redis, EXEC has no arguments, so this error comes before all others.
+        if let Some(multi) = cx.session.take_multi() {
+            multi.end();
+            cx.server.data.unwatch(cx.session);
+        }
+        return Err(discarded_because(&ReplyError::arity(cx.name())));
+    }
     let Some(mut multi) = cx.session.take_multi() else { return Err(ReplyError::EXEC_WITHOUT_MULTI) };
-    let shows_data = !cx.session.watched().is_empty()
+    let shows_data = argv.len() > 1
+        || !cx.session.watched().is_empty()
         || multi.queue().iter().any(|queued| crate::exec::shows_data(queued.command));
     cx.keys.effects().begin_transaction(shows_data);
-    let done = run(cx, &mut multi);
+    let done = run(cx, &mut multi, argv);
     if needs_exclusive(&done) {
         cx.session.retry_multi(multi);
     } else {
@@ -50,14 +63,19 @@ fn exec(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 }
 
 /// Runs the queued commands with the slots of all their keys locked, and propagates their writes to the AOF and
-/// replicas as a single transaction.
-fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
+/// replicas as a single transaction. `exec_argv` is EXEC with its conditions.
+fn run(cx: &mut Cx<'_>, multi: &mut MultiState, exec_argv: Argv<'_>) -> HandlerResult {
     if multi.aborted() {
         cx.server.data.unwatch(cx.session);
         return Err(ReplyError::EXEC_ABORT);
     }
+    let has_conditions = exec_argv.len() > 1;
     if cx.exclusive.is_none() {
-        if cx.keys.lock_many(multi.places(cx.session.db(), cx.session.watched())).is_err() {
+        let places = multi.places(cx.session.db(), cx.session.watched());
+        if has_conditions {
+            collect_slots(cx.command, exec_argv, cx.session.db(), places);
+        }
+        if cx.keys.lock_many(places).is_err() {
             if cx.session.is(SessionFlags::MASTER) {
                 // A script has locked one of the slots. The master's transaction must not fail, so retry it after the
                 // script ends.
@@ -82,7 +100,9 @@ fn run(cx: &mut Cx<'_>, multi: &mut MultiState) -> HandlerResult {
     }
     let has_changed = cx.session.is_watch_broken() || watched_key_expired(cx);
     forget_watched(cx);
-    if has_changed {
+    if has_changed
+        || has_conditions && !conditions::hold(cx, exec_argv).map_err(|error| discarded_because(&error))?
+    {
         cx.reply.null_array();
         return Ok(());
     }
@@ -204,13 +224,28 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .complexity("O(1)"),
     row::transactions(
         "exec",
-        1,
-        flags!(NOSCRIPT | LOADING | STALE | SKIP_SLOWLOG | NOT_QUEUED | RUNS_QUEUE | LOGGED_WITHOUT_DATA),
+        -1,
+        flags!(
+            NOSCRIPT
+                | LOADING
+                | STALE
+                | SKIP_SLOWLOG
+                | NO_MANDATORY_KEYS
+                | NOT_QUEUED
+                | RUNS_QUEUE
+                | LOGGED_WITHOUT_DATA
+        ),
         exec,
     )
+    .keys(&[KeySpec::unknown().flags(key!(RO | ACCESS))])
+    .finder_of_all(conditions::find_keys)
     .since("1.2.0")
-    .summary("Runs the queued commands of a transaction.")
-    .complexity("The sum of the queued commands."),
+    .summary("Runs the queued commands of a transaction, if its conditions hold.")
+    .complexity("The sum of the queued commands, plus O(B) to compare B bytes.")
+    .syntax(
+        "[condition@9.2.0(IFEQ=ifeq{key:key value}|IFNE=ifne{key:key value}|NX=missing-key:key|\
+         XX=existing-key:key)...]",
+    ),
     row::transactions(
         "discard",
         1,

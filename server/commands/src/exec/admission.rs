@@ -40,13 +40,18 @@ impl ResolvedCommand {
             c if c.one_key_first => {
                 CommandSlots::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1))))
             }
-            c if c.spec.keys.is_empty() => CommandSlots::None,
+            // EXEC locks the slots of its conditions itself, in one step with those of the queued commands.
+            c if c.spec.keys.is_empty() || c.has(Flags::RUNS_QUEUE) => CommandSlots::None,
             c if c.has(Flags::RUNS_SCRIPT) && names_one_key(argv) => CommandSlots::One(Slot::of(argv.get(3))),
             _ => CommandSlots::Keys,
         };
-        let flags = match command.has(Flags::RUNS_SCRIPT) {
-            true => checks::effective_flags(scripts, command, argv),
-            false => command.spec.flags,
+        let flags = if command.has(Flags::RUNS_SCRIPT) {
+            checks::effective_flags(scripts, command, argv)
+        } else if command.has(Flags::RUNS_QUEUE) && argv.len() > 1 {
+            // Conditions read keys, so they are allowed only where GET is.
+            (command.spec.flags - Flags::STALE - Flags::LOADING) | Flags::READONLY
+        } else {
+            command.spec.flags
         };
         ResolvedCommand { command, flags, target, is_out_of_memory: false }
     }

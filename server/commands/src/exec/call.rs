@@ -118,7 +118,7 @@ fn record_time(
     };
     let event = if command.has(Flags::FAST) { LatencyEvent::FastCommand } else { LatencyEvent::Command };
     cx.server.stats.latency.note(cx.settings.latency_monitor_threshold_ms, event, nanos / 1000);
-    if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && !command.has(Flags::SKIP_SLOWLOG) {
+    if slower_than >= 0 && nanos / 1000 >= slower_than as u64 && usage::may_log(cx.settings, command) {
         cx.session.count_slow(nanos / 1000);
         // Leave the slow log entry to the search thread, which knows the search's total duration.
         if matches!(cx.wait, Some(WaitCondition::Search)) && command.has(Flags::READONLY) {

@@ -329,7 +329,7 @@ fn allowed_while_loading(c: &CheckContext<'_>) -> Result<(), ReplyError> {
             false
         }
         LoadingMode::Alone => {
-            !(c.command.has(Flags::LOADING) && queue::all_have(c.session, c.command, Flags::LOADING))
+            !(c.flags.contains(Flags::LOADING) && queue::all_have(c.session, c.command, Flags::LOADING))
         }
         LoadingMode::Beside => c.does(Flags::NO_ASYNC_LOADING),
     };

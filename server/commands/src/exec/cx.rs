@@ -3,7 +3,7 @@
 use crate::exec::timer::CommandTimer;
 use crate::exec::{BatchContext, BatchContextArena, ServerConditions};
 use command_table::Command;
-use config::Settings;
+use config::{Identity, Settings};
 use node::Server;
 use os::data_clock;
 use protocol::{Argv, ReplyError, ReplyWriter};
@@ -159,6 +159,12 @@ impl<'a> Cx<'a> {
     /// never block.
     pub(crate) fn may_wait(&self) -> bool {
         !self.in_transaction && !self.session.must_obey()
+    }
+
+    /// Whether to reject what only Valkey rejects. Never true for commands from the master or the AOF, which another
+    /// server has accepted.
+    pub(crate) fn checks_like_valkey(&self) -> bool {
+        self.settings.identity == Identity::Valkey && !self.session.must_obey()
     }
 
     /// Returns the command's full name, for use in error messages.

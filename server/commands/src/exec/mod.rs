@@ -39,3 +39,4 @@ pub(crate) use call::needs_exclusive;
 pub(crate) use commit::shows_data;
 pub(crate) use cx::Cx;
 pub use dispatch::{ClientReplyBuffer, ExecutionOutcome, Executor, Invocation, ThreadCapabilities};
+pub(crate) use refusal::discarded_because;

@@ -3,7 +3,7 @@
 use acl::{
     AclLogContext, AclLogReason, DatabaseContext, Denial, DenialReason, PasswordHash, User, no_perm, refusal,
 };
-use command_table::Command;
+use command_table::{Command, Flags};
 use config::Config;
 use node::Server;
 use os::clock;
@@ -96,9 +96,12 @@ fn check_and_log(
     context: AclLogContext,
 ) -> Result<(), (DenialReason, Vec<u8>)> {
     let Some(user) = session.user() else { return Ok(()) };
-    let Err(denied) = user.check(command, argv, database_scope(&server.config, session)) else {
-        return Ok(());
-    };
+    let mut scope = database_scope(&server.config, session);
+    if command.has(Flags::RUNS_QUEUE) {
+        // EXEC evaluates its conditions before any queued SELECT.
+        scope.selected = session.db();
+    }
+    let Err(denied) = user.check(command, argv, scope) else { return Ok(()) };
     let object = match denied {
         DenialReason::Command | DenialReason::Database(None) | DenialReason::AllKeys => {
             command.full_name.as_bytes()

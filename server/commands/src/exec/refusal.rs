@@ -46,9 +46,7 @@ impl Executor {
         if error.is_about_routing() {
             reply.error(error);
         } else {
-            let reason = error.as_bytes().strip_prefix(b"ERR ").unwrap_or(error.as_bytes());
-            let text = [b"EXECABORT Transaction discarded because of: ", reason].concat();
-            reply.error(&ReplyError::new(text));
+            reply.error(&discarded_because(error));
         }
         ExecutionOutcome::Done
     }
@@ -71,6 +69,12 @@ impl Executor {
             self.stats.commands[command.id].rejected.add(1);
         }
     }
+}
+
+/// Returns the reply to an EXEC that `error` has stopped.
+pub(crate) fn discarded_because(error: &ReplyError) -> ReplyError {
+    let reason = error.as_bytes().strip_prefix(b"ERR ").unwrap_or(error.as_bytes());
+    ReplyError::new([b"EXECABORT Transaction discarded because of: ", reason].concat())
 }
 
 /// Whether an unknown command is a line of an HTTP request.

@@ -72,14 +72,16 @@ fn one_slot(routing: &Routing, c: &CheckContext<'_>) -> Result<Option<Slot>, Rep
     }
 }
 
-/// Calls `f` for the command or, if it is EXEC, for each queued command.
+/// Calls `f` for the command or, if it is EXEC, for the transaction: EXEC with its conditions, and each queued command.
 fn each_command(c: &CheckContext<'_>, mut f: impl FnMut(&Command, Argv<'_>, CommandSlots)) {
-    match c.session.multi() {
-        Some(multi) if c.command.has(Flags::RUNS_QUEUE) => {
-            multi.queue().iter().for_each(|queued| f(queued.command, queued.argv, queued.target));
-        }
-        _ => f(c.command, c.argv, c.target),
+    if !c.command.has(Flags::RUNS_QUEUE) {
+        return f(c.command, c.argv, c.target);
     }
+    let Some(multi) = c.session.multi() else { return };
+    if c.argv.len() > 1 && !multi.aborted() {
+        f(c.command, c.argv, CommandSlots::Keys);
+    }
+    multi.queue().iter().for_each(|queued| f(queued.command, queued.argv, queued.target));
 }
 
 /// Routes a command whose slot is not stably owned by this node. Several rules can apply, so they are checked in the

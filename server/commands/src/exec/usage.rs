@@ -2,6 +2,7 @@
 
 use super::{BatchContext, Cx, ExecutionOutcome, Executor, Invocation};
 use command_table::{Command, Flags};
+use config::{Identity, Settings};
 use node::Server;
 use os::clock;
 use protocol::reply::command_len;
@@ -133,6 +134,12 @@ pub(crate) fn first_slot(command: &Command, argv: Argv<'_>) -> Option<Slot> {
     slot
 }
 
+/// Whether a command can appear in COMMANDLOG. Valkey logs EXEC in addition to its commands, and Redis does not.
+pub(super) fn may_log(settings: &Settings, command: &Command) -> bool {
+    !command.has(Flags::SKIP_SLOWLOG)
+        || command.has(Flags::RUNS_QUEUE) && settings.identity == Identity::Valkey
+}
+
 /// Adds a command to COMMANDLOG's large-request and large-reply logs if it reaches their thresholds.
 #[cold]
 pub(crate) fn log_if_large(
@@ -149,7 +156,7 @@ pub(crate) fn log_if_large(
     ];
     for (kind, bytes, limit) in logs {
         let is_large = usize::try_from(limit).is_ok_and(|limit| bytes >= limit.max(1));
-        if is_large && !command.0.has(Flags::SKIP_SLOWLOG) {
+        if is_large && may_log(&settings, command.0) {
             let client = (session.peer(), session.name());
             server.stats.commandlog.note(&settings, clock::now_ms(), command, client, (kind, bytes as u64));
         }

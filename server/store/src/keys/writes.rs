@@ -69,7 +69,8 @@ impl KeyspaceAccess<'_> {
         if cfg!(debug_assertions) {
             let (name, spec) = (&command.full_name, &command.spec);
             let effects = &self.effects;
-            let is_for_keys = !spec.keys.is_empty() && !spec.flags.intersects(Flags::RUNS_SCRIPT);
+            let calls_others = spec.flags.intersects(Flags::RUNS_SCRIPT | Flags::RUNS_QUEUE);
+            let is_for_keys = !spec.keys.is_empty() && !calls_others;
             if effects.writes.is_empty() {
                 assert!(!(has_counted && is_for_keys), "{name} has counted a change of no key");
             } else {

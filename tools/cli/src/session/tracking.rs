@@ -20,9 +20,9 @@ pub(super) fn observe(
 ) -> Result {
     let has_failed = matches!(reply, Value::Error(_));
     match (&command[0].to_ascii_lowercase()[..], &command[1..]) {
-        (b"exec", []) if has_failed || *reply == Value::Null => abort_transaction(link),
+        (b"exec", _) if has_failed || *reply == Value::Null => abort_transaction(link),
         _ if has_failed => {}
-        (b"exec", []) => link.state.transaction = None,
+        (b"exec", _) => link.state.transaction = None,
         (b"discard", []) => abort_transaction(link),
         (b"multi", []) => link.state.transaction = Some(link.state.database),
         (b"select", [database]) => set_database(link, leading_number(database).unwrap_or(0)),

@@ -20,7 +20,7 @@ use reply::{reply_or_send, reply_value};
 use std::ops::Range;
 
 /// Calls `f` with the bytes of a string, or with an empty slice if the key does not exist.
-pub(super) fn with_bytes<R>(
+pub(crate) fn with_bytes<R>(
     value: Option<ValueRef<'_>>,
     f: impl FnOnce(&[u8]) -> R,
 ) -> Result<R, ReplyError> {

@@ -21,7 +21,7 @@ impl<'a> SetOptions<'a> {
     fn parse(cx: &Cx<'_>, args: &mut Args<'a>) -> Result<SetOptions<'a>, ReplyError> {
         // After a comparison option such as IFEQ, Redis accepts NX, XX or a repeat of the same option. Valkey rejects
         // all of these.
-        let is_strict = cx.settings.identity == Identity::Valkey && !cx.session.must_obey();
+        let is_strict = cx.checks_like_valkey();
         let mut o = SetOptions::default();
         while let Some(word) = args.next_opt() {
             let refuses_conditions = is_strict && o.comparison.is_some();
