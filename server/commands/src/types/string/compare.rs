@@ -93,6 +93,14 @@ fn delete_if(cx: &mut Cx<'_>, key: &[u8], is_allowed: bool) {
 
 fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
+    if cx.checks_like_valkey() {
+        let comparison = match args.left() {
+            0 => None,
+            2 => Some(ValueCondition::of(args.bytes()?, args.bytes()?).ok_or(ReplyError::SYNTAX)?),
+            _ => return Err(ReplyError::SYNTAX),
+        };
+        return delete_string(cx, key, comparison);
+    }
     let is_allowed = match args.left() {
         0 => true,
         2 => exists_and_compares(cx, key, ValueCondition::of(args.bytes()?, args.bytes()?))?,
@@ -102,7 +110,19 @@ fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Evaluates the condition of DELEX. `comparison` is `None` for an unrecognized condition, which is reported only if
+/// Deletes a string if the comparison holds. As in Valkey, another type is an error even without a comparison.
+fn delete_string(cx: &mut Cx<'_>, key: &[u8], comparison: Option<ValueCondition<'_>>) -> HandlerResult {
+    let is_allowed = match (cx.keys.find(key).map(Entry::value), comparison) {
+        (None, _) => false,
+        (Some(ValueRef::Object(_)), _) => return Err(ReplyError::WRONG_TYPE),
+        (_, None) => true,
+        (value, Some(comparison)) => with_bytes(value, |bytes| comparison.holds_for(bytes))??,
+    };
+    delete_if(cx, key, is_allowed);
+    Ok(())
+}
+
+/// Evaluates the condition of Redis' DELEX. `comparison` is `None` for an unrecognized condition, which is reported only if
 /// the key holds a string.
 fn exists_and_compares(
     cx: &mut Cx<'_>,
@@ -124,10 +144,8 @@ fn delex_key_flags(argv: Argv<'_>) -> KeyFlags {
 }
 
 fn delifeq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let (key, expected) = (args.key()?, args.bytes()?);
-    let is_equal = with_bytes(cx.keys.find(key).map(Entry::value), |bytes| bytes == expected)?;
-    delete_if(cx, key, is_equal);
-    Ok(())
+    let (key, operand) = (args.key()?, args.bytes()?);
+    delete_string(cx, key, Some(ValueCondition { kind: ValueConditionKind::Equal, operand }))
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[

@@ -1,6 +1,6 @@
 //! INCREX: an increment with bounds and an expiry.
 
-use super::options::{insert, log_set};
+use super::options::{existence, insert, log_set};
 use super::with_bytes;
 use crate::common::expiry::{ExpiryOption, ExpiryUpdate, expire_now, is_past};
 use crate::common::prelude::*;
@@ -125,6 +125,8 @@ enum Increment {
 /// The options of INCREX. None may be repeated.
 #[derive(Default)]
 struct IncrexOptions<'a> {
+    /// True for XX, false for NX.
+    must_exist: Option<bool>,
     increment: Option<Increment>,
     lower_bound: Option<&'a [u8]>,
     upper_bound: Option<&'a [u8]>,
@@ -140,7 +142,9 @@ impl<'a> IncrexOptions<'a> {
         let mut o = IncrexOptions::default();
         while let Some(word) = args.next_opt() {
             let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-            if is("BYINT") && o.increment.is_none() {
+            if let (None, Some(must_exist)) = (o.must_exist, existence(word, None)) {
+                o.must_exist = Some(must_exist);
+            } else if is("BYINT") && o.increment.is_none() {
                 o.increment = Some(Increment::Integer(argument(args.bytes()?, "Increment")?));
             } else if is("BYFLOAT") && o.increment.is_none() {
                 let increment: LongDouble = argument(args.bytes()?, "Increment")?;
@@ -218,11 +222,13 @@ fn add<N: IncrexNumber>(
     if options.keeps_expiry && expiry == ExpiryUpdate::Keep {
         return Err(ReplyError::fixed("ERR ENX flag requires an expiration"));
     }
-    let (old, had_expiry) = match cx.keys.find(key) {
+    let entry = cx.keys.find(key);
+    let is_allowed = options.must_exist.is_none_or(|must_exist| must_exist == entry.is_some());
+    let (old, had_expiry) = match entry {
         Some(entry) => (N::of_value(entry.value())?, entry.expire_at_ms().is_some()),
         None => (N::ZERO, false),
     };
-    let Some(new) = bounds.add(old, increment) else {
+    let Some(new) = bounds.add(old, increment).filter(|_| is_allowed) else {
         reply_result(&mut cx.reply, old, N::ZERO);
         return Ok(());
     };
@@ -255,7 +261,7 @@ pub(super) const COMMANDS: &[CommandSpec] =
         .summary("Increments a number within bounds, and changes its expiry.")
         .complexity("O(1)")
         .syntax(
-            "key:key [increment(BYFLOAT=float:double|BYINT=integer:integer)] [SATURATE] [LBOUND=lowerbound] \
-         [UBOUND=upperbound] [expiration(EX=seconds:integer|PX=milliseconds:integer|\
+            "key:key [condition(NX|XX)] [increment(BYFLOAT=float:double|BYINT=integer:integer)] [SATURATE] \
+         [LBOUND=lowerbound] [UBOUND=upperbound] [expiration(EX=seconds:integer|PX=milliseconds:integer|\
          EXAT=unix-time-seconds:unix-time|PXAT=unix-time-milliseconds:unix-time|PERSIST)] [ENX]",
         )];
