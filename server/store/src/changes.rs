@@ -11,6 +11,7 @@
 
 use crate::effects::{CommandEffects, KeyWriteKind};
 use crate::{Dataset, lazyfree};
+use config::Identity;
 use keyspace::{Db, Keyspace, SlotGuard};
 use protocol::Slot;
 use threads::{ExclusiveProof, SoleAccessProof};
@@ -53,11 +54,12 @@ impl Dataset {
         let db = slot.db_index();
         match change {
             KeyspaceChange::Metadata { key, author } => {
-                // NOLOOP does not apply: a client of Redis does not know that such a command ends its tracking.
-                self.tracking.changed(slot, key, false, &mut effects.tracked);
-                // In Redis, a client can read from a group between its WATCH and its transaction.
+                // A program for Redis does not expect such a command to change the key. So it is told despite NOLOOP
+                // that its tracking has ended, and can read from a group between its WATCH and its transaction.
+                let is_expected = os::identity::own() == Identity::Valkey;
+                self.tracking.changed(slot, key, is_expected, &mut effects.tracked);
                 let watchers = slot.side().map_or(&[][..], |side| side.watched.get(key));
-                for &client in watchers.iter().filter(|&&client| Some(client) != author) {
+                for &client in watchers.iter().filter(|&&client| is_expected || Some(client) != author) {
                     self.watches.set_changed(&[client]);
                 }
             }

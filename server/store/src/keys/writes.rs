@@ -42,7 +42,7 @@ impl KeyspaceAccess<'_> {
         self.event(class, event, key);
     }
 
-    /// Counts changes that break another client's WATCH and invalidate client caches, but wake no blocked client. Zero
+    /// Counts changes that break a WATCH and invalidate client caches, but wake no blocked client. Zero
     /// changes is equivalent to [`KeyspaceAccess::unchanged`].
     pub fn changed_metadata(&mut self, changes: usize) {
         if changes == 0 {

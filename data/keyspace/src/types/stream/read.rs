@@ -22,6 +22,8 @@ pub struct ClaimOptions {
     pub force: bool,
     /// JUSTID: do not increment the delivery count.
     pub just_id: bool,
+    /// With `force`, create a missing pending entry even if the stream no longer has its message.
+    pub restores_deleted: bool,
 }
 
 impl ClaimOptions {
@@ -282,7 +284,7 @@ impl ConsumerGroup {
         claim: &ClaimOptions,
         now_ms: i64,
     ) -> ClaimOutcome {
-        if !is_there {
+        if !is_there && (!claim.restores_deleted || self.pending(id).is_some()) {
             return self.drop_gone(id).map_or(ClaimOutcome::Left, ClaimOutcome::DeletedEntry);
         }
         let before = match self.pending(id) {

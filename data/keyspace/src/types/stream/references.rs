@@ -54,6 +54,11 @@ impl StreamValue {
         refer((Bound::Included(first), Bound::Unbounded)) || refer((Bound::Unbounded, Bound::Excluded(first)))
     }
 
+    /// Returns whether `id` is pending in any group.
+    pub fn is_pending(&self, id: StreamId) -> bool {
+        self.groups().any(|(_, group)| group.pending(id).is_some())
+    }
+
     /// Acknowledges entries in all groups. Requires: the IDs are sorted.
     pub fn acknowledge_everywhere(&mut self, ids: &[StreamId]) -> AcksByGroup {
         let (Some(&first), Some(&last)) = (ids.first(), ids.last()) else { return Vec::new() };

@@ -121,7 +121,8 @@ impl XclaimOptions {
 
     /// Builds the `ClaimOptions`. A delivery time that is negative or in the future is replaced with the current time
     /// rather than rejected, because the sender's clock may differ from ours.
-    fn claim(&self, min_idle_ms: i64, now_ms: i64) -> ClaimOptions {
+    fn claim(&self, cx: &Cx<'_>, min_idle_ms: i64) -> ClaimOptions {
+        let now_ms = cx.now_ms;
         let time_ms = self.delivery_time_ms.filter(|time_ms| (0..=now_ms).contains(time_ms));
         ClaimOptions {
             min_idle_ms,
@@ -129,6 +130,8 @@ impl XclaimOptions {
             delivery_count: self.delivery_count,
             force: self.force,
             just_id: self.just_id,
+            // Rewritten AOFs and Valkey's slot migrations rebuild all pending entries with these options.
+            restores_deleted: self.force && self.just_id && cx.session.must_obey(),
         }
     }
 }
@@ -145,7 +148,7 @@ fn xclaim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let now_ms = cx.now_ms;
     let options = XclaimOptions::parse(args, now_ms)?;
-    let claim = options.claim(min_idle_ms, now_ms);
+    let claim = options.claim(cx, min_idle_ms);
     let advanced = target.stream(cx)?.advance_group(target.group, options.last_id);
     cx.keys.changed_metadata(usize::from(advanced));
     let progress = target.progress(cx)?;

@@ -47,17 +47,32 @@ impl<'a> DeleteArgs<'a> {
 #[derive(Default)]
 struct EntryDeleter {
     references: ReferencePolicy,
+    /// As in Valkey, a group that has not read as far as a missing entry does not refer to it.
+    ignores_unread_gaps: bool,
     deleted: Vec<StreamId>,
     /// With DELREF, the IDs to remove from every group's pending entries list.
     unreferenced: Vec<StreamId>,
 }
 
 impl EntryDeleter {
+    fn new(references: ReferencePolicy, identity: Identity) -> EntryDeleter {
+        EntryDeleter {
+            references,
+            ignores_unread_gaps: identity == Identity::Valkey,
+            ..EntryDeleter::default()
+        }
+    }
+
+    fn is_referred_to(&self, stream: &StreamValue, id: StreamId, group: &[u8]) -> bool {
+        stream.is_referred_to(id, group)
+            && (!self.ignores_unread_gaps || stream.contains(id) || stream.is_pending(id))
+    }
+
     /// Deletes an entry if the reference policy allows it. `group` names the group that has just acknowledged the
     /// entry, and is empty for XDELEX.
     fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> DeleteOutcome {
         match self.references {
-            ReferencePolicy::Respect if stream.is_referred_to(id, group) => {
+            ReferencePolicy::Respect if self.is_referred_to(stream, id, group) => {
                 return DeleteOutcome::StillReferenced;
             }
             ReferencePolicy::Delete => self.unreferenced.push(id),
@@ -112,7 +127,7 @@ fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     let ids = request.ids.parse()?;
-    let mut deletion = EntryDeleter { references: request.references, ..EntryDeleter::default() };
+    let mut deletion = EntryDeleter::new(request.references, cx.settings.identity);
     cx.reply.array(ids.len());
     for id in ids {
         cx.reply.integer(deletion.delete(stream, id, b"") as i64);
@@ -131,7 +146,7 @@ fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         return Ok(());
     };
     let mut ids = request.ids.parse()?;
-    let mut deletion = EntryDeleter { references: request.references, ..EntryDeleter::default() };
+    let mut deletion = EntryDeleter::new(request.references, cx.settings.identity);
     cx.reply.array(ids.len());
     ids.retain(|&id| {
         let was_pending = stream.group_mut(name).is_some_and(|group| group.acknowledge(id));
