@@ -217,11 +217,11 @@ fn entry<'k>(cx: &'k mut Cx<'_>, key: &[u8]) -> Result<&'k Entry, ReplyError> {
     cx.keys.peek(key).ok_or(ReplyError::NO_SUCH_KEY)
 }
 
-fn encoding_name(entry: &Entry) -> &'static str {
+fn encoding_name(entry: &Entry, identity: Identity) -> &'static str {
     match entry.string_encoding() {
         Some(encoding) => encoding.name(),
         None => match entry.value() {
-            ValueRef::Object(object) => object.encoding_name(),
+            ValueRef::Object(object) => with_value!(&*object, value => value.encoding_for(identity)),
             _ => "raw",
         },
     }
@@ -233,7 +233,7 @@ const DUMP_FOOTER_BYTES: usize = 10;
 
 fn object(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let now_ms = cx.now_ms;
-    let limits = cx.settings.limits;
+    let (limits, identity) = (cx.settings.limits, cx.settings.identity);
     let compress = cx.settings.rdb_compression;
     let entry = entry(cx, args.bytes()?)?;
     // Report the value's size in an RDB file: the DUMP payload minus its type byte and footer.
@@ -247,7 +247,7 @@ fn object(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let text = format!(
         "Value at:{:p} refcount:1 encoding:{} serializedlength:{length} lru:{} lru_seconds_idle:{}{extra}",
         entry.key().as_ptr(),
-        encoding_name(entry),
+        encoding_name(entry, identity),
         access::as_in_redis(entry.access()),
         access::lru_idle_ms(entry.access(), now_ms) / 1000,
     );
@@ -271,8 +271,9 @@ fn sdslen(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn listpack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let identity = cx.settings.identity;
     let entry = entry(cx, args.bytes()?)?;
-    if encoding_name(entry) != "listpack" {
+    if encoding_name(entry, identity) != "listpack" {
         return Err(ReplyError::fixed("ERR Not a listpack encoded object."));
     }
     os::say!("{:?}", entry.value());
@@ -281,8 +282,9 @@ fn listpack(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 }
 
 fn quicklist(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let identity = cx.settings.identity;
     let entry = entry(cx, args.bytes()?)?;
-    if encoding_name(entry) != "quicklist" {
+    if encoding_name(entry, identity) != "quicklist" {
         return Err(ReplyError::fixed("ERR Not a quicklist encoded object."));
     }
     os::say!("{:?}", entry.value());

@@ -113,7 +113,9 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if from == to {
         return Err(ReplyError::SAME_OBJECT);
     }
-    if cx.keys.find(key).is_none() || !replaces && cx.keys.in_database(to, |keys| keys.find(key).is_some()) {
+    let exists = cx.keys.find(key).is_some();
+    let is_taken = exists && cx.keys.in_database(to, |keys| keys.find(key).is_some());
+    if !exists || is_taken && !replaces {
         cx.reply.integer(0);
         return Ok(());
     }
@@ -129,7 +131,9 @@ fn move_key(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(entry) = cx.keys.remove(key) {
         cx.keys.insert_as_new(to, entry);
     }
-    cx.keys.event_in(to, EventClasses::NEW, "new", key);
+    if !is_taken {
+        cx.keys.event_in(to, EventClasses::NEW, "new", key);
+    }
     cx.keys.changed(key, EventClasses::GENERIC, "move_from");
     cx.keys.event_in(to, EventClasses::GENERIC, "move_to", key);
     cx.reply.integer(1);

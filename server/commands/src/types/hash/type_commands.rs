@@ -14,8 +14,10 @@ impl TypeCommands for HashValue {
     const DIGEST_NUMBER: u32 = 4;
 
     fn encoding_for(&self, identity: Identity) -> &'static str {
-        // When identifying as Valkey, report `hashtable`: Valkey has no compact encoding for hashes with field TTLs.
-        if self.expires() && identity == Identity::Valkey { "hashtable" } else { self.encoding_name() }
+        match (self.encoding_name(), identity) {
+            ("listpackex", Identity::Valkey) => "listpack",
+            (name, _) => name,
+        }
     }
 
     fn portable_payload(&self, compress: bool) -> Option<Vec<u8>> {

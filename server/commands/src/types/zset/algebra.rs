@@ -10,6 +10,7 @@ use keyspace::types::number::parse_double;
 use keyspace::types::zset::ZSetValue;
 use protocol::RespVersion;
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::ops::ControlFlow;
 use store::KeyspaceAccess;
 
@@ -62,6 +63,9 @@ struct CombineArgs<'a> {
     with_scores: bool,
     /// LIMIT of ZINTERCARD; 0 for no limit.
     limit: i64,
+    identity: Identity,
+    /// An intersection has multiplied zero by infinity, in a place where servers disagree about the result.
+    is_disputed: Cell<bool>,
 }
 
 /// What the command does with the result, which determines the valid options.
@@ -100,6 +104,8 @@ impl<'a> CombineArgs<'a> {
             names_count: false,
             with_scores: false,
             limit: 0,
+            identity: cx.settings.identity,
+            is_disputed: Cell::new(false),
         };
         while !args.is_empty() {
             query.option(args, purpose)?;
@@ -205,7 +211,13 @@ impl<'a> CombineArgs<'a> {
             for &(source, weight) in others {
                 let score = if source.is(smallest) { Some(first) } else { source.score(member) };
                 let Some(score) = score else { return ControlFlow::Continue(()) };
-                sum = self.aggregate.of(sum, self.aggregate.weigh(score, weight));
+                let mut value = self.aggregate.weigh(score, weight);
+                if value.is_nan() {
+                    // Valkey counts the product as 0. Redis skips it in MIN and MAX, and restarts a sum at 0.
+                    self.is_disputed.set(true);
+                    value = if self.identity == Identity::Valkey { 0.0 } else { value };
+                }
+                sum = self.aggregate.of(sum, value);
             }
             show(member, sum)
         });
@@ -285,7 +297,10 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation, event: &
         zset.push(&member, score, limits);
     }
     store_result(cx, to, zset, event);
-    if query.names_count || args.argv().tail(3 + query.names.len()).iter().any(is_unusual_number) {
+    if query.names_count
+        || query.is_disputed.get()
+        || args.argv().tail(3 + query.names.len()).iter().any(is_unusual_number)
+    {
         log_contents(cx, to);
     }
     Ok(())

@@ -27,10 +27,21 @@ enum ZrangeBounds<'a> {
 }
 
 impl<'a> ZrangeBounds<'a> {
-    fn parse(by: RangeKind, min: &'a [u8], max: &'a [u8]) -> Result<ZrangeBounds<'a>, ReplyError> {
+    fn parse(
+        cx: &Cx<'_>,
+        by: RangeKind,
+        min: &'a [u8],
+        max: &'a [u8],
+    ) -> Result<ZrangeBounds<'a>, ReplyError> {
         let rank = |text| parse_i64(text).ok_or(ReplyError::NOT_INTEGER);
         Ok(match by {
             RangeKind::Rank => ZrangeBounds::Rank(rank(min)?, rank(max)?),
+            // Redis reads an empty bound as 0.
+            RangeKind::Score
+                if cx.checks_like_valkey() && [min, max].iter().any(|bound| matches!(bound, [] | [b'('])) =>
+            {
+                return Err(NOT_SCORES);
+            }
             RangeKind::Score => ZrangeBounds::Score(ScoreRange::parse(min, max).ok_or(NOT_SCORES)?),
             RangeKind::Lex => ZrangeBounds::Lex(LexRange::parse(min, max).ok_or(NOT_MEMBERS)?),
         })
@@ -83,6 +94,7 @@ struct ZrangeArgs<'a> {
 impl<'a> ZrangeArgs<'a> {
     /// Parses `min max [options]`. If `by` or `reverse` is `None`, it is taken from the options (BYSCORE, BYLEX, REV).
     fn parse(
+        cx: &Cx<'_>,
         args: &mut Args<'a>,
         mut by: Option<RangeKind>,
         mut reverse: Option<bool>,
@@ -126,7 +138,7 @@ impl<'a> ZrangeArgs<'a> {
             std::mem::swap(&mut min, &mut max);
         }
         Ok(ZrangeArgs {
-            bounds: ZrangeBounds::parse(by, min, max)?,
+            bounds: ZrangeBounds::parse(cx, by, min, max)?,
             reverse,
             with_scores,
             must_exist,
@@ -174,7 +186,7 @@ fn reply_range(
     reverse: Option<bool>,
 ) -> HandlerResult {
     let key = args.key()?;
-    let query = ZrangeArgs::parse(args, by, reverse, false)?;
+    let query = ZrangeArgs::parse(cx, args, by, reverse, false)?;
     let (keys, reply) = (&mut cx.keys, &mut cx.reply);
     match keys.typed::<ZSetValue>(key)? {
         Some(zset) => query.reply(reply, &zset),
@@ -210,7 +222,7 @@ fn zrevrangebylex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (to, from) = (args.key()?, args.key()?);
-    let query = ZrangeArgs::parse(args, None, None, true)?;
+    let query = ZrangeArgs::parse(cx, args, None, None, true)?;
     let limits = &cx.settings.limits;
     let mut result = ZSetValue::new();
     if let Some(zset) = cx.keys.typed::<ZSetValue>(from)? {
@@ -231,7 +243,7 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn count(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind) -> HandlerResult {
     let key = args.key()?;
-    let bounds = ZrangeBounds::parse(by, args.bytes()?, args.bytes()?)?;
+    let bounds = ZrangeBounds::parse(cx, by, args.bytes()?, args.bytes()?)?;
     let count = cx.keys.typed::<ZSetValue>(key)?.map_or(0, |zset| bounds.ranks(&zset, false).len());
     cx.reply.integer(count as i64);
     Ok(())
@@ -247,7 +259,7 @@ fn zlexcount(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind, event: &str) -> HandlerResult {
     let key = args.key()?;
-    let bounds = ZrangeBounds::parse(by, args.bytes()?, args.bytes()?)?;
+    let bounds = ZrangeBounds::parse(cx, by, args.bytes()?, args.bytes()?)?;
     let removed = match cx.keys.typed_mut::<ZSetValue>(key)? {
         Some(mut zset) => {
             let ranks = bounds.trim(&zset, bounds.ranks(&zset, false), false);

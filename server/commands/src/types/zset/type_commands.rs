@@ -2,6 +2,7 @@
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
+use keyspace::ValueType;
 use keyspace::types::zset::ZSetValue;
 
 impl TypeCommands for ZSetValue {
@@ -16,4 +17,11 @@ impl TypeCommands for ZSetValue {
     ];
     const EVENTS: EventClasses = EventClasses::ZSET;
     const DIGEST_NUMBER: u32 = 3;
+
+    fn encoding_for(&self, identity: Identity) -> &'static str {
+        match (self.encoding_name(), identity) {
+            ("skiplist", Identity::Valkey) => "btree",
+            (name, _) => name,
+        }
+    }
 }
