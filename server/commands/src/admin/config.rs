@@ -1,6 +1,7 @@
 //! CONFIG and its subcommands.
 
 pub(super) mod apply;
+mod info;
 pub(crate) mod search;
 
 use crate::common::help::help;
@@ -17,7 +18,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use threads::LoadingMode;
 
-fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+/// Returns the names and aliases that match any of the patterns, each with its index in `PARAMS`.
+fn matching<'a>(cx: &Cx<'_>, args: &mut Args<'a>) -> Vec<(&'a [u8], usize)> {
     // Whether each row has been found under its name, and under its alias.
     let mut seen = [[false; 2]; PARAMS.len()];
     let mut found: Vec<(&[u8], usize)> = Vec::new();
@@ -43,6 +45,11 @@ fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             }
         }
     }
+    found
+}
+
+fn config_get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let found = matching(cx, args);
     cx.reply.map(found.len());
     for (name, row) in found {
         if PARAMS[row].name == "dir" {
@@ -213,6 +220,8 @@ fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
         &[
             "GET <pattern> [<pattern> ...]",
             "    Returns the directives that match patterns, with their values.",
+            "INFO <pattern> [<pattern> ...]",
+            "    Returns the types, flags and allowed values of the directives that match patterns.",
             "SET <directive> <value> [<directive> <value> ...]",
             "    Changes directives. If one is refused, none is changed.",
             "RESETSTAT",
@@ -229,6 +238,11 @@ const CONFIG: &[CommandSpec] = &[
         .summary("Returns the directives that match patterns, with their values.")
         .complexity("O(P*D) for P patterns and D directives.")
         .syntax("parameter..."),
+    row::server("info", -3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | CHANGES_NOTHING), info::config_info)
+        .since("9.2.0")
+        .summary("Returns the types, flags and allowed values of the directives that match patterns.")
+        .complexity("O(P*D) for P patterns and D directives.")
+        .syntax("pattern..."),
     row::server("set", -4, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_set)
         .secrets(SecretArgs::At(sensitive_values))
         .since("2.0.0")
