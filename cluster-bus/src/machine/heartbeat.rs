@@ -68,7 +68,7 @@ impl BusStateMachine {
             self.process_sets(cx, link, sender, header, extensions);
         }
         self.process_gossip(cx, sender, gossip);
-        self.process_for_clients(sender, extensions);
+        self.process_valkey_extensions(sender, header, extensions);
         self.process_extensions(cx, sender, extensions);
     }
 

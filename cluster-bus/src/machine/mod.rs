@@ -35,7 +35,6 @@ mod error;
 mod event;
 mod failback;
 mod failure;
-mod for_clients;
 mod foreign_keys;
 mod gossip;
 mod handover;
@@ -68,6 +67,7 @@ mod strangers;
 mod tests;
 mod tick;
 mod transfers;
+mod valkey_extensions;
 mod views;
 mod vote;
 

@@ -85,7 +85,7 @@ pub(crate) struct Node {
     pub fail_ms: i64,
     pub orphaned_ms: i64,
     pub repl_offset: u64,
-    /// The node's `cluster-replica-priority`, or 0 if it does not run Balas.
+    /// The node's `cluster-replica-priority`, or 0 if its server has no such directive.
     pub priority: u32,
     pub address: NodeAddress,
     /// If NOADDR is set: the peer's old address, at which a different node has replied.

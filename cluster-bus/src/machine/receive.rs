@@ -174,7 +174,6 @@ impl BusStateMachine {
             return;
         }
         node.repl_offset = header.repl_offset;
-        node.priority = header.balas.map_or(0, |fields| fields.priority);
         if header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;
             self.todo.save();

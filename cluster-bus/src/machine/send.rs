@@ -123,7 +123,7 @@ impl BusStateMachine {
         let mut extensions = self.extensions_for(peer, cx.now_ms);
         extensions.extend(peer.into_iter().flat_map(|peer| self.open_slots_for(link, peer)));
         extensions.extend(peer.into_iter().flat_map(|peer| self.transfers_for(link, peer)));
-        extensions.extend(self.extensions_for_clients(link));
+        extensions.extend(self.valkey_extensions(link));
         let reelectable = peer.filter(|peer| self.nodes[*peer].abilities.knows_reelection);
         extensions
             .extend(reelectable.and_then(|peer| self.overdue_pledge(cx, peer)).map(PingExtension::Overdue));

@@ -1,7 +1,7 @@
 //! Ping extensions: optional fields after the gossip in PING, PONG and MEET.
 //!
 //! Each has an 8-byte header (total length, type, zeros), and a payload padded to a multiple of eight bytes. Redis and
-//! Valkey share types 0 to 3. Type 4 is a secret in Redis 8 but an address in Valkey, so types 4 to 8 are exchanged
+//! Valkey share types 0 to 3. Type 4 is a secret in Redis 8 but an address in Valkey, so types 4 to 9 are exchanged
 //! only with Valkey and Balas nodes. Types 0xba50 and above are specific to Balas.
 
 use super::header::id_at;
@@ -23,6 +23,7 @@ const CLIENT_IPV6: u16 = 5;
 const CLIENT_TCP_PORT: u16 = 6;
 const CLIENT_TLS_PORT: u16 = 7;
 const ZONE: u16 = 8;
+const REPLICA_PRIORITY: u16 = 9;
 const MIGRATING: u16 = 0xba50;
 const IMPORTING: u16 = 0xba51;
 const PROPOSAL: u16 = 0xba52;
@@ -63,6 +64,8 @@ pub enum PingExtension<'a> {
     ClientTlsPort(u16),
     /// `availability-zone`. Since Valkey 9.1.
     Zone(&'a [u8]),
+    /// `cluster-replica-priority`, if it is not 0. Since Valkey 9.2.
+    ReplicaPriority(u32),
     /// The slots that the sender is migrating to `node`, or importing from it.
     OpenSlots { direction: MigrationDirection, node: NodeId, slots: Vec<Slot> },
     /// Asks the receiver to store a new in-sync set (the nodes eligible for promotion) for the sender's shard.
@@ -113,7 +116,7 @@ impl<'a> PingExtension<'a> {
                 ttl_s: u64_at(inside, at + HEAD_LEN + 40)?,
             },
             SHARD_ID => PingExtension::ShardId(shard_at(inside, at + HEAD_LEN)?),
-            CLIENT_IPV4..=ZONE if !header.has_valkey_extensions() => {
+            CLIENT_IPV4..=REPLICA_PRIORITY if !header.has_valkey_extensions() => {
                 PingExtension::Unknown { extension_type }
             }
             CLIENT_IPV4 => PingExtension::ClientIpv4(up_to_nul(payload)),
@@ -121,6 +124,7 @@ impl<'a> PingExtension<'a> {
             CLIENT_TCP_PORT => PingExtension::ClientTcpPort(u16_at(inside, at + HEAD_LEN)?),
             CLIENT_TLS_PORT => PingExtension::ClientTlsPort(u16_at(inside, at + HEAD_LEN)?),
             ZONE => PingExtension::Zone(up_to_nul(payload)),
+            REPLICA_PRIORITY => PingExtension::ReplicaPriority(u32_at(inside, at + HEAD_LEN)?),
             MIGRATING | IMPORTING => {
                 let direction = if extension_type == MIGRATING {
                     MigrationDirection::Migrating
@@ -171,6 +175,9 @@ impl<'a> PingExtension<'a> {
             PingExtension::ClientTcpPort(port) => encode_one(CLIENT_TCP_PORT, &[&port.to_be_bytes()], out),
             PingExtension::ClientTlsPort(port) => encode_one(CLIENT_TLS_PORT, &[&port.to_be_bytes()], out),
             PingExtension::Zone(zone) => encode_one(ZONE, &[zone, &[0]], out),
+            PingExtension::ReplicaPriority(priority) => {
+                encode_one(REPLICA_PRIORITY, &[&priority.to_be_bytes()], out)
+            }
             PingExtension::OpenSlots { direction, node, slots } => {
                 let extension_type =
                     if *direction == MigrationDirection::Migrating { MIGRATING } else { IMPORTING };

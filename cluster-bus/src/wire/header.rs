@@ -82,7 +82,7 @@ pub struct MessageFlags {
 pub struct BalasHeaderFields {
     /// A random number that changes whenever the node restarts.
     pub run_id: u64,
-    /// `cluster-replica-priority`.
+    /// `cluster-replica-priority`, for Balas 0.7.0 and earlier, which lack its ping extension.
     pub priority: u32,
     /// A digest of the link's endpoint addresses as the sender sees them. The receiver compares it with its own to
     /// detect a proxy or NAT between the nodes. Set only in heartbeats.
