@@ -88,6 +88,8 @@ pub struct MigrationJob {
     pub(crate) ranges: String,
     pub(crate) source: NodeId,
     pub(crate) target: NodeId,
+    /// The user and password that replace `masteruser` and `masterauth`. They are kept only until they are sent.
+    pub(crate) login: Mutex<Option<(String, String)>>,
     /// When the job was created. Like the job's other timestamps, this is Unix time.
     pub(crate) created_ms: i64,
     status: Mutex<MigrationStatus>,
@@ -171,6 +173,7 @@ impl MigrationJob {
             ranges,
             source,
             target,
+            login: Mutex::default(),
             created_ms: now_ms,
             status: Mutex::new(MigrationStatus {
                 state: MigrationState::Connecting,

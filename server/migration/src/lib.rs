@@ -134,14 +134,17 @@ impl MigrationService {
         MigrationId::random(&mut fastrand::Rng::with_seed(os::random::seed()))
     }
 
-    /// Starts exporting slots to another master. `slots` pairs the set with its display text.
+    /// Starts exporting slots to another master. `slots` pairs the set with its display text. `login` is the user and
+    /// password for the target, if they are not `masteruser` and `masterauth`.
     pub fn export(
         self: &Arc<Self>,
         name: MigrationId,
         slots: (SlotSet, String),
         target: NodeId,
+        login: Option<(String, String)>,
     ) -> Result<(), CommandError> {
         let job = MigrationJob::new(name, MigrationDirection::Export, slots, (self.own_id(), target));
+        *job.login.lock() = login;
         let mut jobs = self.jobs.lock();
         let exports = jobs.iter().filter(|other| other.operation == MigrationDirection::Export);
         let waiting = exports.filter(|other| other.status().state == MigrationState::Connecting);

@@ -168,7 +168,12 @@ impl<'t> MigrationLink<'t> {
         let unreachable =
             |error| MigrationError::Other(format!("Unable to connect to {other} node: {}", strerror(&error)));
         let mut peer = PeerConnection::new(connect_to_peer(task).map_err(unreachable)?, task);
-        if let Some(refusal) = peer.log_in(&task.settings()).map_err(lost)? {
+        let login = job.login.lock().take();
+        let refusal = match login {
+            Some((user, password)) => peer.log_in_as(&user, &password),
+            None => peer.log_in(&task.settings()),
+        };
+        if let Some(refusal) = refusal.map_err(lost)? {
             return Err(failed(&format!("Failed to AUTH to {other} node"), &refusal));
         }
         let mut words =

@@ -12,6 +12,7 @@ mod views;
 
 use crate::common::prelude::*;
 use command_table::DatabaseSpec;
+use command_table::secrets::{self, SecretArgs};
 
 fn help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
     let others = SUBCOMMANDS.iter().filter(|sub| sub.spec.name != "help");
@@ -51,11 +52,12 @@ const SUBCOMMANDS: &[CommandSpec] = &[
         .syntax("message...")
         .tips(&[CommandTip::NondeterministicOutput]),
     row::cluster("migrateslots", -4, flags!(NO_ASYNC_LOADING | ADMIN | STALE | EXCLUSIVE), migrations::migrateslots)
+        .secrets(SecretArgs::At(|argv| secrets::after_words(argv, 2, &[("AUTH", 2)])))
         .databases(DatabaseSpec::All)
         .since("9.0.0")
         .summary("Migrates slot ranges to other masters atomically.")
         .complexity("O(S) for S slots. The keys move in the background.")
-        .syntax("migration{SLOTSRANGE=range{start-slot:integer end-slot:integer}... NODE=node-id}..."),
+        .syntax("migration{SLOTSRANGE=range{start-slot:integer end-slot:integer}... NODE=node-id [AUTH=auth{username password}]}..."),
     row::cluster("getslotmigrations", 2, flags!(NO_ASYNC_LOADING | ADMIN | STALE | CHANGES_NOTHING), migrations::getslotmigrations)
         .since("9.0.0")
         .summary("Lists running and recent atomic slot migrations.")

@@ -6,6 +6,7 @@ use super::machine::{refused, require_cluster, settled_for_change, step};
 use crate::common::prelude::*;
 use crate::exec::import::SlotImportApplier;
 use cluster_bus::{CommandError, ID_LEN, MigrationId, NodeId, SlotSet};
+use config::text_of;
 use migration::{MigrationDirection, MigrationJob, MigrationService, MigrationState};
 use protocol::Slot;
 use protocol::number::parse_i64;
@@ -74,7 +75,7 @@ pub(super) fn migrateslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResul
     let all: Vec<&[u8]> = args.rest().collect();
     let routing = cluster.routing();
     let mut words = &all[..];
-    let mut exports = Vec::<((SlotSet, String), NodeId)>::new();
+    let mut exports = Vec::<((SlotSet, String), _, _)>::new();
     while !words.is_empty() {
         if !take_word(&mut words, "SLOTSRANGE") {
             return Err(ReplyError::SYNTAX);
@@ -83,7 +84,7 @@ pub(super) fn migrateslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResul
         if !slots.iter().all(|slot| routing.is_mine(slot)) {
             return Err(refused(CommandError::NotServedHere));
         }
-        if exports.iter().any(|((others, _), _)| slots.iter().any(|slot| others.contains(slot))) {
+        if exports.iter().any(|((others, _), ..)| slots.iter().any(|slot| others.contains(slot))) {
             return Err(error("Slot ranges in migrations overlap"));
         }
         let id = take_word(&mut words, "NODE")
@@ -94,10 +95,16 @@ pub(super) fn migrateslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResul
         let target = NodeId::parse(id)
             .ok_or_else(|| error(format_args!("{problem} node name: {}", id.escape_ascii())))?;
         cluster.view(|machine| machine.check_export(&slots, &target)).map_err(refused)?;
-        exports.push(((slots, text), target));
+        let mut login = None;
+        if take_word(&mut words, "AUTH") {
+            let [user, password, rest @ ..] = words else { return Err(ReplyError::SYNTAX) };
+            login = Some((text_of(user), text_of(password)));
+            words = rest;
+        }
+        exports.push(((slots, text), target, login));
     }
-    for (slots, target) in exports {
-        migrations.export(MigrationService::new_name(), slots, target).map_err(refused)?;
+    for (slots, target, login) in exports {
+        migrations.export(MigrationService::new_name(), slots, target, login).map_err(refused)?;
     }
     cx.reply.ok();
     Ok(())
@@ -203,7 +210,7 @@ pub(in crate::admin) fn syncslots(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Handl
     }
     let (Some(name), Some(peer), Some(slots)) = (name, peer, slots) else { return Err(ReplyError::SYNTAX) };
     if subcommand == b"EXPORT" {
-        migrations.export(name, slots, peer).map_err(refused)?;
+        migrations.export(name, slots, peer, None).map_err(refused)?;
         cx.reply.ok();
         return Ok(());
     }
