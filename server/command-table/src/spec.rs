@@ -85,6 +85,8 @@ bitflags::bitflags! {
         /// May promote a replica or change its master, so it waits until the replica has applied the writes that it has
         /// reported as received. Requires `EXCLUSIVE`.
         const CHANGES_ROLE = 1 << 57;
+        /// Is refused inside MULTI only under Valkey's identity.
+        const NO_MULTI_IN_VALKEY = 1 << 61;
         /// Can appear in the replication stream, but is not written to the AOF.
         const NOT_STORED = 1 << 63;
         /// Can appear in the AOF or the replication stream, but changes no data when replayed, like SELECT or PING.

@@ -303,8 +303,7 @@ impl Session {
             | SessionFlags::CHANGED_CLUSTER
             | SessionFlags::DEBUGS_ON_COPY
             | SessionFlags::FOLLOWS_REDIRECTS
-            | SessionFlags::PEEKS
-            | SessionFlags::IMPORT_SOURCE;
+            | SessionFlags::PEEKS;
         self.multi = None;
         self.resp = RespVersion::V2;
         self.name.clear();

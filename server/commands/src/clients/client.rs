@@ -280,11 +280,16 @@ const CLIENT: &[CommandSpec] = &[
         .complexity("O(1)")
         .syntax("attr(LIB-NAME=libname|LIB-VER=libver)")
         .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
-    row::connection("reply", 3, flags!(NOSCRIPT | LOADING | STALE | SENTINEL), client_reply)
-        .since("3.2.0")
-        .summary("Turns replies to this connection on or off, or skips one.")
-        .complexity("O(1)")
-        .syntax("action(ON|OFF|SKIP)"),
+    row::connection(
+        "reply",
+        3,
+        flags!(NOSCRIPT | LOADING | STALE | SENTINEL | NO_MULTI_IN_VALKEY),
+        client_reply,
+    )
+    .since("3.2.0")
+    .summary("Turns replies to this connection on or off, or skips one.")
+    .complexity("O(1)")
+    .syntax("action(ON|OFF|SKIP)"),
     row::connection("no-evict", 3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | SENTINEL), client_no_evict)
         .since("7.0.0")
         .summary("Exempts this connection from client eviction.")

@@ -231,9 +231,22 @@ fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, CommandLo
         command
     };
     if !command.spec.arity_fits(argv) {
-        return Err((Some(command), ReplyError::arity(&command.full_name)));
+        return Err((Some(command), arity_error(command, argv)));
     }
     Ok(command)
+}
+
+/// Returns the error for a wrong number of arguments. In Valkey, which has a command's extra option, any other extra
+/// argument is a syntax error.
+#[cold]
+fn arity_error(command: &Command, argv: Argv<'_>) -> ReplyError {
+    let has_extra =
+        command.spec.extra_option.is_some() && argv.len() > command.spec.arity.unsigned_abs() as usize;
+    if has_extra && os::identity::own() == config::Identity::Valkey {
+        ReplyError::SYNTAX
+    } else {
+        ReplyError::arity(&command.full_name)
+    }
 }
 
 /// Whether a script call declares exactly one key, which is the common case.

@@ -107,7 +107,7 @@ checks! {
 // The remaining checks are skipped for commands from the master or the AOF.
 checks! {
     fn check_before_routing, const BEFORE_ROUTING;
-    allowed_in_multi if command_has(Flags::NO_MULTI);
+    allowed_in_multi if command_has(Flags::NO_MULTI.union(Flags::NO_MULTI_IN_VALKEY));
     permitted if session_differs_in(SessionFlags::RESTRICTED);
 }
 
@@ -213,8 +213,9 @@ fn authenticated(c: &CheckContext<'_>) -> Result<(), ReplyError> {
 }
 
 fn allowed_in_multi(c: &CheckContext<'_>) -> Result<(), ReplyError> {
-    if c.session.multi().is_some() {
-        return Err(not_in_transaction(c.batch.settings.identity, c.command));
+    let identity = c.batch.settings.identity;
+    if c.session.multi().is_some() && (c.command.has(Flags::NO_MULTI) || identity == Identity::Valkey) {
+        return Err(not_in_transaction(identity, c.command));
     }
     Ok(())
 }

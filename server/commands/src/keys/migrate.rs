@@ -32,12 +32,15 @@ fn dump_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let dir = cx.server.disk.saves().dialect();
     let own = dir.get(cx.settings);
     let fork = dir.fork(cx.settings);
+    let is_valkey = cx.settings.identity == Identity::Valkey;
     let payload = cx.keys.get(args.key()?).map(|entry| {
+        // Every Valkey reads the format of Redis 7.2, which preserves the `active-time` of consumers.
+        let oldest =
+            if is_valkey && entry.type_of() == Type::Stream { Dialect::Redis72 } else { Dialect::Redis70 };
         let value = entry.value();
         let features = FeatureSummary::of(&value);
         let dialect = own.form_for(features).filter(|form| form.fork().is_some());
-        let dialect =
-            dialect.unwrap_or_else(|| Dialect::Redis70.or_newer(features, fork)).safe_for(own, &value);
+        let dialect = dialect.unwrap_or_else(|| oldest.or_newer(features, fork)).safe_for(own, &value);
         disk::warn_if_ambiguous(entry.key(), &value, dialect.backlens());
         dump_as(value, dialect, compress)
     });

@@ -10,7 +10,7 @@ pub(crate) mod list;
 pub(crate) mod set;
 mod source;
 mod stream;
-mod string;
+pub(crate) mod string;
 mod t_digest;
 mod time_series;
 mod top_k;

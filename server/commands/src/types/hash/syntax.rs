@@ -82,7 +82,10 @@ pub(crate) fn only_fields<'a>(
 ) -> Result<Argv<'a>, ReplyError> {
     let has_keyword = args.bytes()?.eq_ignore_ascii_case(b"FIELDS");
     if follows_valkey(cx) {
-        // Valkey does not check the FIELDS keyword.
+        // Valkey before 9.2 accepts and propagates any word in place of FIELDS.
+        if !has_keyword && !cx.session.must_obey() {
+            return Err(ReplyError::SYNTAX);
+        }
         return fields_to_end(args, 1, mismatch);
     }
     let fields = match args.peek().and_then(parse_i64) {

@@ -14,6 +14,8 @@ struct AddOrTrimOptions<'a> {
     to: Option<TrimStrategy>,
     approximate: bool,
     limit: Option<i64>,
+    /// The argument indexes of each LIMIT and its count.
+    limit_positions: Vec<usize>,
     /// The argument index of the threshold, which may be preceded by `~` or `=`.
     threshold_at: usize,
     no_mkstream: bool,
@@ -37,6 +39,7 @@ impl<'a> AddOrTrimOptions<'a> {
             } else if option(args, "MINID") {
                 options.to = Some(TrimStrategy::MinId(id(options.threshold(args)?.bytes()?)?));
             } else if option(args, "LIMIT") {
+                options.limit_positions.extend([args.position() - 1, args.position()]);
                 options.limit = Some(args.i64()?);
                 if options.limit < Some(0) {
                     return Err(ReplyError::fixed("ERR The LIMIT argument must be >= 0."));
@@ -170,6 +173,7 @@ fn xadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     log_exactly(
         cx,
         args,
+        &options,
         &[
             (options.threshold_at.wrapping_sub(1), threshold.as_ref().map(|_| "=")),
             (options.threshold_at, threshold.as_deref()),
@@ -287,8 +291,14 @@ fn trim_with(stream: &mut StreamValue, trim: &TrimOptions, references: Reference
 }
 
 /// Propagates the command with some arguments replaced, so that replaying it is deterministic. Each replacement is an
-/// argument index and its new text, or `None` to keep the argument.
-fn log_exactly(cx: &mut Cx<'_>, args: &Args<'_>, replacements: &[(usize, Option<&str>)]) {
+/// argument index and its new text, or `None` to keep the argument. LIMIT is left out, because the exact threshold
+/// reflects it.
+fn log_exactly(
+    cx: &mut Cx<'_>,
+    args: &Args<'_>,
+    options: &AddOrTrimOptions<'_>,
+    replacements: &[(usize, Option<&str>)],
+) {
     if !cx.keys.is_logged() || replacements.iter().all(|(_, text)| text.is_none()) {
         return;
     }
@@ -298,6 +308,8 @@ fn log_exactly(cx: &mut Cx<'_>, args: &Args<'_>, replacements: &[(usize, Option<
             argv[at] = text.as_bytes();
         }
     }
+    let mut positions = 0..;
+    argv.retain(|_| positions.next().is_some_and(|at| options.limit_positions.binary_search(&at).is_err()));
     cx.keys.rewrite(&argv);
 }
 
@@ -334,7 +346,7 @@ fn xtrim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             (options.threshold_at - 1, threshold.as_ref().map(|_| "=")),
             (options.threshold_at, threshold.as_deref()),
         ];
-        log_exactly(cx, args, &replacements);
+        log_exactly(cx, args, &options, &replacements);
     }
     Ok(())
 }

@@ -20,15 +20,16 @@ struct DeleteArgs<'a> {
 }
 
 impl<'a> DeleteArgs<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<DeleteArgs<'a>, ReplyError> {
+    fn parse(args: &mut Args<'a>, identity: Identity) -> Result<DeleteArgs<'a>, ReplyError> {
         const NOT_POSITIVE: ReplyError = ReplyError::fixed("ERR Number of IDs must be a positive integer");
         const TOO_FEW: ReplyError =
             ReplyError::fixed("ERR The `numids` parameter must match the number of arguments");
+        let too_few = if identity == Identity::Valkey { ReplyError::SYNTAX } else { TOO_FEW };
         let mut references = None;
         let mut ids = None;
         while !args.is_empty() {
             if option(args, "IDS") {
-                ids = Some(IdList::take(args, NOT_POSITIVE, TOO_FEW)?);
+                ids = Some(IdList::take(args, NOT_POSITIVE, too_few.clone())?);
             } else if !take_references(args, &mut references) {
                 return Err(ReplyError::SYNTAX);
             }
@@ -121,7 +122,7 @@ fn xdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let stream = cx.keys.stream_mut(key)?;
-    let request = DeleteArgs::parse(args)?;
+    let request = DeleteArgs::parse(args, cx.settings.identity)?;
     let Some(stream) = stream else {
         request.reply_not_found(&mut cx.reply);
         return Ok(());
@@ -139,7 +140,7 @@ fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, name) = (args.key()?, args.bytes()?);
     let exists = cx.keys.stream(key)?.is_some_and(|stream| stream.group(name).is_some());
-    let request = DeleteArgs::parse(args)?;
+    let request = DeleteArgs::parse(args, cx.settings.identity)?;
     let Some(stream) = cx.keys.stream_mut(key)?.filter(|_| exists) else {
         cx.keys.unchanged();
         request.reply_not_found(&mut cx.reply);

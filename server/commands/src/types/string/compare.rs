@@ -93,12 +93,9 @@ fn delete_if(cx: &mut Cx<'_>, key: &[u8], is_allowed: bool) {
 
 fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
-    if cx.checks_like_valkey() {
-        let comparison = match args.left() {
-            0 => None,
-            2 => Some(ValueCondition::of(args.bytes()?, args.bytes()?).ok_or(ReplyError::SYNTAX)?),
-            _ => return Err(ReplyError::SYNTAX),
-        };
+    if args.left() >= 2 && cx.checks_like_valkey() {
+        let comparison = ValueCondition::of(args.bytes()?, args.bytes()?).ok_or(ReplyError::SYNTAX)?;
+        args.finish()?;
         return delete_string(cx, key, comparison);
     }
     let is_allowed = match args.left() {
@@ -110,14 +107,9 @@ fn delex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
-/// Deletes a string if the comparison holds. As in Valkey, another type is an error even without a comparison.
-fn delete_string(cx: &mut Cx<'_>, key: &[u8], comparison: Option<ValueCondition<'_>>) -> HandlerResult {
-    let is_allowed = match (cx.keys.find(key).map(Entry::value), comparison) {
-        (None, _) => false,
-        (Some(ValueRef::Object(_)), _) => return Err(ReplyError::WRONG_TYPE),
-        (_, None) => true,
-        (value, Some(comparison)) => with_bytes(value, |bytes| comparison.holds_for(bytes))??,
-    };
+/// Deletes a string if the comparison holds, with Valkey's errors.
+fn delete_string(cx: &mut Cx<'_>, key: &[u8], comparison: ValueCondition<'_>) -> HandlerResult {
+    let is_allowed = with_bytes(cx.keys.find(key).map(Entry::value), |bytes| comparison.holds_for(bytes))??;
     delete_if(cx, key, is_allowed);
     Ok(())
 }
@@ -145,7 +137,7 @@ fn delex_key_flags(argv: Argv<'_>) -> KeyFlags {
 
 fn delifeq(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, operand) = (args.key()?, args.bytes()?);
-    delete_string(cx, key, Some(ValueCondition { kind: ValueConditionKind::Equal, operand }))
+    delete_string(cx, key, ValueCondition { kind: ValueConditionKind::Equal, operand })
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[

@@ -3,8 +3,9 @@
 use crate::common::portable::{is_unusual_number, log_contents, with_decimal_numbers};
 use crate::common::prelude::*;
 use crate::common::{element, score, store_result};
+use keyspace::ValueType;
 use keyspace::types::list::index_range;
-use keyspace::types::zset::{LexRange, ScoreRange, ZSetValue};
+use keyspace::types::zset::{LexBound, LexRange, ScoreRange, ZSetValue};
 use protocol::number::parse_i64;
 use protocol::{ReplyWriter, RespVersion};
 use std::ops::Range;
@@ -62,20 +63,74 @@ impl<'a> ZrangeBounds<'a> {
         }
     }
 
-    /// For a lexicographic range, truncates `ranks` at the first member outside the bounds. `ranks` was found by
-    /// assuming that the members are in lexicographic order, which is only guaranteed if all scores are equal. With
-    /// mixed scores, it can include members outside the bounds.
-    fn trim(&self, zset: &ZSetValue, ranks: Range<usize>, reverse: bool) -> Range<usize> {
-        let ZrangeBounds::Lex(range) = self else { return ranks };
+    /// Returns the ranks of a page of the range.
+    fn select(&self, identity: Identity, zset: &ZSetValue, page: Page) -> Range<usize> {
         let score_at = |rank| zset.by_rank(rank).map(|(_, score)| score);
-        if ranks.is_empty() || score_at(0) == score_at(zset.len() - 1) {
-            return ranks;
-        }
-        let are_inside = zset.range(ranks.clone()).map(|(member, _)| range.contains(&member.to_text()));
-        match reverse {
-            true => ranks.end - are_inside.rev().take_while(|&is_inside| is_inside).count()..ranks.end,
-            false => ranks.start..ranks.start + are_inside.take_while(|&is_inside| is_inside).count(),
-        }
+        let lex_range = match self {
+            ZrangeBounds::Lex(range) if score_at(0) != score_at(zset.len().saturating_sub(1)) => range,
+            _ => return page.of(self.ranks(zset, page.reverse)),
+        };
+        // With mixed scores, the members are not in lexicographic order. Redis scans only a listpack for the start of
+        // the range, and Valkey scans any set.
+        let (from_min, up_to_max) = (
+            LexRange { max: LexBound::Highest, ..*lex_range },
+            LexRange { min: LexBound::Lowest, ..*lex_range },
+        );
+        let (start, end) = if page.reverse { (up_to_max, from_min) } else { (from_min, up_to_max) };
+        let (ranks, allowed) = if identity == Identity::Valkey || zset.encoding_name() == "listpack" {
+            let all = 0..zset.len();
+            let (_, ahead) = split_while(zset, all, page.reverse, |member| !start.contains(member));
+            let is_inside = |rank, range: &LexRange<'_>| {
+                zset.by_rank(rank).is_some_and(|(member, _)| range.contains(&member.to_text()))
+            };
+            let first = if page.reverse { ahead.clone().next_back() } else { ahead.clone().next() };
+            if !(is_inside(0, &up_to_max)
+                && is_inside(zset.len() - 1, &from_min)
+                && first.is_some_and(|rank| is_inside(rank, &end)))
+            {
+                return 0..0;
+            }
+            (ahead, end)
+        } else {
+            (self.ranks(zset, page.reverse), *lex_range)
+        };
+        split_while(zset, page.of(ranks), page.reverse, |member| allowed.contains(member)).0
+    }
+}
+
+/// The direction and the LIMIT of a range.
+#[derive(Clone, Copy)]
+struct Page {
+    reverse: bool,
+    offset: usize,
+    limit: usize,
+}
+
+impl Page {
+    const ALL: Page = Page { reverse: false, offset: 0, limit: usize::MAX };
+
+    fn of(self, ranks: Range<usize>) -> Range<usize> {
+        let offset = self.offset.min(ranks.len());
+        let limit = self.limit.min(ranks.len() - offset);
+        let start = if self.reverse { ranks.end - offset - limit } else { ranks.start + offset };
+        start..start + limit
+    }
+}
+
+/// Splits `ranks` into the first members that pass `test`, in the given direction, and the rest.
+fn split_while(
+    zset: &ZSetValue,
+    ranks: Range<usize>,
+    reverse: bool,
+    test: impl Fn(&[u8]) -> bool,
+) -> (Range<usize>, Range<usize>) {
+    let passes = zset.range(ranks.clone()).map(|(member, _)| test(&member.to_text()));
+    if reverse {
+        let at = ranks.end - passes.rev().take_while(|&has_passed| has_passed).count();
+        (at..ranks.end, ranks.start..at)
+    } else {
+        let at = ranks.start + passes.take_while(|&has_passed| has_passed).count();
+        (ranks.start..at, at..ranks.end)
     }
 }
 
@@ -89,6 +144,7 @@ struct ZrangeArgs<'a> {
     offset: i64,
     /// The maximum number of members; no limit if negative.
     limit: i64,
+    identity: Identity,
 }
 
 impl<'a> ZrangeArgs<'a> {
@@ -144,18 +200,16 @@ impl<'a> ZrangeArgs<'a> {
             must_exist,
             offset,
             limit,
+            identity: cx.settings.identity,
         })
     }
 
     fn ranks(&self, zset: &ZSetValue) -> Range<usize> {
-        let ranks = self.bounds.ranks(zset, self.reverse);
         if matches!(self.bounds, ZrangeBounds::Rank(..)) {
-            return ranks;
+            return self.bounds.ranks(zset, self.reverse);
         }
-        let offset = usize::try_from(self.offset).unwrap_or(usize::MAX).min(ranks.len());
-        let limit = usize::try_from(self.limit).unwrap_or(usize::MAX).min(ranks.len() - offset);
-        let start = if self.reverse { ranks.end - offset - limit } else { ranks.start + offset };
-        self.bounds.trim(zset, start..start + limit, self.reverse)
+        let [offset, limit] = [self.offset, self.limit].map(|n| usize::try_from(n).unwrap_or(usize::MAX));
+        self.bounds.select(self.identity, zset, Page { reverse: self.reverse, offset, limit })
     }
 
     fn reply(&self, reply: &mut ReplyWriter<'_>, zset: &ZSetValue) {
@@ -244,7 +298,10 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn count(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind) -> HandlerResult {
     let key = args.key()?;
     let bounds = ZrangeBounds::parse(cx, by, args.bytes()?, args.bytes()?)?;
-    let count = cx.keys.typed::<ZSetValue>(key)?.map_or(0, |zset| bounds.ranks(&zset, false).len());
+    let count = cx
+        .keys
+        .typed::<ZSetValue>(key)?
+        .map_or(0, |zset| bounds.select(cx.settings.identity, &zset, Page::ALL).len());
     cx.reply.integer(count as i64);
     Ok(())
 }
@@ -262,7 +319,7 @@ fn remove(cx: &mut Cx<'_>, args: &mut Args<'_>, by: RangeKind, event: &str) -> H
     let bounds = ZrangeBounds::parse(cx, by, args.bytes()?, args.bytes()?)?;
     let removed = match cx.keys.typed_mut::<ZSetValue>(key)? {
         Some(mut zset) => {
-            let ranks = bounds.trim(&zset, bounds.ranks(&zset, false), false);
+            let ranks = bounds.select(cx.settings.identity, &zset, Page::ALL);
             zset.remove_ranks(ranks.clone());
             ranks.len()
         }
