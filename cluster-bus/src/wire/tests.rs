@@ -167,6 +167,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
+    fn the_priority_has_the_form_of_valkey_and_is_not_read_from_redis(header in header()) {
+        let heartbeat = |extension| MessageBody::Heartbeat { kind: HeartbeatKind::Ping, gossip: Vec::new(), extensions: vec![extension] };
+        let priority = PingExtension::ReplicaPriority(0x0102_0304);
+        let expected = if header.has_valkey_extensions() { priority.clone() } else { PingExtension::Unknown { extension_type: 9 } };
+        let frame = Message { header, body: heartbeat(priority) }.encode();
+        prop_assert!(frame.ends_with(&[0, 0, 0, 16, 0, 9, 0, 0, 1, 2, 3, 4, 0, 0, 0, 0]));
+        prop_assert_eq!(Message::decode(&frame).map(|message| message.body), Ok(heartbeat(expected)));
+    }
+
+    #[test]
     fn decoding_reverses_encoding(message in message()) {
         let message = Message { header: message.header, body: message.body };
         let frame = message.encode();

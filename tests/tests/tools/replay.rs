@@ -144,6 +144,17 @@ fn each_planted_difference_is_reported_once() {
 }
 
 #[test]
+fn an_exec_that_ends_differently_is_a_difference() {
+    const FAULTS: &[(&str, &str)] = &[("EXEC NX a", "EXEC XX a"), ("EXEC NX b", "EXEC IFEQ b")];
+    let server = Server::start(Kind::Balas, &[NO_DELAY]);
+    let lines =
+        ["MULTI", "INCR a", "EXEC NX a", "MULTI", "INCR b", "EXEC NX b", "MULTI", "INCR c", "EXEC XX c"];
+    let (code, report) = replay_with_faults(&Recording::of(&server, &lines), FAULTS);
+    let counts = ["different", "equal"].map(|name| &report["commands"]["exec"][name]);
+    assert_eq!((code, json!(counts)), (Some(1), json!([2, 1])), "{report}");
+}
+
+#[test]
 fn a_varying_reply_hides_neither_a_failed_script_nor_a_wrong_message() {
     const SCRIPT: &str = "EVAL return(redis.call('PTTL',KEYS[1])+ARGV[1]) 1 lock x";
     const FAULTS: &[(&str, &str)] = &[(SCRIPT, "PTTL lock"), ("PUBLISH news a", "PUBLISH news b")];
