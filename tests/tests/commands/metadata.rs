@@ -7,18 +7,26 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The commands of Redis 8.10 and 8.12 and Valkey 9.2, which the stock servers of the tests lack.
 const NEWEST: &str = "\
     acl|delrole acl|digest acl|getrole acl|roles acl|setrole \
-    bitconvert bitroarop blmovem bzmove lmovem sdiffcard sunioncard zmove zmovemember saddex sexpire sexpireat \
+    config|info bitconvert bitroarop blmovem bzmove lmovem sdiffcard sunioncard zmove zmovemember saddex sexpire sexpireat \
     sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl";
 
 /// The commands that only Balas has.
 const OWN: &str = "restore-parts restore-state restore-state|claim restore-state|dictionary restore-state|end restore-state|get restore-state|help restore-state|measure restore-state|set";
 
 /// The options of Redis 8.10 and Valkey 9.2, with their commands.
-const NEWEST_OPTIONS: [(&str, &str); 4] = [
+const NEWEST_OPTIONS: [(&str, &str); 9] = [
+    ("AUTH", "cluster|migrateslots"),
+    ("IFEQ", "exec"),
+    ("IFNE", "exec"),
+    ("key 0", "exec"),
+    ("NX", "exec increx"),
     ("MAXCOUNT", "xread xreadgroup"),
     ("MAXSIZE", "xread xreadgroup"),
     ("REPLACE", "move"),
-    ("XX", "sismember zrange zrangebylex zrangebyscore zrevrange zrevrangebylex zrevrangebyscore"),
+    (
+        "XX",
+        "exec increx sismember zrange zrangebylex zrangebyscore zrevrange zrevrangebylex zrevrangebyscore",
+    ),
 ];
 
 fn newest_options(name: &str) -> impl Iterator<Item = String> {
@@ -33,6 +41,9 @@ fn only_here<'n>() -> BTreeSet<&'n str> {
 /// Commands whose documented tokens differ. CLIENT LIST names all types that it accepts, and CLUSTER SYNCSLOTS documents
 /// none, because only nodes send it. Both kinds of FAILOVER have the option RECOVER.
 const OTHER_WORDS: [&str; 4] = ["client|list", "cluster|syncslots", "cluster|failover", "failover"];
+
+/// The fields of EXEC that its conditions have changed, as in Valkey 9.2.
+const NEWEST_OF_EXEC: [&str; 3] = ["arity", "flags", "key specs"];
 
 const FIELDS: [&str; 9] = ["name", "arity", "flags", "first", "last", "step", "acl", "tips", "key specs"];
 
@@ -127,7 +138,7 @@ fn each_field_of_command_info_equals_that_of_a_stock_server() {
         for (at, field) in FIELDS.iter().enumerate() {
             let stock: BTreeSet<&String> =
                 theirs.iter().filter_map(|rows| Some(&rows.get(name)?[at])).collect();
-            if !stock.contains(&row[at]) {
+            if stock.contains(&row[at]) == (name == "exec" && NEWEST_OF_EXEC.contains(field)) {
                 differences.push(format!("{name} {field}: {} here, {stock:?} in stock", row[at]));
             }
         }

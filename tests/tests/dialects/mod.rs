@@ -24,6 +24,7 @@ mod replicas;
 mod sample;
 mod streams;
 mod users;
+mod valkey_92;
 mod values;
 
 use balas_tests::resp::Client;

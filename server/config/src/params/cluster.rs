@@ -7,9 +7,8 @@ macro_rules! rows {
         /// Disables automatic failover to this replica. With `if-empty`, this applies only until the replica has received data.
         Param::bool("cluster-replica-no-failover", false).alias("cluster-slave-no-failover").or_one_of(&["if-empty"]) =>
             cluster_replica_no_failover: NoFailoverMode;
-        /// Among replicas with the same data, the one with the lowest value requests votes first. Valkey nodes and Balas nodes see
-        /// each other's value as 0.
-        Param::int("cluster-replica-priority", 0, 0..=U32_MAX).differs() => cluster_replica_priority: u32;
+        /// Among replicas with the same data, the one with the lowest value requests votes first.
+        Param::int("cluster-replica-priority", 0, 0..=U32_MAX) => cluster_replica_priority: u32;
         /// Whether the server runs in cluster mode.
         Param::bool("cluster-enabled", false).immutable() => cluster_enabled: bool;
         /// Whether a node serves reads of its own slots while the cluster is down.
