@@ -243,8 +243,8 @@ pub(crate) const COMMANDS: &[CommandSpec] = &[
     .summary("Runs the queued commands of a transaction, if its conditions hold.")
     .complexity("The sum of the queued commands, plus O(B) to compare B bytes.")
     .syntax(
-        "[condition@9.2.0(IFEQ=ifeq{key:key value}|IFNE=ifne{key:key value}|NX=missing-key:key|\
-         XX=existing-key:key)...]",
+        "[condition(IFEQ=ifeq{key:key value}|IFNE=ifne{key:key value}|NX=missing-key:key|\
+         XX=existing-key:key)...@9.2.0]",
     ),
     row::transactions(
         "discard",
