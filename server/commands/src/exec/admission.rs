@@ -40,13 +40,18 @@ impl ResolvedCommand {
             c if c.one_key_first => {
                 CommandSlots::One(invocation.slot.unwrap_or_else(|| Slot::of(argv.get(1))))
             }
-            c if c.spec.keys.is_empty() => CommandSlots::None,
+            // EXEC locks the slots of its conditions itself, in one step with those of the queued commands.
+            c if c.spec.keys.is_empty() || c.has(Flags::RUNS_QUEUE) => CommandSlots::None,
             c if c.has(Flags::RUNS_SCRIPT) && names_one_key(argv) => CommandSlots::One(Slot::of(argv.get(3))),
             _ => CommandSlots::Keys,
         };
-        let flags = match command.has(Flags::RUNS_SCRIPT) {
-            true => checks::effective_flags(scripts, command, argv),
-            false => command.spec.flags,
+        let flags = if command.has(Flags::RUNS_SCRIPT) {
+            checks::effective_flags(scripts, command, argv)
+        } else if command.has(Flags::RUNS_QUEUE) && argv.len() > 1 {
+            // Conditions read keys, so they are allowed only where GET is.
+            (command.spec.flags - Flags::STALE - Flags::LOADING) | Flags::READONLY
+        } else {
+            command.spec.flags
         };
         ResolvedCommand { command, flags, target, is_out_of_memory: false }
     }
@@ -226,9 +231,22 @@ fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, CommandLo
         command
     };
     if !command.spec.arity_fits(argv) {
-        return Err((Some(command), ReplyError::arity(&command.full_name)));
+        return Err((Some(command), arity_error(command, argv)));
     }
     Ok(command)
+}
+
+/// Returns the error for a wrong number of arguments. In Valkey, which has a command's extra option, any other extra
+/// argument is a syntax error.
+#[cold]
+fn arity_error(command: &Command, argv: Argv<'_>) -> ReplyError {
+    let has_extra =
+        command.spec.extra_option.is_some() && argv.len() > command.spec.arity.unsigned_abs() as usize;
+    if has_extra && os::identity::own() == config::Identity::Valkey {
+        ReplyError::SYNTAX
+    } else {
+        ReplyError::arity(&command.full_name)
+    }
 }
 
 /// Whether a script call declares exactly one key, which is the common case.

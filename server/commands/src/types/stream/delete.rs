@@ -20,15 +20,16 @@ struct DeleteArgs<'a> {
 }
 
 impl<'a> DeleteArgs<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<DeleteArgs<'a>, ReplyError> {
+    fn parse(args: &mut Args<'a>, identity: Identity) -> Result<DeleteArgs<'a>, ReplyError> {
         const NOT_POSITIVE: ReplyError = ReplyError::fixed("ERR Number of IDs must be a positive integer");
         const TOO_FEW: ReplyError =
             ReplyError::fixed("ERR The `numids` parameter must match the number of arguments");
+        let too_few = if identity == Identity::Valkey { ReplyError::SYNTAX } else { TOO_FEW };
         let mut references = None;
         let mut ids = None;
         while !args.is_empty() {
             if option(args, "IDS") {
-                ids = Some(IdList::take(args, NOT_POSITIVE, TOO_FEW)?);
+                ids = Some(IdList::take(args, NOT_POSITIVE, too_few.clone())?);
             } else if !take_references(args, &mut references) {
                 return Err(ReplyError::SYNTAX);
             }
@@ -47,17 +48,32 @@ impl<'a> DeleteArgs<'a> {
 #[derive(Default)]
 struct EntryDeleter {
     references: ReferencePolicy,
+    /// As in Valkey, a group that has not read as far as a missing entry does not refer to it.
+    ignores_unread_gaps: bool,
     deleted: Vec<StreamId>,
     /// With DELREF, the IDs to remove from every group's pending entries list.
     unreferenced: Vec<StreamId>,
 }
 
 impl EntryDeleter {
+    fn new(references: ReferencePolicy, identity: Identity) -> EntryDeleter {
+        EntryDeleter {
+            references,
+            ignores_unread_gaps: identity == Identity::Valkey,
+            ..EntryDeleter::default()
+        }
+    }
+
+    fn is_referred_to(&self, stream: &StreamValue, id: StreamId, group: &[u8]) -> bool {
+        stream.is_referred_to(id, group)
+            && (!self.ignores_unread_gaps || stream.contains(id) || stream.is_pending(id))
+    }
+
     /// Deletes an entry if the reference policy allows it. `group` names the group that has just acknowledged the
     /// entry, and is empty for XDELEX.
     fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> DeleteOutcome {
         match self.references {
-            ReferencePolicy::Respect if stream.is_referred_to(id, group) => {
+            ReferencePolicy::Respect if self.is_referred_to(stream, id, group) => {
                 return DeleteOutcome::StillReferenced;
             }
             ReferencePolicy::Delete => self.unreferenced.push(id),
@@ -106,13 +122,13 @@ fn xdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let stream = cx.keys.stream_mut(key)?;
-    let request = DeleteArgs::parse(args)?;
+    let request = DeleteArgs::parse(args, cx.settings.identity)?;
     let Some(stream) = stream else {
         request.reply_not_found(&mut cx.reply);
         return Ok(());
     };
     let ids = request.ids.parse()?;
-    let mut deletion = EntryDeleter { references: request.references, ..EntryDeleter::default() };
+    let mut deletion = EntryDeleter::new(request.references, cx.settings.identity);
     cx.reply.array(ids.len());
     for id in ids {
         cx.reply.integer(deletion.delete(stream, id, b"") as i64);
@@ -124,14 +140,14 @@ fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, name) = (args.key()?, args.bytes()?);
     let exists = cx.keys.stream(key)?.is_some_and(|stream| stream.group(name).is_some());
-    let request = DeleteArgs::parse(args)?;
+    let request = DeleteArgs::parse(args, cx.settings.identity)?;
     let Some(stream) = cx.keys.stream_mut(key)?.filter(|_| exists) else {
         cx.keys.unchanged();
         request.reply_not_found(&mut cx.reply);
         return Ok(());
     };
     let mut ids = request.ids.parse()?;
-    let mut deletion = EntryDeleter { references: request.references, ..EntryDeleter::default() };
+    let mut deletion = EntryDeleter::new(request.references, cx.settings.identity);
     cx.reply.array(ids.len());
     ids.retain(|&id| {
         let was_pending = stream.group_mut(name).is_some_and(|group| group.acknowledge(id));
