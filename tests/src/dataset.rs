@@ -96,6 +96,15 @@ pub fn dataset(client: &mut Client) -> Dataset {
                 info.push(client.call(&["TS.RANGE", &key, "-", "+", "LATEST"]));
                 Value::List(b'*', info)
             }
+            // The order of the fields in its dump differs between servers.
+            "pathhash" => {
+                let paths = client.call(&["PHPATHSCAN", &key, "0", "COUNT", "1000000000"]).items()[1].clone();
+                let fields = paths.items().iter().flat_map(|path| {
+                    let fields = client.call(&[b"PHGETALL", key.as_bytes(), path.bytes().expect("a path")]);
+                    [path.clone(), sorted_list(&fields, 2)]
+                });
+                Value::List(b'*', fields.collect())
+            }
             // It has expired since KEYS.
             "none" => continue,
             _ => client.call(&["DUMP", &key]),

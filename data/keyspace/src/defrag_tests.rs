@@ -20,12 +20,16 @@ fn objects(len: usize) -> Vec<Object> {
     let (mut hash, mut timed, mut set) = (HashValue::new(), HashValue::new(), SetValue::new());
     let (mut zset, mut list, mut stream) = (ZSetValue::new(), ListValue::new(), StreamValue::new());
     let mut array = crate::types::array::ArrayValue::new();
+    let mut paths = crate::types::path_hash::PathHashValue::new();
     for index in 0..len {
         let name = format!("element {index:040}").into_bytes();
         hash.set(&name, b"value", &limits);
         timed.set_expiring(&name, b"value", index as i64 % 7 - 3, &limits);
         set.insert(&name, &limits);
         array.set(3 * index as u64, Element::Bytes(&name));
+        for path in [&name[..], b"element"] {
+            paths.change(path, |fields| fields.set(&name, b"value", &limits));
+        }
         zset.insert(&name, index as f64, &limits);
         list.push(ListEnd::Tail, &name, &limits);
         let id = XaddIdSpec::Exact(StreamId { ms: 1 + index as u64 / 300, seq: index as u64 });
@@ -44,6 +48,7 @@ fn objects(len: usize) -> Vec<Object> {
         .chain([
             list.into_object(),
             array.into_object(),
+            paths.into_object(),
             stream.into_object(),
             document.into_object(),
             Object::string(vec![b's'; 2000]),
@@ -109,6 +114,9 @@ fn elements(object: &Object) -> Vec<&[u8]> {
                 .collect();
         }
         Object::Array(array) => array.iter().map(|(_, value)| value).collect(),
+        Object::PathHash(paths) => {
+            paths.iter().flat_map(|(_, fields)| fields.iter().map(|(name, _)| name)).collect()
+        }
         Object::VectorSet(set) => {
             return set.iter().flat_map(|it| [it.name(), it.vector().components]).collect();
         }

@@ -94,10 +94,23 @@ impl Defragmenter {
         self.stopped_at.take()
     }
 
+    /// Like [`Defragmenter::value`], for a value inside a part of another one. A position is a number, initially 0.
+    ///
+    /// Requires: the positions within the inner value's parts are indices.
+    pub fn inner_value(&mut self, from: u64, visit: impl FnOnce(&mut Defragmenter)) -> Option<u64> {
+        const PART_BITS: u32 = 8;
+        let outer = (self.from, self.next_part);
+        let from =
+            DefragResumePoint { part: (from % (1 << PART_BITS)) as usize, at: (from >> PART_BITS).into() };
+        let stopped_at = self.value(from, visit);
+        (self.from, self.next_part) = outer;
+        stopped_at.map(|DefragResumePoint { part, at }| (at as u64) << PART_BITS | part as u64)
+    }
+
     /// Visits the next part of a value, unless that part is already done or an earlier part ran out of budget. `visit`
     /// receives a position, initially 0. It processes one element and returns the next position, or `None` at the end.
     ///
-    /// Requires: `visit` does not call this method recursively.
+    /// Requires: `visit` calls this method only through [`Defragmenter::inner_value`].
     pub fn part(&mut self, mut visit: impl FnMut(&mut Defragmenter, u128) -> Option<u128>) {
         let part = self.next_part;
         self.next_part += 1;

@@ -137,15 +137,20 @@ impl Incompatibilities {
             );
         }
         let fatal_stream = self.ambiguous_stream.as_ref().filter(|_| server.backlens() != backlens);
-        if server.reads(written_in) && fatal_stream.is_none() && !self.has_enterprise_opcode {
-            let needs_modules =
-                !self.modules.is_empty() || !self.module_keys.is_empty() || self.has_unsupported_module;
+        let unfit = self.features.iter().find(|(feature, _)| !feature.fits(server));
+        let has_module_keys = self.module_keys.iter().any(|(of, _)| of.info().module.is_some());
+        if server.reads(written_in)
+            && unfit.is_none()
+            && fatal_stream.is_none()
+            && !self.has_enterprise_opcode
+        {
+            let needs_modules = !self.modules.is_empty() || has_module_keys || self.has_unsupported_module;
             return if needs_modules { "yes, if it has the modules" } else { "yes" }.to_owned();
         }
         if !self.balas_can_load() {
             return "no".to_owned();
         }
-        if let Some((feature, key)) = self.features.iter().find(|(feature, _)| !feature.fits(server)) {
+        if let Some((feature, key)) = unfit {
             return format!("no, the {}", feature.describe(key.escape_ascii()));
         }
         let mut way = format!("after Balas has saved it with rdb-dialect {}", server.name());
@@ -157,7 +162,7 @@ impl Incompatibilities {
         {
             way += &format!("; {}s such as '{}' lose their {what}", of.name(), key.escape_ascii());
         }
-        if !self.module_keys.is_empty() {
+        if has_module_keys {
             way += "; it needs the modules";
         }
         way

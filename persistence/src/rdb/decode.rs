@@ -66,7 +66,7 @@ impl RdbType {
     #[inline]
     pub(super) fn value_type(self, dialect: Dialect) -> Option<Type> {
         if (self.kind, dialect) == (kind::PATH_HASH, Dialect::Valkey92) {
-            return None;
+            return Some(Type::PathHash);
         }
         Type::ALL.iter().copied().find(|of| with_type!(of, T => T::decodes(self)))
     }
@@ -77,7 +77,6 @@ impl RdbType {
             (_, Some(name)) => Some(UnsupportedData::Module(name)),
             (kind::MODULE_PRE_GA, _) => Some(UnsupportedData::ModulePreRelease),
             (kind::GCRA, _) => Some(UnsupportedData::Type("gcra")),
-            (kind::PATH_HASH, _) => Some(UnsupportedData::Type("pathhash")),
             _ => None,
         }
     }
@@ -89,6 +88,8 @@ pub(super) fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
         Dialect::Redis88 => kind::ARRAY,
         Dialect::Redis812 => kind::GCRA,
         Dialect::Valkey9 | Dialect::Valkey90 => kind::HASH_2,
+        // See `Dialect::FOR_MIXED_DATA`.
+        Dialect::Valkey92 if matches!(kind, kind::ARRAY | kind::SET_METADATA) => kind,
         Dialect::Valkey92 => kind::PATH_HASH,
         _ => kind::HASH_LISTPACK_EX,
     };

@@ -80,6 +80,10 @@ impl Dialect {
         [Redis70, Redis72, Redis74, Redis88, Redis812, Valkey8, Valkey9, Valkey90, Valkey92]
     };
 
+    /// The dialect of a file with both path hashes, which only Valkey has, and arrays or expiring set members, which only
+    /// Redis has. The latter keep their type bytes, which this dialect leaves unused. Only Balas can load such a file.
+    pub const FOR_MIXED_DATA: Dialect = Dialect::Valkey92;
+
     const fn formats(self) -> &'static DialectInfo {
         &TABLE[self as usize]
     }

@@ -125,8 +125,8 @@ impl Dialect {
     }
 
     /// Returns this dialect if it can represent `features`, or else the next dialect of the same fork that can. If this
-    /// dialect predates the split between Redis and Valkey, `fork` selects the fork. The other fork is used as a last
-    /// resort.
+    /// dialect predates the split between Redis and Valkey, `fork` selects the fork. If that fork cannot, the other one
+    /// is used, and [`Dialect::FOR_MIXED_DATA`] as a last resort.
     pub fn or_newer(self, features: FeatureSummary, fork: ServerFamily) -> Dialect {
         let fork = self.fork().unwrap_or(fork);
         let newer = Dialect::ALL.into_iter().filter(|newer| newer.fork() == Some(fork) && newer.reads(self));
@@ -134,7 +134,7 @@ impl Dialect {
             .chain(newer)
             .chain(Dialect::ALL)
             .find(|&dialect| features.fit(dialect))
-            .unwrap_or(self)
+            .unwrap_or(Dialect::FOR_MIXED_DATA)
     }
 
     /// Chooses the dialect in which to send data to a peer of dialect `self`: the oldest one that loses none of the
@@ -183,6 +183,15 @@ mod tests {
         assert_eq!(Valkey8.or_newer(timed, ServerFamily::Redis), Valkey9);
         assert_eq!(Redis88.or_newer(timed, ServerFamily::Valkey), Redis88);
         assert_eq!(Valkey9.or_newer(both, ServerFamily::Redis), Valkey9);
+    }
+
+    #[test]
+    fn path_hashes_decide_the_dialect() {
+        for other in [Type::String, Type::Hash, Type::Stream, Type::Set, Type::Array] {
+            let features =
+                DialectFeature::all().filter(|it| [Type::PathHash, other].contains(&it.of)).collect();
+            assert_eq!(Dialect::ALL.map(|own| own.or_newer(features, ServerFamily::Redis)), [Valkey92; 9]);
+        }
     }
 
     #[test]

@@ -86,7 +86,7 @@ pub mod kind {
     pub const GCRA: u8 = 36;
     /// Valkey 9: a hash with expiring fields. From 22 on, Valkey and Redis assign the same numbers to different types.
     pub const HASH_2: u8 = 22;
-    /// Valkey 9.2: the `pathhash` type, which Balas does not support.
+    /// Valkey 9.2: a path hash.
     pub const PATH_HASH: u8 = 23;
 
     /// Returns the name of a type in the output of `redis-check-rdb`.

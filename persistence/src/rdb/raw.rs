@@ -127,7 +127,7 @@ impl RawEncoding {
             ..kind::SET_LISTPACK => Dialect::Redis70,
             kind::SET_LISTPACK | kind::STREAM_LISTPACKS_3 => Dialect::Redis72,
             kind::HASH_2 if self.dialect.reads(Dialect::Valkey9) => Dialect::Valkey9,
-            _ if self.dialect == Dialect::Valkey92 => Dialect::Valkey92,
+            kind::PATH_HASH if self.dialect == Dialect::Valkey92 => Dialect::Valkey92,
             kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX => Dialect::Redis74,
             kind::STREAM_LISTPACKS_4..=kind::ARRAY => Dialect::Redis88,
             _ => Dialect::Redis812,
@@ -161,7 +161,9 @@ impl RawEncoding {
     /// Returns the feature of a hash or set with expiring fields.
     pub fn expiry(self) -> Option<&'static DialectFeature> {
         match self.form.kind {
-            kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX if self.is_supported() => Some(&FIELD_EXPIRY),
+            kind::HASH_METADATA_PRE_GA..=kind::HASH_LISTPACK_EX if self.value_type() == Some(Type::Hash) => {
+                Some(&FIELD_EXPIRY)
+            }
             kind::SET_LISTPACK_EX | kind::SET_METADATA => Some(&MEMBER_EXPIRY),
             _ => None,
         }
@@ -178,6 +180,9 @@ impl RawEncoding {
             (TargetServer::Stock(dialect), _) if is_read(dialect) => None,
             (TargetServer::Stock(_), _) if self.form.kind == kind::ARRAY => {
                 Some(format!("is an array, which needs {}", Dialect::Redis88.server()))
+            }
+            (TargetServer::Stock(_), _) if self.value_type() == Some(Type::PathHash) => {
+                Some(format!("is a path hash, which needs {}", Dialect::Valkey92.server()))
             }
             _ if self.is_supported() => None,
             _ => Some(format!("has the type '{}'", self.form.unsupported()?.type_name()?)),

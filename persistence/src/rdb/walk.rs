@@ -20,6 +20,8 @@ pub(super) enum FieldEncoding {
     ArrayValue,
     /// A flag, followed by a number if it is set.
     OptionalLen,
+    /// A count, followed by that many pairs of strings.
+    Pairs,
 }
 
 /// The structure of a value that can be read in parts.
@@ -57,7 +59,6 @@ pub(super) enum ValueLayout {
     Items(ItemLayout),
     Stream,
     Module,
-    PathHash,
 }
 
 const TIME: FieldEncoding = FieldEncoding::Bytes(8);
@@ -78,7 +79,7 @@ impl ValueLayout {
     ///
     /// Requires: `kind` is a value type in `dialect`, other than a template hash.
     pub(super) fn of(kind: u8, dialect: Dialect) -> Option<ValueLayout> {
-        use FieldEncoding::{ArrayValue, Bytes, Len, OptionalLen, String, TextDouble};
+        use FieldEncoding::{ArrayValue, Bytes, Len, OptionalLen, Pairs, String, TextDouble};
         let framed = |head, after_count, item| ValueLayout::Items(ItemLayout { head, after_count, item });
         let items = |item| framed(&[], &[], item);
         Some(match kind {
@@ -88,7 +89,7 @@ impl ValueLayout {
             kind::ZSET_2 => items(&[String, Bytes(8)]),
             kind::HASH => items(&[String, String]),
             kind::HASH_2 if dialect.reads(Dialect::Valkey9) => items(&[String, String, TIME]),
-            kind::PATH_HASH if dialect == Dialect::Valkey92 => ValueLayout::PathHash,
+            kind::PATH_HASH if dialect == Dialect::Valkey92 => items(&[String, Pairs]),
             kind::HASH_METADATA_PRE_GA => items(&[Len, String, String]),
             kind::HASH_METADATA => framed(&[TIME], &[], &[Len, String, String]),
             kind::SET_METADATA => framed(&[TIME], &[], &[Len, String]),
@@ -142,8 +143,6 @@ impl<'w, R: Read> ValueWalker<'w, R> {
             }
             Some(ValueLayout::Stream) => self.items(STREAM_NODE).and_then(|()| self.stream_tail(kind)),
             Some(ValueLayout::Module) => self.module(),
-            Some(ValueLayout::PathHash) => (0..self.len()?)
-                .try_for_each(|_| self.string().and_then(|()| self.items(&[FieldEncoding::String; 2]))),
             None => {
                 let what = UnsupportedData::ModulePreRelease;
                 Err(RdbError::Unsupported { offset: self.input.offset(), key: None, what })
@@ -168,6 +167,7 @@ impl<'w, R: Read> ValueWalker<'w, R> {
             },
             FieldEncoding::OptionalLen if self.len()? == 0 => Ok(()),
             FieldEncoding::OptionalLen => self.len().map(drop),
+            FieldEncoding::Pairs => self.items(&[FieldEncoding::String; 2]),
         })
     }
 

@@ -130,6 +130,7 @@ pub(crate) fn content(value: ValueRef<'_>) -> Content {
             | Object::TopK(_)
             | Object::TDigest(_)
             | Object::Array(_)
+            | Object::PathHash(_)
             | Object::TimeSeries(_)
             | Object::VectorSet(_) => {
                 Content::Sketch(balas_persistence::rdb::dump(ValueRef::Object(object), false))

@@ -118,6 +118,7 @@ bitflags::bitflags! {
         const CONNECTION = 1 << 18;
         const TRANSACTION = 1 << 19;
         const SCRIPTING = 1 << 20;
+        const PATHHASH = 1 << 30;
         const JSON = 1 << 21;
         const BLOOM = 1 << 22;
         const SEARCH = 1 << 23;
@@ -174,6 +175,8 @@ pub enum CommandGroup {
     Stream,
     Bitmap,
     Array,
+    #[strum(serialize = "pathhash")]
+    PathHash,
     /// Commands that Redis and Valkey provide through the given module.
     Module(Module),
 }

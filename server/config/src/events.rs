@@ -23,6 +23,7 @@ bitflags::bitflags! {
         const OVERWRITTEN = 1 << 14;
         const TYPE_CHANGED = 1 << 15;
         const ARRAY = 1 << 16;
+        const PATH_HASH = 1 << 24;
         /// This flag and the next three select the channels whose events include hash field names.
         const SUBKEYSPACE = 1 << 17;
         const SUBKEYEVENT = 1 << 18;
@@ -33,12 +34,12 @@ bitflags::bitflags! {
         /// The `A` alias: all event classes except key misses and new, overwritten and retyped keys.
         const ALL = Self::GENERIC.bits() | Self::STRING.bits() | Self::LIST.bits() | Self::SET.bits()
             | Self::HASH.bits() | Self::ZSET.bits() | Self::EXPIRED.bits() | Self::EVICTED.bits()
-            | Self::STREAM.bits() | Self::MODULE.bits() | Self::ARRAY.bits();
+            | Self::STREAM.bits() | Self::MODULE.bits() | Self::ARRAY.bits() | Self::PATH_HASH.bits();
     }
 }
 
 /// Each class and its letter, in the order CONFIG GET shows them.
-const LETTERS: [(EventClasses, char); 21] = [
+const LETTERS: [(EventClasses, char); 22] = [
     (EventClasses::GENERIC, 'g'),
     (EventClasses::STRING, '$'),
     (EventClasses::LIST, 'l'),
@@ -50,6 +51,7 @@ const LETTERS: [(EventClasses, char); 21] = [
     (EventClasses::STREAM, 't'),
     (EventClasses::MODULE, 'd'),
     (EventClasses::ARRAY, 'a'),
+    (EventClasses::PATH_HASH, 'p'),
     (EventClasses::NEW, 'n'),
     (EventClasses::OVERWRITTEN, 'o'),
     (EventClasses::TYPE_CHANGED, 'c'),
@@ -84,8 +86,8 @@ impl EventClasses {
 impl fmt::Display for EventClasses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = *self;
-        // Redis before 8.8 shows `A` without the class of arrays.
-        if rest.contains(EventClasses::ALL - EventClasses::ARRAY) {
+        // Servers without arrays or path hashes show `A` without their classes.
+        if rest.contains(EventClasses::ALL - EventClasses::ARRAY - EventClasses::PATH_HASH) {
             f.write_str("A")?;
             rest -= EventClasses::ALL;
         }

@@ -114,6 +114,11 @@ pub(crate) fn is_stock(said: &ReplicaHandshake) -> bool {
     !said.is_balas && said.listening_port != 0
 }
 
+/// Whether a replica is a Balas release that reads the dialects of both forks. It can still lack optional types.
+pub(crate) fn reads_all_dialects(said: &ReplicaHandshake) -> bool {
+    said.is_balas && said.dialect == Some(Dialect::Redis812)
+}
+
 /// Returns the dialect of a Redis or Valkey replica that has reported its version. Valkey's handshake takes precedence,
 /// because its other replies can claim to be from Redis.
 pub(crate) fn exact_dialect(said: &ReplicaHandshake) -> Option<Dialect> {
@@ -312,7 +317,7 @@ impl Replication {
         let replica = replica_label(Some(said), peer);
         let lacked = self.first_key_beyond(possible_types(said));
         let has_modules = lacked.map_or(Ok(()), |key| Err(ReplicaIncompatibility::Module(key)));
-        let dialect = exact_dialect(said).or(said.dialect);
+        let dialect = exact_dialect(said).or(said.dialect).filter(|_| !reads_all_dialects(said));
         let newest = dialect.or(is_stock(said).then_some(Dialect::Redis74));
         has_modules.and_then(|()| self.check_readable(newest)).inspect_err(|why| {
             if self.dialects.count(&replica, why.clone()) {

@@ -1,6 +1,6 @@
 //! The master's side of replication. For a master, a replica is a connection with a cursor in the write log.
 
-use crate::dialects::{exact_dialect, possible_types};
+use crate::dialects::{exact_dialect, possible_types, reads_all_dialects};
 use crate::full_sync::{SnapshotRequirements, WaitingReplica};
 use crate::in_sync::GETACK;
 use crate::replica::{
@@ -357,7 +357,7 @@ impl Replication {
 }
 
 fn recipient(said: &ReplicaHandshake) -> SnapshotRecipient {
-    if said.is_balas && said.dialect == Some(Dialect::Redis812) {
+    if reads_all_dialects(said) {
         return SnapshotRecipient::Balas;
     }
     match (exact_dialect(said), said.dialect) {

@@ -10,6 +10,7 @@ use keyspace::types::bloom::{BloomHeader, BloomValue, FilterFull};
 use keyspace::types::hash::HashValue;
 use keyspace::types::json::JsonValue;
 use keyspace::types::list::{InsertSide, ListEnd, ListValue};
+use keyspace::types::path_hash::PathHashValue;
 use keyspace::types::set::SetValue;
 use keyspace::types::stream::{StreamId, StreamValue, TrimOptions, TrimStrategy, XaddIdSpec};
 use keyspace::types::time_series::TimeSeriesValue;
@@ -91,6 +92,7 @@ pub fn value(value: DecodedValue, rng: &mut fastrand::Rng, limits: &EncodingLimi
         DecodedValue::Object(Object::TopK(list)) => sketches::top_k(list),
         DecodedValue::Object(Object::TDigest(digest)) => sketches::t_digest(digest, rng),
         DecodedValue::Object(Object::Array(array)) => self::array(array, rng),
+        DecodedValue::Object(Object::PathHash(paths)) => path_hash(paths),
         DecodedValue::Object(Object::VectorSet(set)) => vector_set(set),
         DecodedValue::Object(Object::TimeSeries(series)) => time_series(series),
         DecodedValue::Object(Object::Json(document)) => json(&document),
@@ -117,6 +119,14 @@ fn vector_set(mut set: VectorSetValue) {
     let len = names.len() + usize::from(set.insert(b"new", &vector, 9));
     assert!(names.iter().all(|name| set.remove(name)));
     assert_eq!(set.len(), len - names.len());
+}
+
+fn path_hash(mut paths: PathHashValue) {
+    let names = Vec::from_iter(paths.iter().map(|(path, _)| path));
+    assert!(names.is_sorted_by(|left, right| left < right));
+    assert_eq!(paths.count(b""), names.len());
+    assert!(names.iter().all(|path| paths.remove(path)));
+    assert_eq!(paths.count(b""), 0);
 }
 
 fn array(mut array: ArrayValue, rng: &mut fastrand::Rng) {

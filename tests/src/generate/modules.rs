@@ -82,6 +82,17 @@ const ARRAY: Family = Family {
     ],
 };
 
+const PATH_HASH: Family = Family {
+    letter: 'w',
+    templates: &[
+        ("PHSET <key> <element> [ FNX|FXX ] FIELDS 1 <element> <element>", EXACT),
+        ("PHMSET <key> ( <element> FIELDS 1 <element> <element> )+", EXACT),
+        ("PHDEL <key> <element> [ <element> ]", EXACT),
+        ("PHPATHDEL <key> <element> [ WITHSUBPATHS ]", EXACT),
+        ("COPY|RENAME <key> <key>", EXACT),
+    ],
+};
+
 const VECTOR_SET: Family = Family {
     letter: 'v',
     templates: &[
@@ -121,6 +132,7 @@ impl Generator {
             top_k,
             t_digest,
             &ARRAY,
+            &PATH_HASH,
             &VECTOR_SET,
             &TIME_SERIES,
         ]);

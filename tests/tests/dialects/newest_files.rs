@@ -133,7 +133,7 @@ fn what_cannot_be_loaded_is_named() {
         (b"REDIS0017\x21\x01k\x80\x20\0\0\x01\x08\0\0\0\0\0\0\0\0", &["key 'k'", "512 MB"]),
         (b"REDIS0017\xf1\x00\x01k\x01v", &["BLESS"]),
         (b"REDIS0015\x20\x01k\x07\x01v", &["Unknown hash template"]),
-        (b"VALKEY081\x17\x01k\x01\x01p\x01\x01f\x01v", &["key 'k'", "pathhash"]),
+        (b"VALKEY081\x17\x01k\x01\x01p\x00", &["Path without fields"]),
         (b"VALKEY081\xf2", &["forkless"]),
         (b"VCS\x01\x03\x00\x01", &["compressed"]),
     ];

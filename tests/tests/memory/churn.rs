@@ -107,6 +107,11 @@ fn uses(of: Type) -> (&'static [&'static str], Vec<Workload>) {
             Workload { add: "ARSET k # &", overwrite: "ARSET k # &", remove: "ARDEL k #", ..NOTHING },
             Workload { add: "ARSET k #0000 #", remove: "ARDELRANGE k #0000 #9999", ..NOTHING },
         ]),
+        Type::PathHash => (&["pathhash"], vec![
+            Workload { add: "PHSET k # FIELDS 1 f &", overwrite: "PHSET k # FIELDS 1 f &", remove: "PHDEL k # f", ..NOTHING },
+            Workload { add: "PHSET k & FIELDS 1 f #", remove: "PHPATHDEL k &", ..NOTHING },
+            Workload { add: "PHSET k p FIELDS 1 f# &", overwrite: "PHSET k p FIELDS 1 f# &", remove: "PHDEL k p f#", ..NOTHING },
+        ]),
         Type::VectorSet => (&["raw"], vec![
             Workload { add: "VADD k VALUES 2 # 99 m# EF 4 M 4 SETATTR &", overwrite: "VSETATTR k m# &", remove: "VREM k m#", ..NOTHING },
         ]),

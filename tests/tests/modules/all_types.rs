@@ -37,6 +37,7 @@ fn sample(of: Type) -> Sample {
         Type::Array => ("", "ARMSET @ # element-# #000000 #", "ARCOUNT @"),
         Type::VectorSet => ("", "VADD @ VALUES 3 # 700 -1 member-# EF 8 SETATTR {\"n\":#}", "VCARD @"),
         Type::TimeSeries => ("TS.CREATE @ LABELS size %", "TS.ADD @ # #.25", "TS.RANGE @ 0 9"),
+        Type::PathHash => ("", "PHMSET @ /# FIELDS 1 f value-# / FIELDS 1 # 1", "PHPREFIXES @ /12"),
     };
     Sample { create, add, read }
 }

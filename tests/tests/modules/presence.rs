@@ -46,10 +46,8 @@ fn missing_types_are_named() {
     // A Count-Min sketch in a later version of its format.
     let newer_sketch = balas_tests::mutate::with_footer(from_hex("078108c4a4f9360f100100"));
     let server = Server::start(Kind::Balas, &[]);
-    for (line, title) in [("PHSET k a b", "path hashes"), ("BF.LOAD k a", "of Valkey")] {
-        let reply = server.ask_line(line);
-        assert!(reply.starts_with("-ERR unknown command") && reply.contains(title), "{reply}");
-    }
+    let reply = server.ask_line("BF.LOAD k a");
+    assert!(reply.starts_with("-ERR unknown command") && reply.contains("of Valkey"), "{reply}");
     assert_eq!(
         server.ask(&[b"RESTORE", &b"k"[..], b"0", &newer_sketch]),
         "-ERR Bad data format: key 'k': Balas does not support this version of the type 'CMSk-TYPE' (Count-Min sketches)"

@@ -147,6 +147,9 @@ impl ValueHasher {
             ContentItem::ArrayElement { index, value, .. } => {
                 (tuple.number(index).element(value).finish(), None)
             }
+            ContentItem::PathField { path, name, value } => {
+                (tuple.bytes(path).element(name).element(value).finish(), None)
+            }
             ContentItem::Json(document) => (of_json(document.root().view(), tuple), None),
         };
         self.content = self.content.wrapping_add(hash);
@@ -199,7 +202,10 @@ impl ValueHasher {
     /// Builds the value's summary. Returns `None` for an empty collection, because servers skip those when loading.
     fn finish(mut self, known: Type, expire_at_ms: Option<i64>) -> Option<KeySummary> {
         if self.elements == 0
-            && matches!(known, Type::List | Type::Set | Type::ZSet | Type::Hash | Type::Array)
+            && matches!(
+                known,
+                Type::List | Type::Set | Type::ZSet | Type::Hash | Type::Array | Type::PathHash
+            )
         {
             return None;
         }

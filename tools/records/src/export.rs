@@ -29,10 +29,12 @@ pub struct RdbExporter<'e> {
 }
 
 impl<'e> RdbExporter<'e> {
+    /// Starts a file in `dialect`. `needed` is the [dialect that an earlier attempt needed](Self::needed_dialect).
     pub fn begin(
         out: &'e mut dyn Write,
         path: &'e Path,
         dialect: Dialect,
+        needed: Option<Dialect>,
         libraries: &[&[u8]],
     ) -> Result<Self, Error> {
         let begin = || {
@@ -41,7 +43,8 @@ impl<'e> RdbExporter<'e> {
             libraries.iter().try_for_each(|code| writer.function(code)).map(|()| writer)
         };
         let writer = begin().map_err(|error| Error::file("write", path, error))?;
-        Ok(RdbExporter { writer, path, dialect, needed: Dialect::Redis70, keys: 0, has_checkpoint: false })
+        let needed = needed.unwrap_or(Dialect::Redis70);
+        Ok(RdbExporter { writer, path, dialect, needed, keys: 0, has_checkpoint: false })
     }
 
     /// If a key could not be represented in the current dialect, returns the dialect to restart the export with.
@@ -118,22 +121,23 @@ impl<'e> RdbExporter<'e> {
         })
     }
 
-    /// Re-encodes a value with expiring fields if earlier keys have tied the file to the other fork's format. A value
-    /// that was read in pieces need not have the format that the node's DUMP uses.
+    /// Re-encodes a value if earlier keys have tied the file to the other fork's format. A value that was read in pieces
+    /// need not have the format that the node's DUMP uses.
     fn convert(&self, payload: &DumpPayload<'_>) -> Option<Vec<u8>> {
         let DumpPayload { form, value, supplement } = *payload;
         let dialect = form.oldest_dialect();
-        if !form.has_expiring_fields() || self.dialect.reads(dialect) || dialect.reads(self.needed) {
+        let can_convert = form.has_expiring_fields() || self.needed == Dialect::FOR_MIXED_DATA;
+        if !can_convert || self.dialect.reads(dialect) || dialect.reads(self.needed) {
             return None;
         }
         form.converted_payload(value, supplement, self.dialect).ok()
     }
 
     fn require(&mut self, dialect: Dialect) -> Result<(), String> {
-        if dialect.reads(self.needed) {
+        if dialect.reads(self.needed) || dialect == Dialect::FOR_MIXED_DATA {
             self.needed = dialect;
         }
-        match self.dialect.reads(dialect) {
+        match self.dialect.reads(dialect) || [self.dialect, self.needed] == [Dialect::FOR_MIXED_DATA; 2] {
             true => Ok(()),
             false => Err(format!(
                 "it has the format of {}, which is incompatible with the other keys. A backup without --scan can hold both",

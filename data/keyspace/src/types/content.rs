@@ -42,6 +42,12 @@ pub enum ContentItem<'a> {
         gap: u64,
         value: Element<'a>,
     },
+    /// A field at one path of a path hash.
+    PathField {
+        path: &'a [u8],
+        name: Element<'a>,
+        value: Element<'a>,
+    },
 }
 
 impl Object {
@@ -78,6 +84,14 @@ impl Object {
                 for (index, value) in array.iter() {
                     visit(ContentItem::ArrayElement { index, gap: index - next, value });
                     next = index + 1;
+                }
+            }
+            Object::PathHash(path_hash) => {
+                let mut paths = path_hash.paths_from(b"");
+                while let Some((path, fields)) = paths.advance() {
+                    fields
+                        .iter()
+                        .for_each(|(name, value)| visit(ContentItem::PathField { path, name, value }));
                 }
             }
             Object::VectorSet(set) => {

@@ -29,6 +29,7 @@ value_types! {
     Array: array::ArrayValue;
     VectorSet: vector_set::VectorSetValue;
     TimeSeries: time_series::TimeSeriesValue;
+    PathHash: path_hash::PathHashValue;
 }
 
 const _: () = assert!(size_of::<Object>() <= 32, "a larger value needs a `Box`");

@@ -61,6 +61,11 @@ impl Digest {
                 }
                 self.mix(&value.to_text());
             }
+            ContentItem::PathField { path, name, value } => {
+                let mut field = Digest::of_pair(path, &name.to_text());
+                field.mix(&value.to_text());
+                self.xor(&field.0);
+            }
             ContentItem::Json(document) => self.mix(&document.to_text()),
         }
     }

@@ -44,6 +44,7 @@ groups! {
     hyperloglog: CommandGroup::Hyperloglog, acl!(HYPERLOGLOG);
     json: CommandGroup::Module(Module::Json), acl!(JSON);
     list: CommandGroup::List, acl!(LIST);
+    path_hash: CommandGroup::PathHash, acl!(PATHHASH);
     pubsub: CommandGroup::Pubsub, acl!();
     scripting: CommandGroup::Scripting, acl!(SCRIPTING);
     sentinel: CommandGroup::Sentinel, acl!();

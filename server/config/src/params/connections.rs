@@ -89,8 +89,8 @@ macro_rules! rows {
             buffer_limits: BufferLimits;
         /// Letters that select which keyspace notifications are published. `K` and `E` enable the per-key and per-event channels, and
         /// `S`, `T`, `I` and `V` enable the channels that include hash fields. The events are `g` (any type), `$` (strings), `l`
-        /// (lists), `s` (sets), `h` (hashes), `z` (sorted sets), `t` (streams), `d` (module types), `x` (expiry) and `e` (eviction),
-        /// or `A` for all of these. Additional events are `m` (misses), `n` (new keys), `o` (overwritten keys) and `c` (changed
+        /// (lists), `s` (sets), `h` (hashes), `z` (sorted sets), `t` (streams), `p` (path hashes), `d` (module types), `x` (expiry)
+        /// and `e` (eviction), or `A` for all of these. Additional events are `m` (misses), `n` (new keys), `o` (overwritten keys) and `c` (changed
         /// types).
         Param::custom("notify-keyspace-events", "", custom::notify_keyspace_events).layout(RewriteFormat::Quoted) =>
             notify: EventClasses;

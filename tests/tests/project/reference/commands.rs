@@ -80,6 +80,14 @@ fn page_of(command: &Command) -> (&'static str, &'static str, &'static str) {
             "List",
             "A list is an ordered sequence of strings. Its head is the left end, and its tail is the right end.",
         ),
+        CommandGroup::PathHash => (
+            "Path hash",
+            "A path hash stores a small hash at each of many *paths*, and finds paths by prefix. Use one for routing tables, or to find the\n\
+             longest cached prefix of a text. A path is any string, including the empty one. Prefixes are compared by bytes, so `/a` is a prefix\n\
+             of `/ab`. A path exists while it has fields, and fields cannot expire.\n\n\
+             Path hashes need Valkey 9.2 or a Balas release after 0.7.0. While a replica without them is connected, a command that would create one\n\
+             fails. Redis cannot load [a file that has one](../compatibility.md#file-formats).",
+        ),
         CommandGroup::Pubsub => (
             "Pub/Sub",
             "In a cluster, messages on a regular channel reach all nodes, while those on a shard channel stay within one shard.",

@@ -128,17 +128,18 @@ fn save(
 ) -> Result<(ManifestFile, PendingFile), Error> {
     let ScanSource { number, node, libraries } = source;
     let name = directory.file_name(number);
-    let mut dialect = dialect_of(&node.info);
+    let (usual_dialect, mut needed) = (dialect_of(&node.info), None);
     let path = directory.location.path.join(&name);
     let libraries = Vec::from_iter(libraries.iter().map(Vec::as_slice));
     loop {
         let file = directory.create(&name, node.info.number("used_memory").unwrap_or(0))?;
         let mut out = HashingWriter { file, hash: Context::new(&SHA256), bytes: 0 };
-        let mut export = RdbExporter::begin(&mut out, &path, dialect, &libraries)?;
+        let mut export =
+            RdbExporter::begin(&mut out, &path, needed.unwrap_or(usual_dialect), needed, &libraries)?;
         match (add_databases(node, &mut export, progress), export.needed_dialect()) {
             (Ok(()), _) => {}
-            (Err(_), Some(needed)) => {
-                dialect = needed;
+            (Err(_), Some(newer)) => {
+                needed = Some(newer);
                 node.reconnect()?;
                 continue;
             }

@@ -4,6 +4,7 @@
 //! match. If the value keeps changing, a pass still tells us the size of its DUMP payload. That is often much smaller
 //! than the initial estimate from MEMORY USAGE, so the caller may be able to use DUMP after all.
 
+mod path_hash;
 mod stream;
 
 use crate::digest;
@@ -70,7 +71,11 @@ pub fn dialect_of(info: &InfoReply) -> Dialect {
     let versions = [(ServerFamily::Valkey, "valkey_version"), (ServerFamily::Redis, "redis_version")];
     let found =
         versions.into_iter().find_map(|(fork, name)| Dialect::of_server(fork, info.text(name).as_bytes()));
-    found.unwrap_or(Dialect::Redis72)
+    match found {
+        // Balas uses the newest format only for path hashes.
+        Some(Dialect::Valkey92) if info.is_balas() => Dialect::Valkey9,
+        found => found.unwrap_or(Dialect::Redis72),
+    }
 }
 
 /// Chooses how many elements of a collection to request next.
@@ -192,6 +197,7 @@ impl PieceReader<'_> {
             b"set" => self.set()?.into_object(),
             b"zset" => self.sorted_set()?.into_object(),
             b"hash" => self.hash()?.into_object(),
+            b"pathhash" => self.path_hash()?.into_object(),
             b"stream" => self.stream()?.into_object(),
             _ => return Err(PieceError::Indivisible),
         }))

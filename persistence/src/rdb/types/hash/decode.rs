@@ -17,11 +17,12 @@ pub(super) fn hash(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Opt
         kind::HASH_METADATA | kind::HASH_METADATA_PRE_GA => timed_fields(decoder, kind),
         kind::HASH_LISTPACK_EX | kind::HASH_LISTPACK_EX_PRE_GA => timed_listpack(decoder, kind).map(Some),
         _ if TEMPLATE_KINDS.contains(&kind) => template::hash(decoder, kind).map(Some),
-        _ => fields(decoder),
+        _ => decode_fields(decoder),
     }
 }
 
-fn fields(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<HashValue>, RdbError> {
+/// Decodes fields and values without expire times. Returns `None` if there are none.
+pub(crate) fn decode_fields(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<HashValue>, RdbError> {
     let count = decoder.input.len()?;
     let mut hash = HashValue::for_loading(usize::try_from(count).unwrap_or(usize::MAX), decoder.limits);
     for _ in 0..count {

@@ -3,6 +3,7 @@
 mod decode;
 mod template;
 
+pub(super) use decode::decode_fields;
 pub(crate) use template::{HashTemplateTable, TEMPLATE_KINDS};
 
 use super::prelude::*;
@@ -42,7 +43,7 @@ impl ValueCodec for HashValue {
             HashEncodingView::Listpack(fields) if !fields.has_ambiguous_element() => {
                 encoder.pack(out, &fields.to_listpack())
             }
-            HashEncodingView::Listpack(_) | HashEncodingView::Table => fields(encoder, out, self),
+            HashEncodingView::Listpack(_) | HashEncodingView::Table => encode_fields(encoder, out, self),
             HashEncodingView::Timed { .. } if encoder.options().dialect.reads(Dialect::Valkey9) => {
                 timed_hash_of_valkey(encoder, out, self)
             }
@@ -76,11 +77,11 @@ impl ValueCodec for HashValue {
 
 /// Returns the DUMP payload of a hash without the expire times of its fields, so that every server can restore it.
 pub fn dump_fields(hash: &HashValue, compress: bool) -> Vec<u8> {
-    timed::plain_payload(kind::HASH, compress, |encoder, out| fields(encoder, out, hash))
+    timed::plain_payload(kind::HASH, compress, |encoder, out| encode_fields(encoder, out, hash))
 }
 
 /// Appends the fields and values of a hash, without expire times.
-fn fields(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, hash: &HashValue) {
+pub(super) fn encode_fields(encoder: &Encoder, out: &mut StreamingBuffer<'_, '_>, hash: &HashValue) {
     put_len(out, hash.len() as u64);
     for (field, value) in hash.iter() {
         encoder.element(out, field);
