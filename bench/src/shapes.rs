@@ -53,6 +53,8 @@ const SHAPES: &[Shape] = &[
     Shape { name: "array of 1 M strings", count: MILLION, add: |s, n| s.words(&format!("ARINSERT a value:{n:014}")) },
     Shape { name: "array of 1 M, scattered", count: MILLION, add: |s, n| s.words(&format!("ARSET a {} {n}", n * 7919 % MILLION * 5000)) },
     Shape { name: "200 k arrays of 5", count: MILLION, add: |s, n| s.words(&format!("ARINSERT a:{} {n}", n / 5)) },
+    Shape { name: "path hash of 1 M paths", count: MILLION, add: |s, n| s.words(&format!("PHSET p /site/{} FIELDS 1 host {n}", n * 7919)) },
+    Shape { name: "200 k path hashes of 5", count: MILLION, add: |s, n| s.words(&format!("PHSET p:{} /site/{} FIELDS 1 host {n}", n / 5, n % 5)) },
     Shape { name: "20 k Cuckoo filters", count: 20_000, add: |s, n| s.words(&format!("CF.ADD c:{n} item")) },
     Shape { name: "5 k Count-Min sketches", count: 5000, add: |s, n| s.words(&format!("CMS.INITBYDIM m:{n} 500 5")) },
     Shape { name: "20 k Top-K lists", count: 20_000, add: |s, n| s.words(&format!("TOPK.RESERVE t:{n} 10")) },

@@ -1,4 +1,4 @@
-//! The operations that `--types` measures: those of the data types that Redis 8 added.
+//! The operations that `--types` measures: those of the data types that Redis 8 and Valkey 9 added.
 //!
 //! Each group spreads a fixed number of elements over keys of [`Script::size`] elements, so it runs once on many small keys, and
 //! once on a few large ones.
@@ -148,6 +148,21 @@ pub const GROUPS: &[SizedGroup] = &[
         op("ARGET, sparse", CALLS, 50, words!(|s, _| "ARGET a:{} {}", key(s), index(s) * GAP)),
         op("ARSCAN of 20, sparse", 20_000, 20, words!(|s, _| "ARSCAN a:{} {} {} LIMIT 20", key(s), index(s) * GAP, s.size * GAP)),
         op("ARSET, sparse", CALLS, 50, words!(|s, n| "ARSET a:{} {} {n}", key(s), random(s, s.size * GAP))),
+    ] }),
+    sized(Group { fill: &[(ELEMENTS, words!(|s, n| "PHSET p:{} /site/{} FIELDS 2 host {} port {n}", n / s.size, n % s.size, text(s)))], operations: &[
+        op("PHSET of a new path", CALLS, 50, words!(|s, n| "PHSET new:{} /{}/{n} FIELDS 1 host a", n / s.size, text(s))),
+        op("PHSET", CALLS, 50, words!(|s, _| "PHSET p:{} /site/{} FIELDS 1 host {}", key(s), index(s), text(s))),
+        op("PHMSET of 10", 20_000, 50, words!(|s, _| "PHMSET p:{} {}", key(s), repeated(s, 10, |s, n| format!("/site/{} FIELDS 1 port {n}", index(s))))),
+        op("PHGET", CALLS, 50, words!(|s, _| "PHGET p:{} /site/{} host", key(s), index(s))),
+        op("PHMGET of 10", 20_000, 50, words!(|s, _| "PHMGET p:{} {}", key(s), repeated(s, 10, |s, _| format!("/site/{} FIELDS 1 host", index(s))))),
+        op("PHGETALL", CALLS, 50, words!(|s, _| "PHGETALL p:{} /site/{}", key(s), index(s))),
+        op("PHPATHEXISTS", CALLS, 50, words!(|s, _| "PHPATHEXISTS p:{} /site/{}", key(s), index(s))),
+        op("PHPATHCOUNT PREFIX", CALLS, 50, words!(|s, _| "PHPATHCOUNT p:{} PREFIX /site/{}", key(s), index(s))),
+        op("PHPREFIXES WITHVALUES", CALLS, 50, words!(|s, _| "PHPREFIXES p:{} /site/{}/page WITHVALUES", key(s), index(s))),
+        op("PHSCAN", CALLS, 50, words!(|s, _| "PHSCAN p:{} /site/{} 0", key(s), index(s))),
+        op("PHPATHSCAN of 10", 30_000, 50, words!(|s, _| "PHPATHSCAN p:{} 0 PREFIX /site/{}", key(s), 1 + index(s) / 100)),
+        op("PHDEL", CALLS, 50, words!(|s, _| "PHDEL p:{} /site/{} port", key(s), index(s))),
+        op("PHPATHDEL WITHSUBPATHS", 30_000, 50, words!(|s, _| "PHPATHDEL p:{} /site/{} WITHSUBPATHS", key(s), index(s))),
     ] }),
     sized(Group { fill: &[(1, |s, _| {
         let size = s.size;

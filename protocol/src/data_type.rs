@@ -119,9 +119,10 @@ data_types! {
         module: Some(Module::TimeSeries),
         ..optional("TSDB-TYPE", "time series", "balas-timeseries", "TS.CREATE")
     };
-    PathHash: optional("pathhash", "path hashes", "balas-pathhash", "PHSET")
-        .in_valkey()
-        .missing("@pathhash phget phgetall phmget phmset phpathexists phprefixes phset");
+    PathHash: TypeInfo {
+        length: Some(("PHPATHCOUNT", "paths")),
+        ..optional("pathhash", "path hashes", "balas-pathhash", "PHSET").in_valkey()
+    };
     ValkeyBloom: optional("bloomfltr", "the Bloom filters of Valkey", "balas-bloomfltr", "BF.LOAD").in_valkey().missing("bf.load");
 }
 

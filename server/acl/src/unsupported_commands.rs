@@ -11,9 +11,6 @@ const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
 /// Unsupported commands outside those modules. Listing a command also covers its subcommands.
 const COMMANDS: &str = "backup bless himport bitrangeintarray config|info";
 
-/// The name prefix of the commands in the `@pathhash` category.
-const PATH_HASHES: &[u8] = b"ph";
-
 /// Whether `name` is one of the unsupported commands or categories. A category name includes its `@`.
 pub fn contains(name: &[u8]) -> bool {
     let is_in =
@@ -22,9 +19,7 @@ pub fn contains(name: &[u8]) -> bool {
     let is_of_module =
         module.is_some_and(|module| is_in(MODULES, module)) && name.iter().all(u8::is_ascii_graphic);
     let command = name.split(|&byte| byte == b'|').next().unwrap_or_default();
-    let is_other = is_in(COMMANDS, name)
-        || is_in(COMMANDS, command)
-        || name.to_ascii_lowercase().starts_with(PATH_HASHES);
+    let is_other = is_in(COMMANDS, name) || is_in(COMMANDS, command);
     is_other && name.iter().all(|&byte| byte.is_ascii_alphabetic() || byte == b'|')
         || (module.is_none() && DataType::missing_with(name).is_some())
         || is_of_module

@@ -78,6 +78,10 @@ const OF_VALKEY_9: &str =
 
 /// Commands that the stock servers of the tests lack. `a = b`: clients notice the same of `a` as of the older command `b`.
 const OF_NEWEST: &str = "
+    PHSET no a FIELDS 1 f 1 = SET no 1; PHSET no a FXX FIELDS 1 f 1 = PING; PHMSET s a FIELDS 1 f 1 = LPUSH s a
+    PHSET no a FIELDS 1 f 1 & PHSET no a FNX FIELDS 1 f 1 = PING; PHSET no a FIELDS 1 f 1 & PHDEL no a g = PING
+    PHSET no a FIELDS 1 f 1 & PHDEL no a = SET no 1; PHSET no ab FIELDS 1 f 1 & PHPATHDEL no a = PING
+    PHSET no ab FIELDS 1 f 1 & PHPATHDEL no a WITHSUBPATHS = SET no 1
     RESTORE-PARTS no = DEL no; RESTORE-PARTS s = LPUSH s a
     BITCONVERT s = GET s; BITCONVERT no = SET no ''; BITCONVERT l = GET l; BITROAROP NOT no s = BITOP NOT no s
     LMOVEM l l1 LEFT LEFT COUNT 2 OBO = LMOVE l l1 LEFT LEFT; LMOVEM l1 l LEFT LEFT EXACTLY 2 OBO = PING

@@ -8,6 +8,7 @@ mod json;
 mod moves;
 mod json_aof;
 mod json_logs;
+mod path_hashes;
 mod peers;
 mod presence;
 mod recorded_valkey;

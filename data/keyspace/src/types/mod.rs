@@ -28,6 +28,7 @@ pub mod object;
 mod ordered;
 mod packed;
 mod pairs;
+pub mod path_hash;
 mod random;
 mod segments;
 pub mod set;

@@ -9,6 +9,7 @@ mod cuckoo;
 pub mod hash;
 mod json;
 mod list;
+mod path_hash;
 pub mod set;
 pub(crate) mod stream;
 pub(crate) mod string;

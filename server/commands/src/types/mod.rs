@@ -7,6 +7,7 @@ mod cuckoo;
 pub(crate) mod hash;
 mod json;
 pub(crate) mod list;
+mod path_hash;
 pub(crate) mod set;
 mod source;
 mod stream;
