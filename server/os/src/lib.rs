@@ -66,6 +66,7 @@ pub use tls::{ReloadableTlsContext, seconds_left};
 /// The Redis version that Balas reports: the newest whose core commands are all implemented. Reporting 8.4 or later
 /// would make `redis-cli` move slots with CLUSTER MIGRATION, which Balas supports only between Balas nodes.
 pub const REDIS_VERSION: &str = "8.2.3";
-/// The Valkey version that Balas reports with `server-identity valkey`.
-pub const VALKEY_VERSION: &str = "9.1.0";
+/// The Valkey version that Balas reports with `server-identity valkey`, and always to a Valkey master. The master
+/// chooses its RDB version by it, so Balas must read all data of that version.
+pub const VALKEY_VERSION: &str = "9.2.0";
 pub const BALAS_VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -29,8 +29,6 @@ const RETRY: Duration = Duration::from_millis(500);
 const RETRY_SOON: Duration = Duration::from_millis(100);
 /// The delay after a failed attempt for which the master had already created a snapshot.
 const RETRY_SNAPSHOT: Duration = Duration::from_secs(5);
-/// The newest version of Valkey whose snapshots and commands Balas understands.
-const VALKEY_VERSION: &[u8] = b"9.1.0";
 
 impl Replication {
     /// Runs the `replication` thread, which connects to the configured master whenever the link is down, and
@@ -261,9 +259,10 @@ impl MasterLinkAttempt<'_> {
         let takes_reports = answer.strip_prefix('+') == Some(REPORTS_REPLY);
         let is_balas = takes_reports || answer.strip_prefix('+') == Some(CAPABLE_REPLY);
         self.replication.in_sync.has_balas_master.store(is_balas, Ordering::Relaxed);
-        // Report a recent version, which Valkey requires before it sends expiring hash fields. Redis rejects this
-        // option, so the reply also tells the two apart.
-        let is_valkey = !is_balas && wire.ask(&[b"REPLCONF", b"version", VALKEY_VERSION])?.starts_with('+');
+        // Report a recent version, which Valkey requires before it sends expiring fields or path hashes. Redis rejects
+        // this option, so the reply also tells the two apart.
+        let is_valkey = !is_balas
+            && wire.ask(&[b"REPLCONF", b"version", os::VALKEY_VERSION.as_bytes()])?.starts_with('+');
         if let Some(id) = self.master.own_node_id.as_ref().filter(|_| is_balas || is_valkey) {
             // A Balas master needs the node ID for its in-sync set. A Valkey master needs it to fail over before a
             // shutdown.

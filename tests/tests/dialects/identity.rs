@@ -14,7 +14,7 @@ fn valkey_server(directives: &[&str]) -> Server {
 #[test]
 fn the_name_of_the_program_chooses_the_identity() {
     let dir = TempDir::new();
-    for (name, start) in [("redis-server", "Redis server v=8.2."), ("valkey-server", "Valkey server v=9.1.")]
+    for (name, start) in [("redis-server", "Redis server v=8.2."), ("valkey-server", "Valkey server v=9.2.")]
     {
         std::os::unix::fs::symlink(Kind::Balas.program(), dir.join(name)).unwrap();
         let output = Command::new(dir.join(name)).arg("-v").output().unwrap();
@@ -59,7 +59,9 @@ fn as_valkey_it_answers_like_valkey() {
                 .extend(COMMANDS.split(", ").map(|line| without_advice(&client.call_line(line)).to_string()));
             replies
         });
-        assert_eq!(balas, stock);
+        // The installed Valkey can be older than the version that Balas reports.
+        let as_reported = |reply: &String| reply.replace("9.1.0", "9.2.0").replace("590080", "590336");
+        assert_eq!(balas, Vec::from_iter(stock.iter().map(as_reported)));
     }
 }
 
