@@ -23,6 +23,7 @@ bitflags::bitflags! {
         const OVERWRITTEN = 1 << 14;
         const TYPE_CHANGED = 1 << 15;
         const ARRAY = 1 << 16;
+        const PATH_HASH = 1 << 24;
         /// This flag and the next three select the channels whose events include hash field names.
         const SUBKEYSPACE = 1 << 17;
         const SUBKEYEVENT = 1 << 18;
@@ -35,12 +36,13 @@ bitflags::bitflags! {
         /// The `A` alias: all event classes except key misses and new, overwritten and retyped keys.
         const ALL = Self::GENERIC.bits() | Self::STRING.bits() | Self::LIST.bits() | Self::SET.bits()
             | Self::HASH.bits() | Self::ZSET.bits() | Self::EXPIRED.bits() | Self::EVICTED.bits()
-            | Self::STREAM.bits() | Self::MODULE.bits() | Self::ARRAY.bits() | Self::BITMAP.bits();
+            | Self::STREAM.bits() | Self::MODULE.bits() | Self::ARRAY.bits() | Self::BITMAP.bits()
+            | Self::PATH_HASH.bits();
     }
 }
 
 /// Each class and its letter, in the order CONFIG GET shows them.
-const LETTERS: [(EventClasses, char); 22] = [
+const LETTERS: [(EventClasses, char); 23] = [
     (EventClasses::GENERIC, 'g'),
     (EventClasses::STRING, '$'),
     (EventClasses::LIST, 'l'),
@@ -53,6 +55,7 @@ const LETTERS: [(EventClasses, char); 22] = [
     (EventClasses::MODULE, 'd'),
     (EventClasses::BITMAP, 'b'),
     (EventClasses::ARRAY, 'a'),
+    (EventClasses::PATH_HASH, 'p'),
     (EventClasses::NEW, 'n'),
     (EventClasses::OVERWRITTEN, 'o'),
     (EventClasses::TYPE_CHANGED, 'c'),
@@ -88,7 +91,7 @@ impl fmt::Display for EventClasses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = *self;
         // Redis 7 shows `A` without the classes of newer types.
-        if rest.contains(EventClasses::ALL - EventClasses::ARRAY - EventClasses::BITMAP) {
+        if rest.contains(EventClasses::ALL - EventClasses::ARRAY - EventClasses::BITMAP - EventClasses::PATH_HASH) {
             f.write_str("A")?;
             rest -= EventClasses::ALL;
         }
