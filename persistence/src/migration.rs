@@ -21,7 +21,11 @@ pub fn entries<'e>(out: &mut Vec<u8>, entries: impl Iterator<Item = &'e Entry>) 
     mset.push(b"MSET");
     for one in entries {
         let shared = match one.value() {
-            ValueRef::String(string) if !one.has_expiry() && one.object_arc().is_none() => string.as_plain(),
+            ValueRef::String(string)
+                if !one.has_expiry() && one.object_arc().is_none() && !one.is_blessed() =>
+            {
+                string.as_plain()
+            }
             _ => None,
         };
         match shared {
@@ -48,7 +52,7 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
         ValueRef::String(string) => set(&string.to_bytes()),
         _ if depends_on_reader(&value) => {
             command(out, &[b"DEL", key]);
-            rebuild::entry(out, entry);
+            return rebuild::entry(out, entry);
         }
         _ => {
             let dialect = Dialect::Redis72.or_newer(FeatureSummary::of(&value), ServerFamily::Valkey);
@@ -65,6 +69,9 @@ fn entry(out: &mut Vec<u8>, entry: &Entry) {
                 ],
             );
         }
+    }
+    if entry.is_blessed() {
+        command(out, &rebuild::blessing(key));
     }
 }
 

@@ -16,6 +16,14 @@ use crate::streaming_buffer::StreamingBuffer;
 /// Appends the commands that create an entry.
 pub fn entry(out: &mut Vec<u8>, entry: &Entry) {
     parts_in_pieces(&mut StreamingBuffer::whole(out), entry.key(), entry.expire_at_ms(), entry.value());
+    if entry.is_blessed() {
+        command(out, &blessing(entry.key()));
+    }
+}
+
+/// Returns the command that protects a key from eviction.
+pub fn blessing(key: &[u8]) -> [&[u8]; 4] {
+    [b"BLESS", b"SET", key, b"NO-EVICT"]
 }
 
 /// Generates the commands that recreate a large collection or stream, and passes them to `send` in batches, each with

@@ -171,7 +171,7 @@ proptest! {
         let version = if v10 { Dialect::Redis70 } else { Dialect::Redis72 };
         let encoder = Encoder::new(EncodeOptions { dialect: version, compress, access: EvictionMetadataKind::None });
         let mut encoded = Vec::new();
-        encoder.parts(&mut encoded, b"the key", expire_at_ms, 0, entry.value());
+        encoder.parts(&mut encoded, b"the key", expire_at_ms, EvictionMetadata::default(), entry.value());
         let mut loaded = entries_of(&file(&encoded, version), &limits).unwrap();
         prop_assert_eq!(loaded.len(), 1);
         let loaded = loaded.remove(0);
@@ -291,8 +291,8 @@ fn access_data_is_saved() {
     entry.set_access(keyspace::access::lfu_with(77, now_ms + 90_000));
     Encoder::new(freq).entry(&mut encoded, &entry);
     let loaded = entries_of(&file(&encoded, Dialect::Redis72), &EncodingLimits::default()).unwrap();
-    assert_eq!(loaded[0].usage, AccessInfo { idle_s: Some(100), freq: None });
-    assert_eq!(loaded[1].usage, AccessInfo { idle_s: None, freq: Some(77) });
+    assert_eq!(loaded[0].usage, AccessInfo { idle_s: Some(100), freq: None, is_blessed: false });
+    assert_eq!(loaded[1].usage, AccessInfo { idle_s: None, freq: Some(77), is_blessed: false });
     assert_eq!(loaded[1].expire_at_ms, Some(now_ms + 5));
     assert_eq!((loaded[2].usage.idle_s, loaded[3].usage.freq), (Some(0), Some(77)));
 }

@@ -22,6 +22,7 @@ KEYS = {"CF": "c", "CMS": "m", "TOPK": "t", "TDIGEST": "d"}
 CREATIONS = [
     "CF.RESERVE K 4|16|60|3 BUCKETSIZE 1|2|3 MAXITERATIONS 1|20 EXPANSION 0|1|1|2|3",
     "CMS.INITBYDIM K 7 3",
+    "CMS.INITBYDIM K 7 3 CELL_SIZE 1|2|3|4|8",
     "TOPK.RESERVE K 1|3|12 3|8|50 1|3 1|1e-300",
     "TDIGEST.CREATE K COMPRESSION 50|100",
 ]
@@ -126,7 +127,7 @@ def main() -> int:
     parser.add_argument("--steps", type=int, default=1500, help="the number of commands in each of two rounds")
     parser.add_argument("--record", type=Path, help="a file for the replies of Redis, such as tests/data/sketches.txt")
     options = parser.parse_args()
-    recording, differences = ["# Replies of Redis 8.8, from tests/compare/sketches. `?` stands for any reply."], 0
+    recording, differences = ["# Replies of Redis 8.12, from tests/compare/sketches. `?` stands for any reply."], 0
     with ExitStack() as cleanup:
         ours = Peer(cleanup, Server.temporary(cleanup, options.balas, []))
         theirs = Peer(cleanup, Server.temporary(cleanup, options.redis, [f'loadmodule "{options.module.absolute()}"']))

@@ -77,6 +77,8 @@ struct DbKeyCounts {
     first_field_expiries: EarliestFieldExpiries,
     /// 1 for each slot with [extended streams](crate::types::stream::StreamValue::is_extended), otherwise 0.
     streams: KeyCounts,
+    /// All blessed keys, and those with an expiry.
+    blessed: [KeyCounts; 2],
     sizes: KeySizes,
     labels: Mutex<LabelIndex>,
 }
@@ -109,6 +111,11 @@ impl Keyspace {
         let mut only = TypeSet::NONE;
         only.insert(of);
         self.first_beyond(TypeSet::supported().without(only)).map(|(key, _)| key)
+    }
+
+    /// Returns a Count-Min sketch whose cells do not have the default size. Requires: the caller holds no slot lock.
+    pub fn first_sized_sketch(&self) -> Option<Box<[u8]>> {
+        self.first_key(Db::key_counts, SlotData::first_sized_sketch)
     }
 
     /// Calls `find` on each slot with a nonzero count in `key_counts`, and returns the first key found.
@@ -305,6 +312,7 @@ impl Db {
                 timed,
                 first_field_expiries,
                 streams,
+                blessed: [self.partitions; 2].map(KeyCounts::new),
                 sizes,
                 labels: Mutex::default(),
             })
@@ -376,13 +384,13 @@ impl Db {
     /// Like [`Db::key_counts`], without the [hidden](Keyspace::hide) slots.
     #[inline]
     pub fn visible_keys(&self) -> Option<VisibleKeyCounts<'_>> {
-        self.key_counts().map(|key_counts| VisibleKeyCounts { key_counts, hidden: &self.hidden })
+        self.key_counts().map(|key_counts| VisibleKeyCounts::new(key_counts, &self.hidden))
     }
 
     /// Like [`Db::expiring_key_counts`], without the [hidden](Keyspace::hide) slots.
     #[inline]
     pub fn visible_expires(&self) -> Option<VisibleKeyCounts<'_>> {
-        self.expiring_key_counts().map(|key_counts| VisibleKeyCounts { key_counts, hidden: &self.hidden })
+        self.expiring_key_counts().map(|key_counts| VisibleKeyCounts::new(key_counts, &self.hidden))
     }
 
     /// Returns whether a slot may have keys, or clients that watch or track its keys.
@@ -721,7 +729,7 @@ impl SlotGuard<'_> {
     }
 
     /// Publishes the data that the expire cycles need: the slot's number of keys with expiring fields, its earliest
-    /// field expiry, and whether it has extended streams.
+    /// field expiry, and whether it has extended streams. Also publishes the numbers of blessed keys.
     #[inline(never)]
     fn publish_indexes(&mut self) {
         let db_counts = self.db.db_counts();
@@ -737,7 +745,13 @@ impl SlotGuard<'_> {
         if streams != db_counts.streams.count(self.slot) {
             db_counts.streams.set(self.slot, streams as u32);
         }
-        self.has_indexed_keys = timed + streams > 0;
+        for (key_counts, only_expiring) in db_counts.blessed.iter().zip([false, true]) {
+            let blessed = self.data.blessed(only_expiring);
+            if blessed != key_counts.count(self.slot) {
+                key_counts.set(self.slot, blessed as u32);
+            }
+        }
+        self.has_indexed_keys = self.data.has_indexed_keys();
     }
 }
 

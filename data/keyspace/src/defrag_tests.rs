@@ -85,8 +85,12 @@ fn sketches(len: usize) -> [Object; 3] {
     (0..len).for_each(|index| _ = list.add(index.to_string().as_bytes(), 1));
     [
         cuckoo::CuckooValue::empty(cuckoo::CuckooHeader::new(len as u64, params)).into_object(),
-        count_min::CountMinValue::empty(count_min::CountMinShape { width: len as u32, depth: 2 })
-            .into_object(),
+        count_min::CountMinValue::empty(count_min::CountMinShape {
+            width: len as u32,
+            depth: 2,
+            ..Default::default()
+        })
+        .into_object(),
         list.into_object(),
     ]
 }

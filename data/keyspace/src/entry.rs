@@ -37,7 +37,7 @@ use crate::prefetch::{CACHE_LINE, PrefetchAddress, prefetch};
 use crate::table::TableItem;
 use crate::types::string::{PatchedString, StringRef, StringValue, extend_with_zeros};
 use crate::types::{allocated, usable};
-use block::{COMPRESSED, COMPRESSED_HASH, EntryAllocation, StoredValue, WORD_BYTES};
+use block::{BLESSED, COMPRESSED, COMPRESSED_HASH, EntryAllocation, StoredValue, WORD_BYTES};
 use compressed::{type_of_tag, unpack_hash};
 
 /// The maximum length of a string that Redis encodes as `embstr`.
@@ -330,13 +330,25 @@ impl Entry {
     /// Returns the 25 access bits, which hold the key's LRU or LFU data. See [`crate::access`].
     #[inline]
     pub fn access(&self) -> u32 {
-        self.0.parts().access
+        self.0.parts().access & !BLESSED
     }
 
     /// Sets the access bits. Only the low 25 bits are used.
     #[inline]
     pub fn set_access(&mut self, access: u32) {
-        self.0.parts_mut().set_access(access);
+        self.0.parts_mut().set_access(!BLESSED, access);
+    }
+
+    /// Whether BLESS protects the key from eviction. The flag stays when the value, expiry or name changes.
+    #[inline]
+    pub fn is_blessed(&self) -> bool {
+        self.0.parts().access & BLESSED != 0
+    }
+
+    /// Sets the flag of an entry that is not in a slot yet.
+    #[inline]
+    pub fn set_blessed(&mut self, is_blessed: bool) {
+        self.0.parts_mut().set_access(BLESSED, if is_blessed { BLESSED } else { 0 });
     }
 
     /// Replaces the value, and keeps expiry and access bits. Allocates only if the size of the block changes.

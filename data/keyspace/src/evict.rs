@@ -8,6 +8,9 @@
 //! sample, however rarely keys are evicted. To avoid sampling more than necessary, a round is sized by the number of
 //! evictions in the current millisecond, or in the most recent millisecond that had evictions.
 //!
+//! [Blessed](Entry::is_blessed) keys are left out of the counts that guide the sampling, so a database that has only such
+//! keys is not searched.
+//!
 //! Eviction waits for a locked slot, as a command does, because that slot may hold the best or the only candidates.
 
 mod sweep;
@@ -271,7 +274,9 @@ impl Evictor {
                 let slot = db.lock_unless(slot, gives_up).ok_or(NoVictimReason::GaveUp)?;
                 self.pool.last().inspect(|next| next.value.prefetch(1));
                 let is_unchanged = |entry: &&Entry| {
-                    policy.stamp(entry) == stamp && (!policy.is_volatile() || entry.has_expiry())
+                    policy.stamp(entry) == stamp
+                        && !entry.is_blessed()
+                        && (!policy.is_volatile() || entry.has_expiry())
                 };
                 let Some(entry) = slot.with_hash(hash).find(is_unchanged) else { continue };
                 entry.prefetch_for_reuse();

@@ -47,6 +47,10 @@ impl KeyCounts {
         self.counts.get().map_or(&[], |counts| &counts.groups)
     }
 
+    fn counts_in(&self, group: usize) -> &[AtomicU32] {
+        self.counts.get().and_then(|counts| counts.each.chunks(GROUP).nth(group)).unwrap_or_default()
+    }
+
     /// Sets the count of a slot's partition.
     ///
     /// Requires: the partition is locked.
@@ -143,14 +147,31 @@ impl HiddenSlots {
 /// A view of [`KeyCounts`] that excludes hidden slots.
 #[derive(Clone, Copy)]
 pub struct VisibleKeyCounts<'a> {
-    pub(crate) key_counts: &'a KeyCounts,
-    pub(crate) hidden: &'a HiddenSlots,
+    key_counts: &'a KeyCounts,
+    hidden: &'a HiddenSlots,
+    /// Further keys that the view excludes.
+    excluded: Option<&'a KeyCounts>,
 }
 
-impl VisibleKeyCounts<'_> {
+impl<'a> VisibleKeyCounts<'a> {
+    #[inline]
+    pub(crate) fn new(key_counts: &'a KeyCounts, hidden: &'a HiddenSlots) -> Self {
+        VisibleKeyCounts { key_counts, hidden, excluded: None }
+    }
+
+    /// Returns a view without some of the keys.
+    pub(crate) fn without(self, excluded: &'a KeyCounts) -> Self {
+        VisibleKeyCounts { excluded: Some(excluded).filter(|excluded| excluded.total() > 0), ..self }
+    }
+
+    #[inline]
+    fn is_filtered(self) -> bool {
+        self.hidden.is_any() || self.excluded.is_some()
+    }
+
     #[inline]
     pub fn total(self) -> usize {
-        if self.hidden.is_any() {
+        if self.is_filtered() {
             (0..self.key_counts.groups().len()).map(|group| self.in_group(group)).sum()
         } else {
             self.key_counts.total()
@@ -161,6 +182,7 @@ impl VisibleKeyCounts<'_> {
         loop {
             match self.key_counts.next(from)? {
                 slot if self.hidden.contains(slot) => from = slot.index() + 1,
+                slot if self.excluded.is_some() && self.count(slot) == 0 => from = slot.index() + 1,
                 slot => return Some(slot),
             }
         }
@@ -174,7 +196,7 @@ impl VisibleKeyCounts<'_> {
 
     /// Returns the number of keys in the slot's partition. Requires: the slot is not hidden.
     pub(crate) fn count(self, slot: Slot) -> usize {
-        self.key_counts.count(slot)
+        self.key_counts.count(slot).saturating_sub(self.excluded.map_or(0, |excluded| excluded.count(slot)))
     }
 
     /// Locates the key at index `before`, counting through the visible partitions in slot order. Returns its partition,
@@ -182,7 +204,7 @@ impl VisibleKeyCounts<'_> {
     /// visible key.
     pub(crate) fn locate_key(self, before: usize) -> Option<(Slot, usize)> {
         let place =
-            if self.hidden.is_any() { self.find_key(before) } else { self.key_counts.locate_key(before) };
+            if self.is_filtered() { self.find_key(before) } else { self.key_counts.locate_key(before) };
         place.or_else(|| self.next(0).zip(Some(0)))
     }
 
@@ -191,17 +213,18 @@ impl VisibleKeyCounts<'_> {
         let mut is_here = |count: usize| before.checked_sub(count).map(|left| before = left).is_none();
         let group = (0..self.key_counts.groups().len()).find(|group| is_here(self.in_group(*group)));
         let index = group.and_then(|group| Some(group * GROUP + self.counts_of(group).position(is_here)?));
-        Some((Slot::new(index? as u16)?, before))
+        Some((self.key_counts.partitions.slot_at(index?)?, before))
     }
 
     /// Returns the key count of each slot in `group`. Hidden slots count as 0.
     fn counts_of(self, group: usize) -> impl Iterator<Item = usize> {
-        let each = self.key_counts.counts.get().and_then(|counts| counts.each.chunks(GROUP).nth(group));
+        let excluded = self.excluded.map_or(&[][..], |excluded| excluded.counts_in(group));
         let mut visible = !self.hidden.of_group(group);
-        each.unwrap_or_default().iter().map(move |count| {
+        self.key_counts.counts_in(group).iter().enumerate().map(move |(at, count)| {
             let factor = visible as usize & 1;
             visible >>= 1;
-            factor * count.load(Relaxed) as usize
+            let excluded = excluded.get(at).map_or(0, |excluded| excluded.load(Relaxed));
+            factor * count.load(Relaxed).saturating_sub(excluded) as usize
         })
     }
 
@@ -209,7 +232,9 @@ impl VisibleKeyCounts<'_> {
     fn in_group(self, group: usize) -> usize {
         match (self.key_counts.groups()[group].load(Relaxed) as usize, self.hidden.of_group(group)) {
             (0, _) | (_, u128::MAX) => 0,
-            (total, 0) => total,
+            (total, 0) => {
+                total.saturating_sub(self.excluded.map_or(0, |it| it.groups()[group].load(Relaxed) as usize))
+            }
             _ => self.counts_of(group).sum(),
         }
     }
@@ -271,7 +296,7 @@ mod tests {
         let (key_counts, hidden) =
             (key_counts(&[(3, 2), (4, 5), (130, 7), (16_000, 1)]), HiddenSlots::default());
         hidden.set([4].into_iter().chain(128..256).filter_map(Slot::new));
-        let visible = VisibleKeyCounts { key_counts: &key_counts, hidden: &hidden };
+        let visible = VisibleKeyCounts::new(&key_counts, &hidden);
         assert_eq!((visible.total(), visible.next(4).map(Slot::get)), (3, Some(16_000)));
         assert_eq!([0, 1, 2].map(|before| visible.locate_key(before).unwrap().0.get()), [3, 3, 16_000]);
     }
@@ -280,9 +305,9 @@ mod tests {
     fn slots_are_picked_in_proportion_to_their_keys() {
         let mut rng = fastrand::Rng::with_seed(3);
         let hidden = &HiddenSlots::default();
-        assert_eq!(VisibleKeyCounts { key_counts: &key_counts(&[]), hidden }.pick(&mut rng), None);
-        let key_counts =
-            VisibleKeyCounts { key_counts: &key_counts(&[(3, 100), (130, 300), (16_000, 600)]), hidden };
+        assert_eq!(VisibleKeyCounts::new(&key_counts(&[]), hidden).pick(&mut rng), None);
+        let key_counts = key_counts(&[(3, 100), (130, 300), (16_000, 600)]);
+        let key_counts = VisibleKeyCounts::new(&key_counts, hidden);
         let mut drawn = [0; 3];
         for _ in 0..10_000 {
             let slot = key_counts.pick(&mut rng).unwrap().get();

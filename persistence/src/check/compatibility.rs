@@ -7,8 +7,8 @@ use protocol::DataType;
 
 use crate::index_catalog::{IndexCatalog, RecordKind};
 use crate::rdb::{
-    BacklenEncoding, DecodedValue, Dialect, DialectFeature, LoadedEntry, ServerFamily, UnsupportedData,
-    library,
+    BLESSED, BacklenEncoding, DecodedValue, Dialect, DialectFeature, LoadedEntry, ServerFamily,
+    UnsupportedData, library,
 };
 
 /// Maximum number of keys listed per unsupported type.
@@ -39,6 +39,9 @@ pub(super) struct Incompatibilities {
 
 impl Incompatibilities {
     pub(super) fn note_entry(&mut self, entry: &LoadedEntry) {
+        if entry.usage.is_blessed {
+            self.note_feature(&BLESSED, &entry.key);
+        }
         let DecodedValue::Object(object) = &entry.value else { return };
         if let Some(of) = object.type_of().optional()
             && !self.module_keys.iter().any(|(known, _)| *known == of)
@@ -48,9 +51,14 @@ impl Incompatibilities {
         if matches!(object, keyspace::Object::Stream(stream) if stream.has_ambiguous_element()) {
             self.ambiguous_stream.get_or_insert_with(|| entry.key.clone());
         }
-        let Some(feature) = DialectFeature::of_object(object) else { return };
+        if let Some(feature) = DialectFeature::of_object(object) {
+            self.note_feature(feature, &entry.key);
+        }
+    }
+
+    fn note_feature(&mut self, feature: &'static DialectFeature, key: &[u8]) {
         if !self.features.iter().any(|(known, _)| (known.of, known.what) == (feature.of, feature.what)) {
-            self.features.push((feature, entry.key.clone()));
+            self.features.push((feature, key.to_vec()));
         }
     }
 
@@ -152,10 +160,10 @@ impl Incompatibilities {
         if let Some(key) = fatal_stream {
             way += &format!("; it cannot read the stream '{}' as it is", key.escape_ascii());
         }
-        for (DialectFeature { of, what, .. }, key) in
+        for (feature @ DialectFeature { what, .. }, key) in
             self.features.iter().filter(|(feature, _)| !feature.is_in(server))
         {
-            way += &format!("; {}s such as '{}' lose their {what}", of.name(), key.escape_ascii());
+            way += &format!("; {}s such as '{}' lose their {what}", feature.owner(), key.escape_ascii());
         }
         if !self.module_keys.is_empty() {
             way += "; it needs the modules";

@@ -8,7 +8,7 @@ use super::dialect::{Dialect, ServerFamily};
 use super::encode::{EncodeOptions, Encoder};
 use super::error::RdbError;
 use super::feature::FeatureSummary;
-use super::format::{FOOTER_BYTES, kind};
+use super::format::{FOOTER_BYTES, kind, opcode};
 use super::input::ChecksumReader;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::HashTemplateTable;
@@ -61,6 +61,23 @@ pub fn with_known_version(payload: &[u8]) -> Option<Vec<u8>> {
         Dialect::newest_of(if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis }),
     );
     Some(known)
+}
+
+/// Returns a payload that also carries the flag of BLESS, for MIGRATE. As in a file, its opcode precedes the type byte. Only
+/// Balas accepts such a payload.
+pub fn with_blessing(payload: &[u8]) -> Vec<u8> {
+    with_checksum([&[opcode::NO_EVICT], &payload[..payload.len() - 8]].concat())
+}
+
+/// Reverses [`with_blessing`]. Returns `None` for any other payload.
+pub fn without_blessing(payload: &[u8]) -> Option<Vec<u8>> {
+    let rest = payload.strip_prefix(&[opcode::NO_EVICT]).filter(|_| check_footer(payload).is_some())?;
+    Some(with_checksum(rest.split_last_chunk::<8>()?.0.to_vec()))
+}
+
+fn with_checksum(mut payload: Vec<u8>) -> Vec<u8> {
+    payload.extend(crc64(0, &payload).to_le_bytes());
+    payload
 }
 
 /// Appends the version and the checksum.

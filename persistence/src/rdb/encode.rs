@@ -39,6 +39,21 @@ pub enum EvictionMetadataKind {
     },
 }
 
+/// What eviction knows about a key.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct EvictionMetadata {
+    /// The LRU or LFU bits.
+    pub access: u32,
+    pub is_blessed: bool,
+}
+
+impl EvictionMetadata {
+    #[inline]
+    pub fn of(entry: &Entry) -> EvictionMetadata {
+        EvictionMetadata { access: entry.access(), is_blessed: entry.is_blessed() }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EncodeOptions {
     /// The RDB format variant to write. It must be able to [represent](super::FeatureSummary::fit) all encoded values.
@@ -83,20 +98,20 @@ impl Encoder {
 
     /// Appends the expire time, LRU/LFU data, type, key and value of an entry.
     pub fn entry(&self, out: &mut Vec<u8>, entry: &Entry) {
-        self.parts(out, entry.key(), entry.expire_at_ms(), entry.access(), entry.value());
+        self.parts(out, entry.key(), entry.expire_at_ms(), EvictionMetadata::of(entry), entry.value());
     }
 
     /// Appends an entry, given its fields instead of a borrowed `Entry`, so that encoding can run after the lock on the
-    /// key's slot has been released. `access` is the entry's LRU/LFU data.
+    /// key's slot has been released.
     pub fn parts(
         &self,
         out: &mut Vec<u8>,
         key: &[u8],
         expire_at_ms: Option<i64>,
-        access: u32,
+        eviction: EvictionMetadata,
         value: ValueRef<'_>,
     ) {
-        self.parts_in_pieces(&mut StreamingBuffer::whole(out), key, expire_at_ms, access, value);
+        self.parts_in_pieces(&mut StreamingBuffer::whole(out), key, expire_at_ms, eviction, value);
     }
 
     /// Like [`Encoder::parts`], but flushes `out` as it goes, so that a large value is not buffered in full.
@@ -105,7 +120,7 @@ impl Encoder {
         out: &mut StreamingBuffer<'_, '_>,
         key: &[u8],
         expire_at_ms: Option<i64>,
-        access: u32,
+        eviction: EvictionMetadata,
         value: ValueRef<'_>,
     ) {
         self.supplement_field(out, key, &value);
@@ -113,7 +128,10 @@ impl Encoder {
             out.push(opcode::EXPIRETIME_MS);
             out.extend_from_slice(&at_ms.to_le_bytes());
         }
-        self.access(out, access);
+        self.access(out, eviction.access);
+        if eviction.is_blessed {
+            out.push(opcode::NO_EVICT);
+        }
         out.push(self.kind_of(&value));
         self.string(out, key);
         self.value_in_pieces(out, value);

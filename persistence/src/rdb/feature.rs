@@ -10,7 +10,10 @@ use super::types::ValueCodec;
 /// A value feature, such as field expiry, that only some dialects support.
 #[derive(Debug)]
 pub struct DialectFeature {
-    pub(crate) of: Type,
+    /// `None` if a key of any type can have the feature.
+    pub(crate) of: Option<Type>,
+    /// Set if some releases of Balas read one of the `dialects`, but lack the feature.
+    pub(crate) capability: Option<Capability>,
     /// A description for messages, such as "fields that expire".
     pub(crate) what: &'static str,
     /// The oldest dialect of each fork that supports the feature.
@@ -22,6 +25,72 @@ pub struct DialectFeature {
     pub(crate) first_key: fn(&Keyspace) -> Option<Box<[u8]>>,
 }
 
+/// The protection from eviction that BLESS gives a key.
+pub const BLESSED: DialectFeature = DialectFeature {
+    of: None,
+    capability: Some(Capability::Bless),
+    what: "flags of BLESS",
+    dialects: &[Dialect::Redis812],
+    is_essential: true,
+    first_key: Keyspace::first_blessed,
+};
+
+/// A group of features that a Balas replica announces in its handshake.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Capability {
+    Bless,
+    CountMin,
+}
+
+impl Capability {
+    pub const ALL: [Capability; 2] = [Capability::Bless, Capability::CountMin];
+
+    pub const fn word(self) -> &'static str {
+        match self {
+            Capability::Bless => "balas-bless",
+            Capability::CountMin => "balas-cms-1",
+        }
+    }
+}
+
+/// The [capabilities](Capability) that a server has announced.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct CapabilitySet(u8);
+
+impl CapabilitySet {
+    pub const ALL: CapabilitySet = CapabilitySet((1 << Capability::ALL.len()) - 1);
+
+    /// Adds the capability that a peer has announced with this word. Ignores other words.
+    pub fn note(&mut self, word: &[u8]) {
+        let named = Capability::ALL.into_iter().find(|capability| capability.word().as_bytes() == word);
+        self.0 |= named.map_or(0, |capability| 1 << capability as u8);
+    }
+
+    pub const fn and(self, other: CapabilitySet) -> CapabilitySet {
+        CapabilitySet(self.0 & other.0)
+    }
+
+    /// Whether a release of Balas with these capabilities has the feature.
+    #[inline]
+    pub fn covers(self, feature: &DialectFeature) -> bool {
+        feature.capability.is_none_or(|capability| self.0 & 1 << capability as u8 != 0)
+    }
+
+    /// Returns the first key that a release of Balas with these capabilities cannot load.
+    ///
+    /// Requires: the caller holds no slot lock.
+    pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<IncompatibleKey> {
+        first_key_with(DialectFeature::all().filter(|feature| !self.covers(feature)), keyspace)
+    }
+}
+
+fn first_key_with(
+    mut features: impl Iterator<Item = &'static DialectFeature>,
+    keyspace: &Keyspace,
+) -> Option<IncompatibleKey> {
+    features.find_map(|feature| Some(IncompatibleKey { key: (feature.first_key)(keyspace)?, feature }))
+}
+
 impl DialectFeature {
     pub fn of(value: &ValueRef<'_>) -> Option<&'static DialectFeature> {
         value.object().and_then(DialectFeature::of_object)
@@ -31,14 +100,23 @@ impl DialectFeature {
         with_value!(object, value => value.feature())
     }
 
-    /// Returns the features of all types.
+    /// Returns the features of all types, and [`BLESSED`].
     pub fn all() -> impl Iterator<Item = &'static DialectFeature> {
-        Type::ALL.iter().flat_map(|of| with_type!(of, T => T::FEATURES))
+        Type::ALL.iter().flat_map(|of| with_type!(of, T => T::FEATURES)).chain([&BLESSED])
     }
 
     /// Returns the name of the values with this feature in INFO, such as `extended-hash`.
     pub fn type_name(&self) -> String {
-        format!("extended-{}", self.of.name())
+        format!("extended-{}", self.owner())
+    }
+
+    /// Returns the name of the type that has the feature, or "key".
+    pub(crate) fn owner(&self) -> &'static str {
+        self.of.map_or("key", |of| of.name())
+    }
+
+    pub fn capability(&self) -> Option<Capability> {
+        self.capability
     }
 
     /// Returns a description such as "fields that expire".
@@ -57,7 +135,7 @@ impl DialectFeature {
 
     /// Formats a message such as "hash 'k' has fields that expire".
     pub fn describe(&self, key: impl Display) -> String {
-        format!("{} '{key}' has {}", self.of.name(), self.what)
+        format!("{} '{key}' has {}", self.owner(), self.what)
     }
 
     /// Names the oldest server of each fork that has this feature: "Redis 7.4 or Valkey 9".
@@ -120,8 +198,7 @@ impl Dialect {
     ///
     /// Requires: the caller holds no slot lock.
     pub fn first_unfit_key(self, keyspace: &Keyspace) -> Option<IncompatibleKey> {
-        let mut unfit = DialectFeature::all().filter(|feature| !feature.fits(self));
-        unfit.find_map(|feature| Some(IncompatibleKey { key: (feature.first_key)(keyspace)?, feature }))
+        first_key_with(DialectFeature::all().filter(|feature| !feature.fits(self)), keyspace)
     }
 
     /// Returns this dialect if it can represent `features`, or else the next dialect of the same fork that can. If this
@@ -157,8 +234,9 @@ mod tests {
 
     /// Returns the features of plain data, of fields that expire, of an extended stream, and of both.
     fn samples() -> [FeatureSummary; 4] {
-        let of =
-            |types: &[Type]| DialectFeature::all().filter(|feature| types.contains(&feature.of)).collect();
+        let of = |types: &[Type]| {
+            DialectFeature::all().filter(|feature| feature.of.is_some_and(|of| types.contains(&of))).collect()
+        };
         [of(&[]), of(&[Type::Hash]), of(&[Type::Stream]), of(&[Type::Hash, Type::Stream])]
     }
 

@@ -41,11 +41,12 @@ pub use backlens::{backlens_in_payload, depends_on_reader};
 pub use decode::DecodedValue;
 pub use dialect::{Dialect, ServerFamily};
 pub use dump::{
-    RestoreError, dump, dump_as, expanded_bytes, restore, restore_unverified, version_of, with_known_version,
+    RestoreError, dump, dump_as, expanded_bytes, restore, restore_unverified, version_of, with_blessing,
+    with_known_version, without_blessing,
 };
-pub use encode::{EncodeOptions, Encoder, EvictionMetadataKind};
+pub use encode::{EncodeOptions, Encoder, EvictionMetadata, EvictionMetadataKind};
 pub use error::{RdbError, UnsupportedData};
-pub use feature::{DialectFeature, FeatureSummary, IncompatibleKey};
+pub use feature::{BLESSED, Capability, CapabilitySet, DialectFeature, FeatureSummary, IncompatibleKey};
 pub use keyspace::listpack::BacklenEncoding;
 pub use load::{LoadError, LoadReport, LoadSink, load};
 pub(crate) use module_value::rebuild_in_parts;

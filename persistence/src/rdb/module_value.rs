@@ -4,9 +4,8 @@
 //!  ID │ UINT length │ DOUBLE 8 bytes │ STRING string │ … │ EOF
 //! ```
 //!
-//! Codecs for these types use `MODULE_2` and declare no [features](super::DialectFeature), because the encoding is the same in
-//! every supported Redis and Valkey version. Whether a server can load the value depends instead on which
-//! [types](keyspace::Type::optional) it has.
+//! Codecs for these types use `MODULE_2` in every dialect. Whether a server can load the value depends on which
+//! [types](keyspace::Type::optional) it has, and on the encoding version in the ID.
 
 use std::io::Read;
 

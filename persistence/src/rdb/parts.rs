@@ -80,9 +80,9 @@ impl<'p> DumpPayload<'p> {
         dialect.filter(fits).map(drop).ok_or(BAD_FOOTER)
     }
 
-    /// Appends the start of an RDB key record: the supplement and expire time (if any), the type byte and the key. The
-    /// caller appends the value.
-    pub fn append_key(&self, out: &mut Vec<u8>, key: &[u8], expire_at_ms: Option<i64>) {
+    /// Appends the start of an RDB key record: the supplement, expire time and flag of BLESS (if any), the type byte and
+    /// the key. The caller appends the value.
+    pub fn append_key(&self, out: &mut Vec<u8>, key: &[u8], expire_at_ms: Option<i64>, is_blessed: bool) {
         let put_string = |out: &mut Vec<u8>, text: &[u8]| {
             put_len(out, text.len() as u64);
             out.extend_from_slice(text);
@@ -99,6 +99,7 @@ impl<'p> DumpPayload<'p> {
             out.push(opcode::EXPIRETIME_MS);
             out.extend_from_slice(&at_ms.to_le_bytes());
         }
+        out.extend(is_blessed.then_some(opcode::NO_EVICT));
         out.push(self.form.form.kind);
         put_string(out, key);
     }

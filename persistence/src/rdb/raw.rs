@@ -124,6 +124,7 @@ impl RawEncoding {
     /// Returns the oldest dialect that supports this encoding.
     pub fn oldest_dialect(self) -> Dialect {
         match self.form.kind {
+            _ if super::types::count_min::has_cell_size(self.form) => Dialect::Redis812,
             ..kind::SET_LISTPACK => Dialect::Redis70,
             kind::SET_LISTPACK | kind::STREAM_LISTPACKS_3 => Dialect::Redis72,
             kind::HASH_2 if self.dialect.reads(Dialect::Valkey9) => Dialect::Valkey9,

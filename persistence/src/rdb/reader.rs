@@ -22,9 +22,6 @@ const FIRST_WITH_CHECKSUM: u32 = 5;
 /// The number of slots in a cluster, and therefore the maximum number of ranges in a slot import record.
 const SLOTS: u64 = 16384;
 
-const BLESSED_KEY: UnsupportedData = UnsupportedData::Record(
-    "keys that BLESS protects from eviction. Find them with BLESS SCAN, and run BLESS CLEAR",
-);
 const EMBEDDED_COMMAND: UnsupportedData = UnsupportedData::Record(
     "the commands that a forkless full sync leaves in a dump. Let Valkey save it again",
 );
@@ -105,13 +102,15 @@ pub struct LoadedEntry {
     pub usage: AccessInfo,
 }
 
-/// A key's LRU or LFU metadata. Present only if the file was saved under an LRU or LFU eviction policy.
+/// A key's metadata for eviction. A file has the LRU or LFU data only if it was saved under such a policy.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct AccessInfo {
     /// The seconds since the last access.
     pub idle_s: Option<u64>,
     /// The LFU frequency counter.
     pub freq: Option<u8>,
+    /// Whether BLESS protects the key.
+    pub is_blessed: bool,
 }
 
 impl AccessInfo {
@@ -324,6 +323,10 @@ impl<'r> Reader<'r> {
                 opcode::EXPIRETIME | opcode::EXPIRETIME_MS | opcode::FREQ | opcode::IDLE => {
                     self.attribute(code, &mut attributes)?;
                 }
+                // Balas also writes it beside data that needs Valkey's newest dialect.
+                opcode::NO_EVICT if matches!(self.dialect, Dialect::Redis812 | Dialect::Valkey92) => {
+                    attributes.usage.is_blessed = true
+                }
                 opcode::RAM_LRU | opcode::SLOT_NUMBER => {
                     self.has_enterprise_opcode = true;
                     self.input.len()?;
@@ -388,7 +391,6 @@ impl<'r> Reader<'r> {
                 self.input.string().map(RdbReadEvent::Function)
             }
             opcode::SLOT_IMPORT if self.dialect.reads(Dialect::Valkey9) => self.slot_import(),
-            opcode::NO_EVICT if self.dialect == Dialect::Redis812 => Err(self.unsupported(BLESSED_KEY)),
             opcode::COMMAND if self.dialect == Dialect::Valkey92 => Err(self.unsupported(EMBEDDED_COMMAND)),
             opcode::MODULE_AUX => self.module_aux(),
             opcode::FUNCTION_PRE_GA => Err(self.unsupported(UnsupportedData::FunctionPreRelease)),

@@ -9,7 +9,7 @@ use protocol::DataType;
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
 
 /// Unsupported commands outside those modules. Listing a command also covers its subcommands.
-const COMMANDS: &str = "backup bless himport bitrangeintarray config|info";
+const COMMANDS: &str = "backup config|info";
 
 /// The name prefix of the commands in the `@pathhash` category.
 const PATH_HASHES: &[u8] = b"ph";

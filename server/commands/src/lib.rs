@@ -67,6 +67,7 @@ const FAMILIES: &[&[CommandSpec]] = &[
     clients::pubsub::COMMANDS,
     clients::transactions::COMMANDS,
     keys::COMMANDS,
+    keys::bless::COMMANDS,
     keys::database::COMMANDS,
     keys::expire::COMMANDS,
     keys::migrate::COMMANDS,

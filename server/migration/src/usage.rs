@@ -39,7 +39,11 @@ impl JobContext<'_> {
         let db = self.data.keyspace().db(parse_u64(words.next()?)? as usize)?;
         while let Some(key) = words.next() {
             let [freq, idle_s @ ..] = <[u8; 5]>::try_from(words.next()?).ok()?;
-            let usage = AccessInfo { idle_s: Some(u32::from_be_bytes(idle_s).into()), freq: Some(freq) };
+            let usage = AccessInfo {
+                idle_s: Some(u32::from_be_bytes(idle_s).into()),
+                freq: Some(freq),
+                ..AccessInfo::default()
+            };
             let slot = Some(Slot::of(key)).filter(|slot| self.job.slots.contains(*slot))?;
             if db.key_count(slot) > 0 {
                 db.lock(slot).get_and_touch(key, |_| usage.access(policy, now_ms));

@@ -41,6 +41,7 @@ impl ConnectedReplica {
     fn support(&self, requirement: Requirement) -> Support {
         let (is_present, is_missing) = match requirement {
             Requirement::Type(of) => (self.types.contains(of), !self.possible_types.contains(of)),
+            Requirement::Feature(feature) if !self.capabilities.covers(feature) => (false, true),
             Requirement::Feature(feature) => {
                 (self.dialect.is_none_or(|dialect| feature.fits(dialect)), self.has_exact_dialect)
             }
@@ -60,15 +61,19 @@ impl Replication {
     pub fn admit(&self, key: &[u8], requirement: Requirement, must_run: bool) -> Result<(), String> {
         let is_common = match requirement {
             Requirement::Type(of) => !self.dialects.uncommon_types().contains(of),
-            Requirement::Feature(feature) => self.dialects.all_present().all(|dialect| feature.fits(dialect)),
+            Requirement::Feature(feature) => {
+                self.dialects.all_present().all(|dialect| feature.fits(dialect))
+                    && self.dialects.are_capable_of(feature)
+            }
         };
         if !is_common {
             self.admit_uncommon(key, requirement, must_run)?;
         }
-        if let Requirement::Type(of) = requirement
-            && self.data.log().is_active()
-        {
-            self.dialects.note_created(of, self.data.log().end());
+        if self.data.log().is_active() {
+            match requirement {
+                Requirement::Type(of) => self.dialects.note_created(of, self.data.log().end()),
+                Requirement::Feature(feature) => self.dialects.note_used(feature, self.data.log().end()),
+            }
         }
         Ok(())
     }

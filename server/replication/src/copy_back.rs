@@ -51,6 +51,8 @@ impl Replication {
         let mut wire = self.connect_to_replica(replica, &timeout)?;
         let capabilities = ["eof", "psync2", "stale-snapshot", CAPABILITY, READS_RDB_17];
         let capabilities = capabilities.into_iter().chain(protocol::TypeSet::supported().capabilities());
+        let capabilities =
+            capabilities.chain(persistence::rdb::Capability::ALL.map(|capability| capability.word()));
         let words =
             ["REPLCONF", "rdb-only", "1"].into_iter().chain(capabilities.flat_map(|name| ["capa", name]));
         wire.ask(&Vec::from_iter(words.map(str::as_bytes)))?;

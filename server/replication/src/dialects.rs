@@ -7,6 +7,7 @@
 //! | a value, and its version is unknown | it gets the snapshot. If it fails repeatedly, its retries are delayed |
 //! | a command from this node's master | it is disconnected before the command, and continues with a full sync |
 //! | a command in the backlog | it gets a full sync instead of a partial resync |
+//! | a value, and it is a release of Balas without the [capability](Capability) | as in row 1 |
 //! | an optional data type | as in row 1 if it is known to lack the type, and otherwise as in row 2 |
 //! | a new key of such a type, or a new expiry of a field or member | see [`admission`](crate::admission) |
 //!
@@ -26,7 +27,7 @@ use command_table::table;
 use crossbeam_utils::atomic::AtomicCell;
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::rdb::{DialectFeature, IncompatibleKey};
+use persistence::rdb::{Capability, CapabilitySet, DialectFeature, IncompatibleKey};
 use persistence::{Dialect, FeatureSummary, ServerFamily};
 use protocol::json_rules::{self, JsonSemantics};
 use protocol::{Argv, DataType, TypeSet};
@@ -55,6 +56,8 @@ pub enum ReplicaIncompatibility {
     ProbablyValue(IncompatibleKey),
     #[error("the master of this server uses {command}, which {} cannot apply", .dialect.server())]
     Command { command: String, dialect: Dialect },
+    #[error("the {}, which this replica's release of Balas lacks", describe(.0))]
+    Release(IncompatibleKey),
     #[error("the {0}, which this replica lacks")]
     Module(ModuleKey),
     #[error("the {0}, and earlier full syncs have failed")]
@@ -87,6 +90,10 @@ pub(crate) struct ReplicaDialects {
     uncommon_types: AtomicCell<TypeSet>,
     /// For each type, one more than the log offset before its latest new key, or 0.
     created_at: [AtomicU64; DataType::ALL.len()],
+    /// The capabilities of all connected replicas, or `None` before the first one connects.
+    common_capabilities: AtomicCell<Option<CapabilitySet>>,
+    /// For each capability, one more than the log offset before the latest write that needed it, or 0.
+    used_at: [AtomicU64; Capability::ALL.len()],
     /// The number of live [`ValkeyReaderGuard`](crate::ValkeyReaderGuard) handles.
     pub(crate) valkey_readers: Arc<AtomicUsize>,
 }
@@ -112,6 +119,11 @@ struct FailedSyncs {
 /// Whether a replica is Redis or Valkey. False for Balas, and for tools that only read the stream.
 pub(crate) fn is_stock(said: &ReplicaHandshake) -> bool {
     !said.is_balas && said.listening_port != 0
+}
+
+/// Returns the capabilities of a Balas replica, and all capabilities for other clients.
+pub(crate) fn capabilities(said: &ReplicaHandshake) -> CapabilitySet {
+    if said.is_balas { said.capabilities } else { CapabilitySet::ALL }
 }
 
 /// Returns the dialect of a Redis or Valkey replica that has reported its version. Valkey's handshake takes precedence,
@@ -141,10 +153,32 @@ impl ReplicaDialects {
         self.proven.lock().get(replica).map_or(TypeSet::NONE, |proof| proof.types.and(possible_types(said)))
     }
 
-    /// Records the types of the connected replicas. Requires: the list of replicas is locked.
+    /// Records the types and capabilities of the connected replicas. Requires: the list of replicas is locked.
     pub(crate) fn note_types_of<'r>(&self, replicas: impl Iterator<Item = &'r ConnectedReplica>) {
-        let common = replicas.map(|replica| replica.types).fold(TypeSet::supported(), TypeSet::and);
-        self.uncommon_types.store(TypeSet::supported().without(common));
+        let all = (TypeSet::supported(), CapabilitySet::ALL);
+        let (types, capabilities) =
+            replicas.fold(all, |all, one| (all.0.and(one.types), all.1.and(one.capabilities)));
+        self.uncommon_types.store(TypeSet::supported().without(types));
+        self.common_capabilities.store(Some(capabilities));
+    }
+
+    /// Whether all connected Balas replicas have a feature.
+    #[inline]
+    pub(crate) fn are_capable_of(&self, feature: &DialectFeature) -> bool {
+        feature.capability().is_none()
+            || self.common_capabilities.load().is_none_or(|common| common.covers(feature))
+    }
+
+    /// Records that the write after the offset `log_end` may need a feature.
+    #[inline]
+    pub(crate) fn note_used(&self, feature: &DialectFeature, log_end: u64) {
+        if let Some(capability) = feature.capability() {
+            self.used_at[capability as usize].fetch_max(log_end + 1, Ordering::Relaxed);
+        }
+    }
+
+    fn is_used_after(&self, feature: &DialectFeature, offset: u64) -> bool {
+        feature.capability().is_some_and(|it| self.used_at[it as usize].load(Ordering::Relaxed) > offset)
     }
 
     /// Returns the optional types that some connected replica is not known to have.
@@ -218,7 +252,7 @@ impl ReplicaDialects {
     /// Clears all offsets, because a new replication history begins.
     pub(crate) fn forget_history(&self) {
         *self.logs.lock() = Default::default();
-        self.created_at.iter().for_each(|offset| offset.store(0, Ordering::Relaxed));
+        self.created_at.iter().chain(&self.used_at).for_each(|offset| offset.store(0, Ordering::Relaxed));
     }
 
     /// Records a full sync that has failed or may fail. Returns whether it is the first such sync recorded for the
@@ -238,7 +272,9 @@ impl ReplicaDialects {
         let attempts = self.attempts.lock();
         let Some(FailedSyncs { count, last_ms, why }) = attempts.get(replica) else { return Ok(()) };
         let still_holds = match why {
-            ReplicaIncompatibility::Value { .. } | ReplicaIncompatibility::Module(_) => false,
+            ReplicaIncompatibility::Value { .. }
+            | ReplicaIncompatibility::Release(_)
+            | ReplicaIncompatibility::Module(_) => false,
             ReplicaIncompatibility::ProbablyValue(_) | ReplicaIncompatibility::ProbablyModule(_) => {
                 has_unfit_key
             }
@@ -311,7 +347,9 @@ impl Replication {
         }
         let replica = replica_label(Some(said), peer);
         let lacked = self.first_key_beyond(possible_types(said));
-        let has_modules = lacked.map_or(Ok(()), |key| Err(ReplicaIncompatibility::Module(key)));
+        let too_new =
+            || capabilities(said).first_unfit_key(self.data.keyspace()).map(ReplicaIncompatibility::Release);
+        let has_modules = lacked.map(ReplicaIncompatibility::Module).or_else(too_new).map_or(Ok(()), Err);
         let dialect = exact_dialect(said).or(said.dialect);
         let newest = dialect.or(is_stock(said).then_some(Dialect::Redis74));
         has_modules.and_then(|()| self.check_readable(newest)).inspect_err(|why| {
@@ -356,7 +394,12 @@ impl Replication {
         let is_created =
             |of: DataType| self.dialects.created_at[of as usize].load(Ordering::Relaxed) > offset;
         let dialect = self.dialects.of_stream(said, replica);
+        let lacks = |feature: &DialectFeature| {
+            !capabilities(said).covers(feature) || dialect.is_some_and(|dialect| !feature.fits(dialect))
+        };
         DataType::ALL.iter().any(|&of| !known.contains(of) && is_created(of))
+            || DialectFeature::all()
+                .any(|feature| lacks(feature) && self.dialects.is_used_after(feature, offset))
             || self.first_key_beyond(known).is_some()
             || dialect.is_some_and(|dialect| dialect.first_unfit_key(self.data.keyspace()).is_some())
     }
@@ -452,8 +495,9 @@ impl Replication {
         }
     }
 
+    /// Disconnects the replicas of a dialect, which then need a full sync. Requires: the command is not in the log yet.
     #[cold]
-    fn stop_before(&self, dialect: Dialect, argv: Argv<'_>) {
+    pub fn stop_before(&self, dialect: Dialect, argv: Argv<'_>) {
         self.dialects.logs.lock()[dialect as usize].barrier = Some(self.data.log().end());
         let command = argv.name().escape_ascii().to_string().to_uppercase();
         let why = ReplicaIncompatibility::Command { command, dialect };

@@ -90,7 +90,7 @@ fn known_login(session: &Session, settings: &Settings) -> Option<[String; 2]> {
     Some([text_of(&user.name), password.to_string()])
 }
 
-fn hello(peer: &mut PeerConnection<'_>) -> io::Result<Value> {
+pub(crate) fn hello(peer: &mut PeerConnection<'_>) -> io::Result<Value> {
     peer.send(&peers::command(&[b"HELLO", b"2"]))?;
     peer.value()
 }
@@ -100,12 +100,17 @@ fn field<'v>(pairs: &'v Value, name: &str) -> Option<&'v Value> {
     pairs.find(|[key, _]| key.bytes() == Some(name.as_bytes())).map(|[_, value]| value)
 }
 
+/// Returns the dialect of the server that sent this reply to HELLO.
+pub(crate) fn dialect_of(hello: &Value) -> Option<Dialect> {
+    let is_valkey = field(hello, "server")?.bytes()? == b"valkey";
+    let fork = if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis };
+    Dialect::of_server(fork, field(hello, "version")?.bytes()?)
+}
+
 /// Interprets a reply to HELLO. Returns `None` unless it is from a replica: with NAT, the address can lead to another server.
 fn profile_of(hello: &Value) -> Option<ReplicaProfile> {
     field(hello, "role").filter(|role| role.bytes() == Some(b"replica"))?;
-    let is_valkey = field(hello, "server")?.bytes()? == b"valkey";
-    let fork = if is_valkey { ServerFamily::Valkey } else { ServerFamily::Redis };
-    let dialect = Dialect::of_server(fork, field(hello, "version")?.bytes()?)?;
+    let dialect = dialect_of(hello)?;
     let modules = Vec::from_iter(field(hello, "modules")?.items().iter().filter_map(module_of));
     let mut types = TypeSet::NONE;
     for &of in DataType::ALL.iter().filter(|of| of.is_supported()) {

@@ -86,9 +86,12 @@ impl Replication {
 }
 
 /// What the handshake reveals about the master.
+#[derive(Clone, Copy)]
 struct MasterTraits {
     is_balas: bool,
     is_valkey: bool,
+    /// Whether it is a Redis that [skips](crate::overflow_rule) the increments that would overflow a Count-Min sketch.
+    skips_overflows: bool,
     /// Whether it accepts REPLCONF RECEIVED.
     takes_reports: bool,
 }
@@ -158,7 +161,7 @@ impl MasterLinkAttempt<'_> {
         let mut wire = self.connect()?;
         replication.link_state.store(LinkState::Handshake);
         self.log_step("Non blocking connect for SYNC fired the event.");
-        let MasterTraits { is_balas, is_valkey, takes_reports } = self.handshake(&mut wire)?;
+        let traits @ MasterTraits { is_balas, is_valkey, .. } = self.handshake(&mut wire)?;
         let writer = || if is_balas { JsonWriteOrigin::Balas } else { replication.stock_writer(is_valkey) };
         let verdict = self.check_master(&mut wire, is_balas)?;
         let is_at_end_of_aof = !was_linked
@@ -173,7 +176,7 @@ impl MasterLinkAttempt<'_> {
             PsyncReply::Continue { replid } => {
                 let preserved = self.preserve_files(verdict.lineage(), None)?;
                 self.continue_history(replid, &verdict, &preserved)?;
-                return self.hand_over(wire, Vec::new(), writer(), takes_reports);
+                return self.hand_over(wire, Vec::new(), writer(), traits);
             }
             PsyncReply::Full { replid, offset } => {
                 let master = self.master.name();
@@ -209,7 +212,7 @@ impl MasterLinkAttempt<'_> {
         let leftover = self.transfer(&mut wire, &sync, &preserved);
         self.report_lost_indexes(&sync);
         let leftover = leftover?;
-        self.hand_over(wire, leftover, writer(), takes_reports)
+        self.hand_over(wire, leftover, writer(), traits)
     }
 
     /// Checks that the server is the expected master, and that its dataset may replace this node's.
@@ -250,6 +253,7 @@ impl MasterLinkAttempt<'_> {
             ["eof", "psync2", CAPABILITY, REPORTS_RECEIVED, READS_RDB_17, crate::RESTORES_PARTS]
                 .into_iter()
                 .chain(FOR_LAST_RELEASE)
+                .chain(persistence::rdb::Capability::ALL.map(|capability| capability.word()))
                 .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
                 .chain(protocol::TypeSet::supported().capabilities());
         let mut words = vec!["REPLCONF"];
@@ -269,7 +273,8 @@ impl MasterLinkAttempt<'_> {
             // shutdown.
             wire.ask(&[b"REPLCONF", b"set-cluster-node-id", id.as_bytes()])?;
         }
-        Ok(MasterTraits { is_balas, is_valkey, takes_reports })
+        let skips_overflows = !is_balas && !is_valkey && crate::overflow_rule::ask_master(wire)?;
+        Ok(MasterTraits { is_balas, is_valkey, skips_overflows, takes_reports })
     }
 
     fn psync(&self, wire: &mut PeerConnection<'_>) -> io::Result<PsyncReply> {
@@ -381,7 +386,7 @@ impl MasterLinkAttempt<'_> {
         wire: PeerConnection<'_>,
         mut leftover: Vec<u8>,
         writer: JsonWriteOrigin,
-        takes_reports: bool,
+        MasterTraits { takes_reports, skips_overflows, .. }: MasterTraits,
     ) -> io::Result<LinkReader> {
         let replication = self.replication;
         let MasterEndpoint { host, port, .. } = &self.master;
@@ -392,6 +397,7 @@ impl MasterLinkAttempt<'_> {
         let id = replication.mailboxes.next_client_id();
         let mut session = Session::new(id, format!("{host}:{port}"), local, clock::now_ms());
         session.set_json_writer(writer);
+        session.skips_overflows = skips_overflows;
         session.select(replication.data.history().stream_db());
         let link = Arc::new(SharedLink::new(replication.data.log().end(), leftover, takes_reports));
         let reader = LinkReader { client: id, link: link.clone(), socket: socket.duplicate()? };

@@ -117,6 +117,7 @@ impl Replication {
             types: self.dialects.known_types(&handshake, &address),
             possible_types: possible_types(&handshake),
             doubted_from: None,
+            capabilities: crate::dialects::capabilities(&handshake),
             restores_parts: handshake.restores_parts,
             is_balas: handshake.is_balas,
             call: CallState::of(conn.session(), &self.settings()),

@@ -70,6 +70,8 @@ pub struct ConnectedReplica {
     pub(crate) possible_types: protocol::TypeSet,
     /// The log offset before the first write that the replica may have skipped. Its acknowledgments count only up to here.
     pub doubted_from: Option<u64>,
+    /// What a Balas replica has announced. Other replicas have all capabilities, and only their dialect counts.
+    pub(crate) capabilities: persistence::rdb::CapabilitySet,
     pub(crate) restores_parts: bool,
     pub(crate) is_balas: bool,
     pub(crate) call: CallState,

@@ -104,6 +104,8 @@ impl Replication {
         let is_from_redis = conn.is_master() && conn.session().json_writer().is_redis();
         let marked = is_from_redis.then(|| crate::projection_mark::marked(argv, bytes)).flatten();
         let bytes = marked.as_deref().unwrap_or(bytes);
+        let marked = crate::overflow_rule::marked(conn.session(), argv, bytes);
+        let bytes = marked.as_deref().unwrap_or(bytes);
         self.append_to_log(conn, bytes, large.unwrap_or(&LargeArguments::default()), out);
     }
 

@@ -82,7 +82,8 @@ impl ConnMemoryUsage {
             .map_or(0, |all| SubscriptionKind::ALL.into_iter().map(|space| all.of(space).len()).sum());
         let prefixes = session.tracking.as_ref().map_or(0, |options| options.prefixes.len());
         let names = (listens + prefixes) * NAME_BYTES;
-        let total = size_of::<Conn>() + size_of::<Session>() + buffers + multi + names;
+        let field_sets = session.field_sets.as_ref().map_or(0, |sets| sets.memory_bytes());
+        let total = size_of::<Conn>() + size_of::<Session>() + buffers + multi + names + field_sets;
         ConnMemoryUsage { multi, total, ..self }
     }
 }

@@ -86,6 +86,8 @@ pub struct ReplicaHandshake {
     pub persists_nothing: bool,
     /// The optional types that the replica can store. Only Balas replicas report them.
     pub types: protocol::TypeSet,
+    /// The features that a Balas replica has beyond its dialect.
+    pub capabilities: persistence::rdb::CapabilitySet,
     /// The replica has the command RESTORE-PARTS.
     pub restores_parts: bool,
     /// The node ID of the replica in a cluster.

@@ -146,6 +146,10 @@ pub struct Session {
     /// Redis and Valkey interpret some JSON commands differently. A mark records which semantics apply, in the letter
     /// case of the command name.
     json_marks: Vec<Option<SemanticsMark>>,
+    /// Whether the replayed commands come from a server that skips the increments that would overflow a Count-Min sketch.
+    pub skips_overflows: bool,
+    /// `None` before the first HIMPORT PREPARE.
+    pub field_sets: Option<Box<crate::FieldSets>>,
     pub(crate) multi: Option<Box<MultiState>>,
     /// Watched keys, with their databases.
     pub(crate) watched: Vec<(usize, Box<[u8]>)>,
@@ -306,6 +310,7 @@ impl Session {
             | SessionFlags::PEEKS
             | SessionFlags::IMPORT_SOURCE;
         self.multi = None;
+        self.field_sets = None;
         self.resp = RespVersion::V2;
         self.name.clear();
         self.monitoring_token = None;

@@ -430,6 +430,12 @@ impl<'a> KeyspaceAccess<'a> {
         self.slot(key).set_expire(key, at_ms);
     }
 
+    /// Sets or clears the flag that protects a key from eviction. Requires: the key exists.
+    pub fn set_blessed(&mut self, key: &[u8], is_blessed: bool) {
+        self.note_write(self.db, key);
+        self.slot(key).set_blessed(key, is_blessed);
+    }
+
     /// Runs lookups in database `db`.
     pub fn in_database<R>(&mut self, db: usize, look_up: impl FnOnce(&mut Self) -> R) -> R {
         let current = std::mem::replace(&mut self.db, db);

@@ -27,7 +27,9 @@ pub(crate) fn cuckoo(mut filter: CuckooValue, rng: &mut fastrand::Rng) {
 
 pub(crate) fn count_min(mut sketch: CountMinValue) {
     for item in ITEMS {
-        assert_eq!(sketch.count(item).saturating_add(7), sketch.add(item, 7));
+        let before = sketch.count(item);
+        let expected = sketch.add(item, 7).inspect(|&count| assert_eq!(count, before + 7)).unwrap_or(before);
+        assert_eq!(sketch.count(item), expected);
     }
     if sketch.merge(&[(None, 2), (Some(sketch.clone()), -2)]).is_ok() {
         assert_eq!((sketch.total(), sketch.count(b"item")), (0, 0));

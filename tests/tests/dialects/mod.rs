@@ -2,13 +2,16 @@
 
 mod admission;
 mod atomic_migration;
+mod bless;
 mod chains;
 mod clients;
 mod cluster;
 mod configuration;
+mod count_min;
 mod differential;
 mod dirs;
 mod foreign_indexes;
+mod himport;
 mod wrapped;
 mod identity;
 mod lengths;

@@ -128,10 +128,9 @@ fn a_replica_follows_the_snapshot_and_the_stream_of_redis() {
 
 #[test]
 fn what_cannot_be_loaded_is_named() {
-    let files: [(&[u8], &[&str]); 7] = [
+    let files: [(&[u8], &[&str]); 6] = [
         (b"REDIS0017\x24\x01k\x05", &["key 'k'", "gcra"]),
         (b"REDIS0017\x21\x01k\x80\x20\0\0\x01\x08\0\0\0\0\0\0\0\0", &["key 'k'", "512 MB"]),
-        (b"REDIS0017\xf1\x00\x01k\x01v", &["BLESS"]),
         (b"REDIS0015\x20\x01k\x07\x01v", &["Unknown hash template"]),
         (b"VALKEY081\x17\x01k\x01\x01p\x01\x01f\x01v", &["key 'k'", "pathhash"]),
         (b"VALKEY081\xf2", &["forkless"]),

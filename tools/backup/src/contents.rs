@@ -41,6 +41,8 @@ pub(crate) struct SlotUsage {
 #[derive(Default)]
 pub(crate) struct ArchiveContents {
     pub keys: u64,
+    /// The number of keys that BLESS protects from eviction.
+    pub blessed_keys: u64,
     /// The number of selected keys that have expired.
     pub expired_keys: u64,
     /// The number of keys that match the key pattern but are outside the selected database or slots.
@@ -209,6 +211,7 @@ impl ArchiveContents {
             ValueBody::Small(_) | ValueBody::Parts => {}
         }
         self.keys += 1;
+        self.blessed_keys += u64::from(raw.usage.is_blessed);
         self.last_db = self.last_db.max(key.db);
         let len = RawEncoding::payload_len(raw.range.end - raw.range.start, &raw.supplement);
         let longest = if is_staged(raw) { &mut self.longest_staged } else { &mut self.longest_payload };

@@ -53,6 +53,10 @@ impl ClientError {
         matches!(self, ClientError::Reply(text) if text.starts_with("ERR max number of clients"))
     }
 
+    pub fn is_no_such_key(&self) -> bool {
+        matches!(self, ClientError::Reply(text) if text == "ERR no such key")
+    }
+
     /// Whether a valid command was refused because it is unknown, renamed or forbidden.
     pub fn is_unavailable(&self) -> bool {
         ["ERR", "NOPERM"].contains(&self.code()) && !self.is_too_many_clients()

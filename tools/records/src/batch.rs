@@ -2,6 +2,7 @@
 
 use crate::read::KeyRecord;
 use persistence::rdb::RawKeyRecord;
+use persistence::rebuild::blessing;
 use protocol::Slot;
 use protocol::reply::write_command;
 use std::ops::Range;
@@ -15,6 +16,8 @@ pub struct CommandBatch {
     pub db: u64,
     bytes: Vec<u8>,
     commands: Vec<(Slot, Range<usize>)>,
+    /// The keys to bless once the commands have succeeded.
+    blessed: Vec<Vec<u8>>,
 }
 
 impl CommandBatch {
@@ -26,6 +29,17 @@ impl CommandBatch {
 
     pub fn push_restore(&mut self, key: &KeyRecord<'_>, payload: &[u8]) {
         with_command(&key.raw, payload, |command| self.push(key.slot, command));
+    }
+
+    pub fn bless_afterward(&mut self, key: &[u8]) {
+        self.blessed.push(key.to_vec());
+    }
+
+    /// Returns the commands that must follow this batch. They are separate, because a failed command is repeated alone.
+    pub fn blessings(&self) -> CommandBatch {
+        let mut batch = CommandBatch { db: self.db, ..CommandBatch::default() };
+        self.blessed.iter().for_each(|key| batch.push(Slot::of(key), &blessing(key)));
+        batch
     }
 
     /// Whether the batch must be sent before a command for `db` can be added.

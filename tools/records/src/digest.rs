@@ -323,10 +323,12 @@ pub(crate) type OpenSectionFn<'s> = &'s dyn Fn(Range<u64>) -> Box<dyn Read + 's>
 
 /// Summarizes a key from an RDB file. A large value is reread from the file through `sections`.
 pub(crate) fn of_saved(raw: &RawKeyRecord<'_>, sections: OpenSectionFn<'_>) -> Option<KeySummary> {
-    or_unreadable(match raw.body {
+    let mut summary = or_unreadable(match raw.body {
         ValueBody::Small(value) => of_small(raw.form, value, &raw.supplement, raw.expire_at_ms),
         _ => of_large(raw.form, &mut sections(raw.range.clone()), &raw.supplement, raw.expire_at_ms),
-    })
+    })?;
+    summary.details.is_blessed = raw.usage.is_blessed;
+    Some(summary)
 }
 
 pub(crate) fn of_dump(dump: DumpReply<'_>) -> Option<KeySummary> {

@@ -89,6 +89,7 @@ impl<'e> RdbExporter<'e> {
     fn add_keys(&mut self, reader: &mut KeyReader, db: u64, names: &KeyNames) -> Result<(), Error> {
         let node = reader.client.address().clone();
         let mut head = Vec::new();
+        let blessed = reader.blessed(names)?;
         reader.read(names, &mut |at, dump| {
             let key = names.get(at);
             let mut large = Vec::new();
@@ -110,7 +111,11 @@ impl<'e> RdbExporter<'e> {
             let payload = payload.map_err(|error| unsaved(&node, key, error))?;
             self.require(payload.form.oldest_dialect()).map_err(|reason| unsaved(&node, key, reason))?;
             head.clear();
-            payload.append_key(&mut head, key, expire_at_ms);
+            let is_blessed = blessed.binary_search(&at).is_ok();
+            if is_blessed {
+                self.require(Dialect::Redis812).map_err(|reason| unsaved(&node, key, reason))?;
+            }
+            payload.append_key(&mut head, key, expire_at_ms, is_blessed);
             self.keys += 1;
             self.has_checkpoint |= db == 0 && key == CHECKPOINT_KEY;
             let written = self.writer.entries(&head).and_then(|()| self.writer.entries(payload.value));

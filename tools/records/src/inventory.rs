@@ -88,6 +88,7 @@ impl KeySummaries {
                 Ok(())
             })?;
             add_omitted_rules(reader, names, &mut summaries)?;
+            add_blessings(reader, names, &mut summaries)?;
             for (at, summary) in summaries.into_iter().enumerate() {
                 self.add(db, names.get(at), summary, scope)?;
             }
@@ -153,10 +154,24 @@ pub fn read_summaries(reader: &mut KeyReader, keys: &[&[u8]]) -> Result<Vec<KeyO
         Ok(())
     })?;
     add_omitted_rules(reader, &names, &mut summaries)?;
+    add_blessings(reader, &names, &mut summaries)?;
     let readings = are_large.into_iter().zip(summaries).zip(positions);
     Ok(readings
         .map(|((is_large, summary), position)| KeyObservation { summary, position, is_large })
         .collect())
+}
+
+fn add_blessings(
+    reader: &mut KeyReader,
+    names: &KeyNames,
+    summaries: &mut [Option<KeySummary>],
+) -> Result<(), Error> {
+    for at in reader.blessed(names)? {
+        if let Some(summary) = &mut summaries[at] {
+            summary.details.is_blessed = true;
+        }
+    }
+    Ok(())
 }
 
 /// Completes the summaries of time series from Redis, whose DUMP omits compaction rules.

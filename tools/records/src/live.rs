@@ -365,6 +365,34 @@ impl KeyReader {
         }
     }
 
+    /// Returns the indexes of the names whose keys BLESS protects from eviction, in order. DUMP omits that flag.
+    pub(crate) fn blessed(&mut self, names: &KeyNames) -> Result<Vec<usize>, Error> {
+        let mut blessed = Vec::new();
+        self.monitor.refresh_if_stale(&mut self.client)?;
+        let mut next = if self.monitor.info.number("blessed_keys") > Some(0) { 0 } else { names.len() };
+        while next < names.len() {
+            let numbers = names.batch_from(next, WINDOW_MAX);
+            next = numbers.end;
+            numbers
+                .clone()
+                .for_each(|at| self.client.connection().queue(&[&b"BLESS"[..], b"GET", names.get(at)]));
+            self.flush()?;
+            for at in numbers {
+                let flags = match self.receive_head()? {
+                    ReplyHeader::Array(flags) => flags,
+                    ReplyHeader::Error(error) if error.is_no_such_key() => 0,
+                    ReplyHeader::Error(error) => return Err(self.failure(error)),
+                    _ => return Err(self.failure(unexpected())),
+                };
+                for _ in 0..flags {
+                    let is_flag = with_bulk(self.client.connection(), |flag| flag == b"NO-EVICT");
+                    blessed.extend(is_flag.map_err(|error| self.failure(error))?.then_some(at));
+                }
+            }
+        }
+        Ok(blessed)
+    }
+
     /// Like [`KeyReader::read`], but also returns the replication position at which each key was read.
     pub(crate) fn read_with_positions(
         &mut self,

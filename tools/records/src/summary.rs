@@ -42,6 +42,8 @@ pub(crate) struct KeySummaryDetails {
     pub timed: Vec<(u128, i64)>,
     /// Whether all fields expire, so that the key disappears with the last one.
     pub are_all_timed: bool,
+    /// Whether BLESS protects the key from eviction.
+    pub is_blessed: bool,
 }
 
 fn take_array<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
@@ -79,6 +81,10 @@ impl KeySummary {
         self.expire_at_ms
     }
 
+    pub fn is_blessed(&self) -> bool {
+        self.details.is_blessed
+    }
+
     /// Whether an encoded summary describes a key that could be read.
     pub(crate) fn is_readable(encoded: &[u8]) -> bool {
         encoded[0] & UNREADABLE != UNREADABLE
@@ -97,14 +103,14 @@ impl KeySummary {
         out.extend_from_slice(&self.content.to_le_bytes());
         self.expire_at_ms.iter().for_each(|at_ms| out.extend_from_slice(&at_ms.to_le_bytes()));
         if has_details {
-            let KeySummaryDetails { text, groups, counters, bookkeeping, timed, are_all_timed } =
+            let KeySummaryDetails { text, groups, counters, bookkeeping, timed, are_all_timed, is_blessed } =
                 &self.details;
             put_number(out, text.len() as u64);
             out.extend_from_slice(text.as_bytes());
             [groups, counters, bookkeeping]
                 .iter()
                 .for_each(|hash| out.extend_from_slice(&hash.to_le_bytes()));
-            out.push((*are_all_timed).into());
+            out.extend([are_all_timed, is_blessed].map(|flag| u8::from(*flag)));
             for (hash, at_ms) in timed {
                 out.extend_from_slice(&hash.to_le_bytes());
                 out.extend_from_slice(&at_ms.to_le_bytes());
@@ -129,7 +135,7 @@ impl KeySummary {
             details.text = String::from_utf8_lossy(bytes.split_off(..len).unwrap_or_default()).into_owned();
             [details.groups, details.counters, details.bookkeeping] =
                 [(); 3].map(|()| u128::from_le_bytes(take_array(bytes)));
-            details.are_all_timed = take_array(bytes) == [1];
+            [details.are_all_timed, details.is_blessed] = take_array::<2>(bytes).map(|flag| flag == 1);
             while !bytes.is_empty() {
                 details
                     .timed

@@ -14,6 +14,8 @@ pub enum KeyDifference {
     CompactionRules,
     Ttl,
     FieldTtl,
+    /// BLESS protects the key from eviction on only one side.
+    Blessed,
     StreamCounters,
     /// Two Top-K lists or t-digests differ only in state that Redis does not replicate exactly.
     Estimates,
@@ -112,6 +114,8 @@ impl TtlTolerance {
             KeyDifference::Ttl
         } else if a_timed.len() != b_timed.len() || !a_timed.iter().zip(b_timed).all(is_near) {
             KeyDifference::FieldTtl
+        } else if a.details.is_blessed != b.details.is_blessed {
+            KeyDifference::Blessed
         } else if a.details.counters != b.details.counters {
             if a.kind == ValueKind::Known(Type::Stream) {
                 KeyDifference::StreamCounters

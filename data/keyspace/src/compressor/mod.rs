@@ -302,6 +302,7 @@ impl StringCompressor {
             Some(Entry::new(entry.key(), value, entry.expire_at_ms()))
         })?;
         converted.set_access(entry.access());
+        converted.set_blessed(entry.is_blessed());
         Some(converted)
     }
 }

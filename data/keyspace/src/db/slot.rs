@@ -11,6 +11,7 @@
 //!
 //! An empty slot needs no other memory. Each operation hashes its key once.
 
+mod blessed;
 mod edits;
 mod expiring;
 mod sharing;
@@ -74,6 +75,10 @@ struct OptionalSlotState {
     streams: BTreeSet<Box<[u8]>>,
     /// The optional types that may occur in this slot. [`SlotData::first_beyond`] removes stale entries.
     types: TypeSet,
+    /// Whether the slot may have a Count-Min sketch with a [cell size](crate::types::count_min::CellSize) other than
+    /// the default. [`SlotData::first_sized_sketch`] resets a stale value.
+    has_sized_sketch: bool,
+    blessed: blessed::BlessedKeys,
 }
 
 impl OptionalSlotState {
@@ -85,6 +90,7 @@ impl OptionalSlotState {
             && self.timed.is_empty()
             && self.streams.is_empty()
             && self.types.is_empty()
+            && self.blessed.is_empty()
     }
 }
 
@@ -182,6 +188,11 @@ impl SlotData {
         mut visit: impl FnMut(&Entry),
     ) {
         let keys = self.population(only_expiring);
+        let mut visit = |entry: &Entry| {
+            if !entry.is_blessed() {
+                visit(entry);
+            }
+        };
         if only_expiring && self.are_expiries_rare() {
             self.scan_expiring_in(self.positions_of_expiring(ranks), usize::MAX, visit);
             return;
@@ -213,8 +224,10 @@ impl SlotData {
         self.table.address_of_parts(ranks, self.population(only_expiring))
     }
 
+    /// Returns the number of keys that can be evicted, but at least 1.
     fn population(&self, only_expiring: bool) -> usize {
-        if only_expiring { self.expires() } else { self.len() }
+        let keys = if only_expiring { self.expires() } else { self.len() };
+        (keys - self.blessed(only_expiring)).max(1)
     }
 
     /// Returns all keys.
@@ -248,6 +261,7 @@ impl SlotData {
             extras.timed_sets = 0;
             extras.streams.clear();
             extras.types = TypeSet::NONE;
+            extras.blessed = blessed::BlessedKeys::default();
             self.trim();
         }
         mem::take(&mut self.table)
@@ -276,6 +290,8 @@ impl SlotData {
             mem::swap(&mut one.timed_sets, &mut two.timed_sets);
             mem::swap(&mut one.streams, &mut two.streams);
             mem::swap(&mut one.types, &mut two.types);
+            mem::swap(&mut one.has_sized_sketch, &mut two.has_sized_sketch);
+            mem::swap(&mut one.blessed, &mut two.blessed);
             self.trim();
             other.trim();
         }
@@ -299,10 +315,12 @@ impl SlotData {
         }
     }
 
-    /// Returns whether the slot has any keys with expiring fields, or any extended streams.
+    /// Returns whether the slot has any keys with expiring fields, extended streams or blessed keys.
     #[inline]
     pub(crate) fn has_indexed_keys(&self) -> bool {
-        self.extras.as_ref().is_some_and(|extras| !extras.timed.is_empty() || !extras.streams.is_empty())
+        self.extras.as_ref().is_some_and(|extras| {
+            !extras.timed.is_empty() || !extras.streams.is_empty() || !extras.blessed.is_empty()
+        })
     }
 }
 
@@ -373,6 +391,26 @@ impl SlotData {
             self.trim();
         }
         found
+    }
+
+    /// Returns a Count-Min sketch whose cells do not have the default size. Scans the table only if such a key was added
+    /// since the last unsuccessful search.
+    pub(crate) fn first_sized_sketch(&mut self) -> Option<Box<[u8]>> {
+        let extras = self.extras.as_mut().filter(|extras| extras.has_sized_sketch)?;
+        let found = self.table.iter().find(|entry| is_sized_sketch(entry));
+        extras.has_sized_sketch = found.is_some();
+        found.map(|entry| entry.key().into())
+    }
+}
+
+fn is_sized_sketch(entry: &Entry) -> bool {
+    matches!(entry.object_arc().map(|object| &**object), Some(Object::CountMin(sketch)) if sketch.is_sized())
+}
+
+/// Must be called when `entry` has received a value of an optional type.
+fn note_sketch(extras: &mut Option<Box<OptionalSlotState>>, entry: &Entry) {
+    if is_sized_sketch(entry) {
+        extras.get_or_insert_default().has_sized_sketch = true;
     }
 }
 
@@ -488,12 +526,14 @@ impl SlotData {
         from: DefragResumePoint,
         defragmenter: &mut Defragmenter,
     ) -> Option<DefragResumePoint> {
-        let OptionalSlotState { side, timed, streams, .. } = defragmenter.boxed(self.extras.as_mut()?);
+        let OptionalSlotState { side, timed, streams, blessed, .. } =
+            defragmenter.boxed(self.extras.as_mut()?);
         if let Some(side) = side {
             defragmenter.boxed(side);
         }
         let stopped_at = defragmenter.value(from, |defragmenter| timed.defragment(defragmenter));
         if stopped_at.is_none() {
+            blessed.defragment(defragmenter);
             let len = streams.len();
             defragmenter
                 .tree(streams, len, |keys, is_sparse| keys.iter().any(|key| is_name_sparse(key, is_sparse)));

@@ -8,13 +8,13 @@
 //!          └────────┴────────────┴───────────┴────────┴────────────┴────────┴─────────┘
 //!
 //!  header  ┌───────┬────────┬──────────────────────────────────────────────────────────────┐
-//!          │ flags │ access │ key length (21 bits), highest access bit, string length (10) │
+//!          │ flags │ access │ key length (20 bits), two access bits, string length (10)    │
 //!          │ 1     │ 3      │ 4                                                            │
 //!          └───────┴────────┴──────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! The 25 *access bits* hold the key's LRU or LFU data. The size of the block follows from the flags and lengths, so no
-//! capacity is stored.
+//! The 26 *access bits* hold what eviction needs: the key's LRU or LFU data, and the [`BLESSED`] flag. The size of the
+//! block follows from the flags and lengths, so no capacity is stored.
 //!
 //! **Invariant:** apart from its [`EXPIRES`] tag bit, the pointer was returned by `alloc` for the layout that the
 //! header describes, and every field in that layout is initialized.
@@ -35,9 +35,11 @@ pub(super) const WIDE_KEY: usize = 1 << (32 - KEY_SHIFT);
 pub(super) const WORD_BYTES: usize = 8;
 const STRING_BITS: u32 = INLINE_MAX.trailing_ones();
 const _: () = assert!(INLINE_MAX >> STRING_BITS == 0);
-/// The bit of `EntryHeader::lengths` that holds the highest access bit.
-const ACCESS_HIGH: u32 = 1 << STRING_BITS;
-const KEY_SHIFT: u32 = STRING_BITS + 1;
+/// The bits of `EntryHeader::lengths` that hold the two highest access bits.
+const ACCESS_HIGH: u32 = 3 << STRING_BITS;
+const KEY_SHIFT: u32 = STRING_BITS + 2;
+/// The access bit that protects the key from eviction.
+pub(super) const BLESSED: u32 = 1 << 25;
 
 /// Flag: the value is stored in one word, which is an `Option<SharedObject>` if [`OBJECT`] is set and an `i64`
 /// otherwise.
@@ -101,9 +103,10 @@ pub(super) struct EntryFieldsMut<'a> {
 }
 
 impl EntryFieldsMut<'_> {
+    /// Replaces the access bits that `mask` selects.
     #[inline(always)]
-    pub(super) fn set_access(self, access: u32) {
-        self.header.set_access(access);
+    pub(super) fn set_access(self, mask: u32, access: u32) {
+        self.header.set_access(self.header.access() & !mask | access & mask);
     }
 }
 

@@ -40,6 +40,7 @@ impl EvictableKeys<'_> {
     /// Returns the evictable keys of `db`, or `None` if it has none.
     pub(super) fn of(db: &Db, only_expiring: bool) -> Option<EvictableKeys<'_>> {
         let key_counts = if only_expiring { db.visible_expires() } else { db.visible_keys() }?;
+        let key_counts = key_counts.without(db.blessed_key_counts(only_expiring)?);
         let keys = key_counts.total();
         (keys > 0).then_some(EvictableKeys { db, keys, key_counts, only_expiring })
     }

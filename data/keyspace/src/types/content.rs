@@ -121,7 +121,7 @@ impl Object {
                 }
             }
             Object::CountMin(sketch) => {
-                let numbers = [sketch.shape().width.into(), sketch.total()];
+                let numbers = [sketch.shape().width.into(), sketch.shape().cell_size as u64, sketch.total()];
                 visit(ContentItem::Sketch(numbers.map(u64::to_le_bytes).as_flattened()));
                 sketch.cells().parts_from(0).for_each(|part| visit(ContentItem::Sketch(&part)));
             }

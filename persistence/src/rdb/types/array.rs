@@ -14,7 +14,8 @@ use keyspace::types::array::{ArrayValue, INDEX_MAX, VALUE_BYTES_MAX};
 use keyspace::{Type, ValueType};
 
 const ELEMENTS: DialectFeature = DialectFeature {
-    of: Type::Array,
+    of: Some(Type::Array),
+    capability: None,
     what: "indexed elements",
     dialects: &[Dialect::Redis88],
     is_essential: true,

@@ -4,7 +4,7 @@
 
 mod array;
 mod bloom;
-mod count_min;
+pub mod count_min;
 mod cuckoo;
 pub mod hash;
 mod json;

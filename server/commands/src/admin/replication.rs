@@ -501,7 +501,10 @@ fn capability(handshake: &mut ReplicaHandshake, name: &[u8]) {
         _ if let Some(id) = name.strip_prefix(replication::RUN_ID_PREFIX.as_bytes()) => {
             handshake.run_id = Some(id.into());
         }
-        _ => handshake.types.note_capability(name),
+        _ => {
+            handshake.types.note_capability(name);
+            handshake.capabilities.note(name);
+        }
     }
 }
 

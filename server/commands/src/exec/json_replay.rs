@@ -84,6 +84,10 @@ impl JsonReplay {
         JsonReplay { paths, base, has_command_base, given: settings.json_log_rules, ..JsonReplay::default() }
     }
 
+    pub(super) fn is_base_of_balas(&self) -> bool {
+        self.base.writer == JsonWriteOrigin::Balas
+    }
+
     fn place(&self, path: &str, offset: u64) -> AofPosition {
         (self.paths.iter().position(|own| own == path).unwrap_or(0), offset)
     }

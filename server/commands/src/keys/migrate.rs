@@ -10,7 +10,7 @@ use config::Sanitize;
 use keyspace::table::TableItem;
 use os::Socket;
 use peers::{ConnectOptions, IdleConnections, PeerConnection};
-use persistence::rdb::{AccessInfo, depends_on_reader, dump_as};
+use persistence::rdb::{AccessInfo, BLESSED, depends_on_reader, dump_as, with_blessing, without_blessing};
 use persistence::{Dialect, DialectFeature, FeatureSummary, ServerFamily};
 use protocol::Argv;
 use protocol::number::parse_i64;
@@ -94,7 +94,12 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if cx.settings.sanitize_dump_payload != Sanitize::No {
         cx.server.stats.checked_payloads.fetch_add(1, Ordering::Relaxed);
     }
+    let unblessed = without_blessing(payload);
+    let payload = unblessed.as_deref().unwrap_or(payload);
     let value = payload::decode(cx, key, payload)?;
+    if unblessed.is_some() {
+        crate::common::optional_types::admit_feature(cx, key, &BLESSED)?;
+    }
     if let persistence::rdb::DecodedValue::Object(object) = &value {
         crate::common::optional_types::admit_value(cx, key, object)?;
     }
@@ -107,6 +112,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.keys.effects().note_copy();
     let old = cx.keys.remove(key);
     let old_type = old.as_ref().map(Entry::type_of);
+    let is_blessed = unblessed.is_some() || old.as_ref().is_some_and(Entry::is_blessed);
     if let Some(old) = old {
         store::lazyfree::drop_entry(old);
     }
@@ -123,6 +129,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut entry = value.into_entry(key, at_ms);
     disk::log_caveats(&entry, cx.settings.cluster_enabled);
     entry.set_access(o.usage.access(cx.settings.maxmemory_policy, cx.now_ms));
+    entry.set_blessed(is_blessed);
     let logs_contents = cx.keys.is_logged() && depends_on_reader(&entry.value());
     let portable = (cx.keys.is_logged() && !logs_contents)
         .then(|| PortablePayload::of(payload, &entry, cx.settings.rdb_compression))
@@ -133,7 +140,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let at = at_ms.filter(|_| !o.absolute).map(|at_ms| at_ms.to_string());
     if logs_contents {
         log_contents(cx, key);
-    } else if at.is_some() || portable.is_some() {
+    } else if at.is_some() || portable.is_some() || unblessed.is_some() {
         let mut words: Vec<&[u8]> = args.argv().iter().collect();
         if let Some(at) = &at {
             words[2] = at.as_bytes();
@@ -143,6 +150,9 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.effects().rewrite(cx.session.db(), &words);
         if let Some(portable) = &portable {
             portable.log_rest(cx, key);
+        }
+        if unblessed.is_some() {
+            super::bless::log_flag(cx, key);
         }
     }
     cx.keys.changed(key, EventClasses::GENERIC, "restore");
@@ -168,6 +178,8 @@ struct MigrateTargetState {
     /// differs between server versions. The wrong encoding could crash the target instead of being rejected, so trial
     /// and error is unsafe.
     reported: Option<Dialect>,
+    /// Whether payloads carry the flag of BLESS. True until the target rejects such a payload.
+    takes_blessing: bool,
 }
 
 struct MigrateArgs<'a> {
@@ -267,6 +279,8 @@ impl<'a> MigrateArgs<'a> {
             disk::warn_if_ambiguous(key, &entry.value(), dialect.backlens());
         }
         let payload = dump_as(entry.value(), dialect, cx.settings.rdb_compression);
+        let payload =
+            if entry.is_blessed() && target.takes_blessing { with_blessing(&payload) } else { payload };
         let ttl = ttl_ms.to_string();
         let mut words = vec![verb, entry.key(), ttl.as_bytes(), &payload];
         if self.replace {
@@ -296,6 +310,8 @@ fn is_about_payload(error: &str) -> bool {
 #[derive(Default)]
 struct RestoreResults<'a> {
     moved: Vec<&'a [u8]>,
+    /// The blessed keys that the target has accepted only without their flag.
+    unblessed: Vec<&'a [u8]>,
     /// The first error.
     refusal: Option<String>,
 }
@@ -328,7 +344,8 @@ impl From<ConnectionError> for ReplyError {
     }
 }
 
-/// Sends the keys and reads the replies. A key that the target cannot read is sent again, in the next dialect.
+/// Sends the keys and reads the replies. A key that the target cannot read is sent again without the flag of BLESS, or
+/// else in the next dialect.
 fn exchange<'a>(
     cx: &mut Cx<'_>,
     migration: &MigrateArgs<'a>,
@@ -354,11 +371,22 @@ fn exchange<'a>(
             }
         }
         let next = CANDIDATE_DIALECTS.into_iter().skip_while(|&guess| guess != target.dialect).nth(1);
+        let had_blessing = target.takes_blessing;
         for (key, feature) in sent {
             let line = peer.line().map_err(ConnectionError::reading)?;
+            let is_blessed = cx.keys.held(key).is_some_and(Entry::is_blessed);
             match line.strip_prefix('-') {
-                None => replies.moved.extend(is_ready.then_some(key)),
+                None => {
+                    replies.moved.extend(is_ready.then_some(key));
+                    if is_blessed && !had_blessing {
+                        replies.unblessed.push(key);
+                    }
+                }
                 Some(error) if !is_about_payload(error) => replies.refuse(error),
+                Some(_) if is_blessed && had_blessing => {
+                    target.takes_blessing = false;
+                    keys.push(key)
+                }
                 Some(_) if next.zip(feature).is_some_and(|(next, feature)| feature.fits(next)) => {
                     keys.push(key)
                 }
@@ -378,8 +406,12 @@ fn exchange<'a>(
                 },
             }
         }
-        let Some(next) = next.filter(|_| !keys.is_empty()) else { return Ok(()) };
-        target.dialect = next;
+        if keys.is_empty() {
+            return Ok(());
+        }
+        if had_blessing == target.takes_blessing {
+            target.dialect = next.unwrap_or(target.dialect);
+        }
     }
 }
 
@@ -415,7 +447,8 @@ fn migrate(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             _ => "IOERR error or timeout connecting to the client",
         })
     })?;
-    let target = MigrateTargetState { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None };
+    let target =
+        MigrateTargetState { db: None, dialect: CANDIDATE_DIALECTS[0], reported: None, takes_blessing: true };
     transfer(cx, &migration, (socket, target), &name)?
 }
 
@@ -430,7 +463,15 @@ fn transfer(
     let mut peer = PeerConnection::new(socket, &migration.timeout);
     let mut replies = RestoreResults::default();
     let exchanged = exchange(cx, migration, &mut peer, &mut target, &mut replies);
-    let RestoreResults { moved, refusal } = replies;
+    let RestoreResults { moved, unblessed, refusal } = replies;
+    if let [first, ..] = unblessed[..] {
+        let (host, port) = (migration.host.escape_ascii(), migration.port.escape_ascii());
+        os::log::warning(&format!(
+            "MIGRATE cannot send the flags of BLESS to {host}:{port}. Keys that can now be evicted there: {}, such as '{}'",
+            unblessed.len(),
+            os::log::key(first)
+        ));
+    }
     let connection_lost = match exchanged {
         Err(error) if moved.is_empty() => return Err(error),
         exchanged => exchanged.is_err(),

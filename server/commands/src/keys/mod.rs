@@ -1,6 +1,7 @@
 //! Commands for keys of any type, and for whole databases.
 
 pub(crate) mod migrate;
+pub(crate) mod bless;
 pub(crate) mod database;
 pub(crate) mod expire;
 pub(crate) mod object;

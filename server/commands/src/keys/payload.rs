@@ -51,7 +51,8 @@ pub(super) fn separate(cx: &Cx<'_>, key: &[u8], copy: &Entry) -> Option<Entry> {
         limits.list_compress_depth = list.compress_depth();
     }
     let value = rdb::restore_unverified(&rdb::dump(copy.value(), false), &limits).ok()?;
-    let entry = value.into_entry(key, copy.expire_at_ms());
+    let mut entry = value.into_entry(key, copy.expire_at_ms());
+    entry.set_blessed(copy.is_blessed());
     // Discard the deep copy if its encoding differs from the source's. The dump and restore above can convert a
     // collection that has shrunk to the compact encoding.
     let encoding = entry.value().object().map_or("raw", |object| object.encoding_name());

@@ -71,6 +71,8 @@ metrics! {
         expire_cycle_cpu_milliseconds: u64 = expiry.time.as_millis() as u64 => counter("redis_expire_cycle_cpu_time_ms_total");
         /// Keys that were evicted because of maxmemory.
         evicted_keys: u64 = data.eviction().evicted_keys() => counter("redis_evicted_keys_total");
+        /// Keys that BLESS protects from eviction.
+        blessed_keys: usize = data.keyspace().blessed_keys() => gauge("redis_blessed_keys");
         /// Clients that were disconnected because of maxmemory-clients.
         evicted_clients: u64 = server.client_memory.evicted() => counter("redis_evicted_clients_total");
         /// Total time spent above maxmemory.

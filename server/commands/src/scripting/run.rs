@@ -65,6 +65,8 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     let earlier = (cx.session.failures().len(), cx.keys.changes());
     cx.in_transaction = true;
     cx.in_script = true;
+    // As in Redis, a script has its own field sets for HIMPORT.
+    let field_sets = cx.session.field_sets.take();
     let mut run = ScriptRun::new(cx, task);
     if run.may_write {
         run.cx.keys.effects().note_nested_write();
@@ -85,6 +87,7 @@ pub(super) fn run(cx: &mut Cx<'_>, task: &ScriptCall<'_>) -> Result<(), ReplyErr
     cx.keys.replace_rules(rules);
     cx.in_transaction = was_in_transaction;
     cx.in_script = false;
+    cx.session.field_sets = field_sets;
     let kind = if cx.session.must_obey() { settle_failures(cx, earlier) } else { ErrorKind::Refused };
     let error = |text: Vec<u8>| ReplyError::new(identity::error_text(&text)).with_kind(kind);
     match outcome {

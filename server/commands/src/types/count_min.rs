@@ -3,9 +3,12 @@
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
 use crate::common::{check_sketch_depth, optional_types};
-use keyspace::types::count_min::{CountMinShape, CountMinValue};
+use keyspace::types::count_min::{CellSize, CountMinShape, CountMinValue};
 use keyspace::types::number::parse_double;
+use persistence::Dialect;
+use persistence::rdb::types::count_min::EXTENSIONS;
 use protocol::number::parse_i64;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const NOT_FOUND: ReplyError = ReplyError::of_state("CMS: key does not exist");
 
@@ -26,19 +29,41 @@ fn create(
     args: &mut Args<'_>,
     dimensions: fn(&mut Args<'_>) -> Result<[u64; 2], ReplyError>,
 ) -> HandlerResult {
+    if ![3, 5].contains(&args.left()) {
+        return Err(ReplyError::arity(cx.name()));
+    }
     let key = args.key()?;
     if cx.keys.find(key).is_some() {
         return Err(ReplyError::of_state("CMS: key already exists"));
     }
     let [width, depth] = dimensions(args)?;
-    let shape = CountMinShape::new(width, depth).ok_or(ReplyError::fixed("CMS: invalid init arguments"))?;
+    let cell_size = cell_size(args)?;
+    let shape = CountMinShape::new(width, depth, cell_size)
+        .ok_or(ReplyError::fixed("CMS: invalid init arguments"))?;
     check_sketch_depth(cx, "CMS", shape.depth)?;
+    let is_sized = cell_size != CellSize::default();
+    if is_sized {
+        optional_types::admit_feature(cx, key, &EXTENSIONS)?;
+    }
     let no_memory = "CMS: Insufficient memory to create the key";
     optional_types::create(cx, key, shape.bytes(), no_memory, || CountMinValue::empty(shape))?;
-    cx.keys.rewrite(&[b"CMS.INITBYDIM", key, width.to_string().as_bytes(), depth.to_string().as_bytes()]);
+    let [width, depth, size] = [width, depth, cell_size as u64].map(|number| number.to_string());
+    let words = [b"CMS.INITBYDIM", key, width.as_bytes(), depth.as_bytes(), b"CELL_SIZE", size.as_bytes()];
+    cx.keys.rewrite(&words[..if is_sized { 6 } else { 4 }]);
     cx.keys.count_changes(1);
     cx.reply.ok();
     Ok(())
+}
+
+fn cell_size(args: &mut Args<'_>) -> Result<CellSize, ReplyError> {
+    if args.is_empty() {
+        return Ok(CellSize::default());
+    }
+    if !args.flag("CELL_SIZE") {
+        return Err(ReplyError::fixed("CMS: unknown argument"));
+    }
+    let size = args.i64().ok().and_then(|bytes| CellSize::of(bytes as u64));
+    size.ok_or(ReplyError::fixed("CMS: CELL_SIZE must be 1, 2, 4 or 8"))
 }
 
 fn initbydim(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -63,23 +88,85 @@ fn initbyprob(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     })
 }
 
+fn increment(text: &[u8]) -> Result<i64, ReplyError> {
+    match parse_i64(text) {
+        None => Err(ReplyError::fixed("CMS: Cannot parse number")),
+        Some(i64::MIN) => Err(ReplyError::fixed("CMS: invalid increment")),
+        Some(increment) => Ok(increment),
+    }
+}
+
 fn incrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let pairs = args.pairs().ok_or_else(|| ReplyError::arity("cms.incrby"))?;
-    let mut sketch = cx.keys.typed_mut::<CountMinValue>(key)?.ok_or(NOT_FOUND)?;
-    for (_, increment) in pairs.clone() {
-        if parse_i64(increment).ok_or(ReplyError::fixed("CMS: Cannot parse number"))? < 0 {
-            return Err(ReplyError::fixed("CMS: Number cannot be negative"));
-        }
+    if pairs.clone().any(|(_, text)| text.starts_with(b"-")) {
+        optional_types::admit_feature(cx, key, &EXTENSIONS)?;
     }
+    let mut sketch = cx.keys.typed_mut::<CountMinValue>(key)?.ok_or(NOT_FOUND)?;
+    pairs.clone().try_for_each(|(_, text)| increment(text).map(drop))?;
+    let (is_sized, mut failed) = (sketch.is_sized(), Vec::new());
     cx.reply.array(pairs.len());
-    for (item, increment) in pairs {
-        match sketch.add(item, parse_i64(increment).unwrap_or(0) as u64) {
-            u32::MAX => cx.reply.error(&ReplyError::of_state("CMS: INCRBY overflow")),
-            count => cx.reply.integer(count.into()),
+    for (at, (item, text)) in pairs.clone().enumerate() {
+        let increment = increment(text)?;
+        if let Some(count) = sketch.add(item, increment) {
+            cx.reply.integer(count as i64);
+            continue;
+        }
+        failed.push(at);
+        let error = if increment < 0 { "CMS: INCRBY underflow" } else { "CMS: INCRBY overflow" };
+        cx.reply.error(&ReplyError::of_state(error));
+        if increment >= 0 && !is_sized && !replication::skips_overflows(cx.session, cx.argv) {
+            sketch.add_saturating(item, increment as u64);
         }
     }
     drop(sketch);
+    if failed.is_empty() {
+        cx.keys.count_changes(1);
+        Ok(())
+    } else {
+        end_with_failures(cx, key, pairs, &failed, is_sized)
+    }
+}
+
+/// Ends a CMS.INCRBY in which the items at the positions `failed` were out of range. Servers disagree about such items, so
+/// none may reach a replica that has the other rule.
+#[cold]
+fn end_with_failures<'a>(
+    cx: &mut Cx<'_>,
+    key: &'a [u8],
+    pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    failed: &[usize],
+    is_sized: bool,
+) -> HandlerResult {
+    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+    let skips = is_sized || replication::skips_overflows(cx.session, cx.argv);
+    let is_from_aof = cx.session.is(SessionFlags::AOF_REPLAY) && !cx.session.is(SessionFlags::IMPORT);
+    if is_from_aof && !is_sized && !HAS_WARNED.swap(true, Relaxed) {
+        os::log::warning(&format!(
+            "A counter of the Count-Min sketch '{}' overflows in the AOF. This is replayed as in {}. If another version \
+             logged it, load an RDB file of that server instead.",
+            os::log::key(key),
+            if skips {
+                "Redis 8.12, which skips the increment"
+            } else {
+                "Redis 8.8, which saturates the counter"
+            }
+        ));
+    }
+    if !skips {
+        cx.server.replication.stop_before(Dialect::Redis812, cx.argv);
+    } else if cx.session.is(SessionFlags::MASTER) {
+        optional_types::admit_feature(cx, key, &EXTENSIONS)?;
+    } else {
+        let applied = pairs.enumerate().filter(|(at, _)| failed.binary_search(at).is_err());
+        let mut words = vec![&b"CMS.INCRBY"[..], key];
+        words.extend(applied.flat_map(|(_, (item, increment))| [item, increment]));
+        if words.len() == 2 {
+            cx.keys.unchanged();
+            return Ok(());
+        }
+        cx.keys.rewrite(&words);
+    }
     cx.keys.count_changes(1);
     Ok(())
 }
@@ -87,7 +174,7 @@ fn incrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sketch = cx.keys.typed::<CountMinValue>(args.key()?)?.ok_or(NOT_FOUND)?;
     cx.reply.array(args.left());
-    args.rest().for_each(|item| cx.reply.integer(sketch.count(item).into()));
+    args.rest().for_each(|item| cx.reply.integer(sketch.count(item) as i64));
     Ok(())
 }
 
@@ -109,8 +196,11 @@ fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         let weight = weights.map_or(Some(1), |weights| parse_i64(weights.get(at)));
         let weight = weight.ok_or(ReplyError::fixed("CMS: invalid weight value"))?;
         let source = cx.keys.typed::<CountMinValue>(name)?.ok_or(NOT_FOUND)?;
-        if source.shape() != shape {
+        if (source.shape().width, source.shape().depth) != (shape.width, shape.depth) {
             return Err(ReplyError::of_state("CMS: width/depth is not equal"));
+        }
+        if source.shape().cell_size != shape.cell_size {
+            return Err(ReplyError::of_state("CMS: cell size is not equal"));
         }
         // A clone shares the counters of a large sketch, so one of the destination would make the merge copy them.
         sources.push(((name != key).then(|| source.clone()), weight));
@@ -130,10 +220,15 @@ fn merge(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 
 fn info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let sketch = cx.keys.typed::<CountMinValue>(args.key()?)?.ok_or(NOT_FOUND)?;
-    let CountMinShape { width, depth } = sketch.shape();
+    let CountMinShape { width, depth, cell_size } = sketch.shape();
     crate::common::numbers_by_name(
         &mut cx.reply,
-        &[("width", width.into()), ("depth", depth.into()), ("count", sketch.total())],
+        &[
+            ("width", width.into()),
+            ("depth", depth.into()),
+            ("count", sketch.total()),
+            ("cell_size", cell_size as u64),
+        ],
     );
     Ok(())
 }
@@ -145,24 +240,24 @@ impl TypeCommands for CountMinValue {
 }
 
 const COMMANDS: &[CommandSpec] = &[
-    row::count_min("cms.initbydim", 4, flags!(WRITE | DENYOOM), initbydim)
+    row::count_min("cms.initbydim", -4, flags!(WRITE | DENYOOM), initbydim)
         .acl(acl!(CMS | FAST))
         .keys(INSERTS)
         .since("2.0.0")
         .summary("Creates a Count-Min sketch of a given size.")
         .complexity("O(1)")
-        .syntax("key:key width:integer depth:integer"),
-    row::count_min("cms.initbyprob", 4, flags!(WRITE | DENYOOM), initbyprob)
+        .syntax("key:key width:integer depth:integer [CELL_SIZE=size:integer]"),
+    row::count_min("cms.initbyprob", -4, flags!(WRITE | DENYOOM), initbyprob)
         .acl(acl!(CMS | FAST))
         .keys(INSERTS)
         .since("2.0.0")
         .summary("Creates a Count-Min sketch of a given accuracy.")
         .complexity("O(1)")
-        .syntax("key:key error:double probability:double"),
+        .syntax("key:key error:double probability:double [CELL_SIZE=size:integer]"),
     row::count_min("cms.incrby", -4, flags!(WRITE | DENYOOM), incrby)
         .keys(COUNTS)
         .since("2.0.0")
-        .summary("Raises the counts of items in a Count-Min sketch.")
+        .summary("Raises or lowers the counts of items in a Count-Min sketch.")
         .complexity("O(M*D) for M items and a depth of D.")
         .syntax("key:key items{item increment:integer}..."),
     row::count_min("cms.query", -3, flags!(READONLY), query)

@@ -14,6 +14,7 @@ use keyspace::{Entry, FlushedSlot, KeyChangeKind, Keyspace, Object, SharedObject
 use os::memory;
 use os::work_memory::{MemoryCharge, SHARED_WITH_SNAPSHOT, SNAPSHOT, UNMEASURED};
 use parking_lot::Mutex;
+use persistence::rdb::EvictionMetadata;
 use persistence::streaming_buffer::StreamingBuffer;
 use protocol::Slot;
 use std::collections::VecDeque;
@@ -114,8 +115,7 @@ struct LargeValue {
     slot: Slot,
     key: Box<[u8]>,
     expire_at_ms: Option<i64>,
-    /// The LRU or LFU bits of the key.
-    access: u32,
+    eviction: EvictionMetadata,
     object: SharedObject,
     /// The estimated size of `object` in memory.
     whole_bytes: usize,
@@ -132,7 +132,7 @@ impl LargeValue {
             slot,
             key: entry.key().into(),
             expire_at_ms: entry.expire_at_ms(),
-            access: entry.access(),
+            eviction: EvictionMetadata::of(entry),
             object: object.clone(),
             whole_bytes,
             charges: Mutex::new((SNAPSHOT.charge(0), SHARED_WITH_SNAPSHOT.charge(0))),
@@ -305,7 +305,7 @@ impl KeyCollector {
         };
         let mut pieces = StreamingBuffer::new(&mut rest, &mut write_piece);
         let value = ValueRef::of(&large.object);
-        self.encoder.parts(&mut pieces, &large.key, large.expire_at_ms, large.access, value);
+        self.encoder.parts(&mut pieces, &large.key, large.expire_at_ms, large.eviction, value);
         result?;
         writer.entries(&rest)?;
         if PatchedString::applies_to(&large.object) {

@@ -208,6 +208,7 @@ impl LoadSink for LoaderSink<'_, '_, '_, '_> {
         let mut made = entry.value.into_entry(&entry.key, entry.expire_at_ms);
         log_caveats(&made, loader.is_in_cluster);
         made.set_access(entry.usage.access(loader.policy, loader.now_ms));
+        made.set_blessed(entry.usage.is_blessed);
         self.keyspace.compression().convert(&mut made);
         self.inserter.add(db, made)?;
         if loader.disk.data.compress_while_loading(self.keyspace, LoadedItem::Key) {

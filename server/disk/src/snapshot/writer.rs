@@ -10,7 +10,9 @@ use keyspace::table::TableItem;
 use keyspace::{Entry, ValueRef};
 use persistence::aof::{self, commands};
 use persistence::rdb::format::{DICTIONARY_FIELD, RESTORE_FIELD};
-use persistence::rdb::{Dialect, EncodeOptions, Encoder, EvictionMetadataKind, SaveMetadata, Writer};
+use persistence::rdb::{
+    Dialect, EncodeOptions, Encoder, EvictionMetadata, EvictionMetadataKind, SaveMetadata, Writer,
+};
 use persistence::streaming_buffer::StreamingBuffer;
 use persistence::{index_catalog, migration, rebuild};
 use std::io::{self, Write};
@@ -58,25 +60,28 @@ impl KeyEncoder {
         }
     }
 
-    /// Like [`KeyEncoder::entries`], but for a single large value whose slot is no longer locked. `access` holds the
-    /// key's LRU or LFU bits, which only the RDB format stores.
+    /// Like [`KeyEncoder::entries`], but for a single large value whose slot is no longer locked. Only the RDB format
+    /// stores the key's LRU or LFU bits.
     pub(super) fn parts(
         &self,
         out: &mut StreamingBuffer<'_, '_>,
         key: &[u8],
         expire_at_ms: Option<i64>,
-        access: u32,
+        eviction: EvictionMetadata,
         value: ValueRef<'_>,
     ) {
         match self {
             KeyEncoder::Rdb(encoder) => {
                 warn_if_ambiguous(key, &value, encoder.backlens());
-                encoder.parts_in_pieces(out, key, expire_at_ms, access, value)
+                return encoder.parts_in_pieces(out, key, expire_at_ms, eviction, value);
             }
             KeyEncoder::Commands => rebuild::parts_in_pieces(out, key, expire_at_ms, value),
             KeyEncoder::Migration { restores_parts } => {
                 migration::parts_in_pieces(out, key, expire_at_ms, value, *restores_parts)
             }
+        }
+        if eviction.is_blessed {
+            protocol::reply::write_command(out, rebuild::blessing(key).into_iter());
         }
     }
 }

@@ -69,6 +69,7 @@ fn kind_of(difference: KeyDifference) -> &'static str {
         KeyDifference::CompactionRules => "compaction_rules",
         KeyDifference::Ttl => "ttl",
         KeyDifference::FieldTtl => "field_ttl",
+        KeyDifference::Blessed => "blessed",
         KeyDifference::StreamCounters => "stream_counters",
         KeyDifference::Estimates => "estimates",
     }
@@ -89,6 +90,12 @@ fn describe(difference: KeyDifference, sides: [Option<&KeySummary>; 2]) -> Strin
             [a, _] => format!("it has a TTL only in {}", NAMES[usize::from(a.is_none())]),
         },
         KeyDifference::FieldTtl => "the TTLs of its fields differ".into(),
+        KeyDifference::Blessed => {
+            format!(
+                "it is blessed only in {}",
+                NAMES[usize::from(sides[1].is_some_and(KeySummary::is_blessed))]
+            )
+        }
         KeyDifference::Estimates => {
             "the estimates differ, as they also do between a Redis master and its replicas".into()
         }

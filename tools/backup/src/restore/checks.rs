@@ -49,6 +49,12 @@ pub(super) fn can_hold(target: &mut RestoreTarget, job: &RestoreJob) -> Result<(
             return Err(Error::Usage(format!("{} cannot load these files: {reason}", master.address())));
         }
     }
+    if contents.blessed_keys > 0 && !can_bless(target) {
+        common::print_error!(
+            "Warning: the target or one of its replicas lacks BLESS, so {} will lose the protection from eviction.",
+            counted(contents.blessed_keys, "key", "keys")
+        );
+    }
     if let Some(key) = contents.cross_slot_series.as_ref().filter(|_| target.is_cluster()) {
         return Err(Error::Usage(format!(
             "a compaction rule of '{}' would stop, because a cluster needs both keys in one slot. Restore into a single \
@@ -88,6 +94,15 @@ pub(super) fn accepts_writes(target: &mut RestoreTarget) -> Result<(), Error> {
         }
     }
     Ok(())
+}
+
+/// Whether all masters and their replicas may have BLESS.
+pub(super) fn can_bless(target: &mut RestoreTarget) -> bool {
+    let feature = persistence::rdb::BLESSED.type_name();
+    target.masters.iter_mut().all(|master| {
+        !master.info.text("types_missing_on_replicas").split(' ').any(|name| name == feature)
+            && !lacks_command(master, "BLESS")
+    })
 }
 
 /// Whether the master is known to lack a command. Returns false if COMMAND INFO is denied; missing support then only

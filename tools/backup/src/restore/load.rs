@@ -23,6 +23,7 @@ struct KeyRestorer<'l> {
     running: Option<(CommandBatch, SentBatch, ValuePosition)>,
     unreplicated_bytes: usize,
     payload: Vec<u8>,
+    can_bless: bool,
 }
 
 pub(super) fn run(
@@ -38,8 +39,17 @@ pub(super) fn run(
     let done = checkpoint.done;
     let batch = CommandBatch::default();
     let payload = Vec::new();
-    let mut loader =
-        KeyRestorer { target, checkpoint, batch, last: done, running: None, unreplicated_bytes: 0, payload };
+    let can_bless = job.contents.blessed_keys > 0 && super::checks::can_bless(target);
+    let mut loader = KeyRestorer {
+        target,
+        checkpoint,
+        batch,
+        last: done,
+        running: None,
+        unreplicated_bytes: 0,
+        payload,
+        can_bless,
+    };
     let result = job.archive.files.iter().enumerate().skip(done.0).try_for_each(|(number, file)| {
         file.read_without(&job.contents.large[number], |record| match record {
             RdbRecord::Key(key)
@@ -57,9 +67,16 @@ pub(super) fn run(
 
 impl KeyRestorer<'_> {
     fn add(&mut self, file: &RdbFile, key: &KeyRecord<'_>, position: ValuePosition) -> Result<(), ReadError> {
+        let is_blessed = key.raw.usage.is_blessed && self.can_bless;
         let (raw, ValueBody::Small(value)) = (&key.raw, key.raw.body) else {
             self.drain()?;
             large::send(self.target, file, key)?;
+            if is_blessed {
+                let mut batch = CommandBatch::default();
+                batch.db = key.db;
+                batch.push(key.slot, &persistence::rebuild::blessing(&key.raw.key));
+                self.target.exchange(&batch)?;
+            }
             return Ok(self.note_done(position, 1, key.raw.bytes as usize)?);
         };
         if self.batch.is_due(key.db) {
@@ -69,6 +86,9 @@ impl KeyRestorer<'_> {
         self.payload.clear();
         raw.form.append_payload_for(recipient, &mut self.payload, value, &raw.supplement)?;
         self.batch.push_restore(key, &self.payload);
+        if is_blessed {
+            self.batch.bless_afterward(&raw.key);
+        }
         self.batch.db = key.db;
         self.last = position;
         Ok(())
@@ -87,6 +107,7 @@ impl KeyRestorer<'_> {
     fn complete(&mut self) -> Result<(), Error> {
         let Some((batch, sent, last)) = self.running.take() else { return Ok(()) };
         let keys = self.target.complete(&batch, sent)?.len();
+        self.target.exchange(&batch.blessings())?;
         self.note_done(last, keys as u64, batch.bytes())
     }
 

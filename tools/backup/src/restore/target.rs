@@ -462,6 +462,10 @@ impl RestoreTarget {
                         replies[number] = Some(reply);
                         self.timeout.renew();
                     }
+                    // The key of a BLESS has expired since its RESTORE.
+                    Err(Error::Node(error)) if error.cause.is_no_such_key() => {
+                        replies[number] = Some(Value::Integer(0))
+                    }
                     Err(error) if error.is_reply() && error.is_temporary() => outcome = Err(error),
                     Err(error) => return Err(error),
                 }

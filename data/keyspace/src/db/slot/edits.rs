@@ -7,7 +7,8 @@ use protocol::TypeSet;
 use series::{KeyName, Labels};
 
 use super::{
-    OldValue, OptionalSlotState, SlotData, expiring, extended_stream, note_type, optional_type_of, timed,
+    OldValue, OptionalSlotState, SlotData, blessed, expiring, extended_stream, note_sketch, note_type,
+    optional_type_of, timed,
 };
 use crate::compressor::{CompressionMode, StringCompressor};
 use crate::db::snapshot::KeyChangeKind;
@@ -61,6 +62,7 @@ impl SlotGuard<'_> {
         if is_new {
             self.db.note_resize(SizeClass::NONE, entry.size_class());
             if optional.is_some() {
+                note_sketch(entry.extras, entry.entry);
                 replace_labels(self.db, None, entry.entry);
             }
             return (entry, OldValue::Nothing);
@@ -70,6 +72,7 @@ impl SlotGuard<'_> {
         let object = entry.object_arc().filter(|object| !is_short(object)).cloned();
         entry.replace(value(), expire_at_ms);
         if optional.is_some() || labels_of(object.as_ref()).is_some() {
+            note_sketch(entry.extras, entry.entry);
             replace_labels(self.db, object.as_ref(), entry.entry);
         }
         (entry, object.map_or(OldValue::Small, OldValue::Object))
@@ -117,15 +120,22 @@ impl SlotGuard<'_> {
         if !data.optional_types().is_empty() || optional.is_some() {
             let old = data.table.find(hash, entry.key()).and_then(Entry::object_arc);
             replace_labels(self.db, old, &mut entry);
+            note_sketch(&mut data.extras, &entry);
         }
         note_type(&mut data.extras, optional);
         if entry.expire_at_ms().is_some() {
             expiring::add(&mut data.expires, &mut data.extras, &entry);
         }
+        if entry.is_blessed() {
+            data.note_blessed(hash, entry.has_expiry());
+        }
         let class = entry.size_class();
         let replaced = data.table.replace(hash, entry);
         self.db.note_resize(replaced.as_ref().map_or(SizeClass::NONE, Entry::size_class), class);
         data.expires -= replaced.as_ref().is_some_and(|entry| entry.expire_at_ms().is_some()) as u32;
+        if let Some(old) = replaced.as_ref().filter(|old| old.is_blessed()) {
+            data.forget_blessed(hash, old.has_expiry());
+        }
         replaced
     }
 
@@ -144,6 +154,9 @@ impl SlotGuard<'_> {
             if data.table.is_empty() {
                 extras.types = TypeSet::NONE;
                 data.trim();
+            }
+            if removed.is_blessed() {
+                data.forget_blessed(hash, removed.has_expiry());
             }
             data.drop_outgrown_marks();
         }
@@ -280,7 +293,10 @@ impl<'a> EntryMut<'a> {
         match (self.entry.expire_at_ms(), new) {
             (None, Some(_)) => expiring::add(self.expires, self.extras, self.entry),
             (Some(_), None) => *self.expires -= 1,
-            _ => {}
+            _ => return,
+        }
+        if self.entry.is_blessed() {
+            blessed::count_expiry(self.extras, new.is_some());
         }
     }
 }

@@ -85,9 +85,10 @@ impl SlotData {
         self.len() >= MIN_KEYS.max(self.expires() * RARE)
     }
 
-    /// Returns the scan positions of a range of indices among the expiring keys, assuming that they are spread evenly.
+    /// Returns the scan positions of a range of indices among the evictable keys with an expiry, assuming that they are spread
+    /// evenly.
     pub(super) fn positions_of_expiring(&self, ranks: &Range<usize>) -> Range<u64> {
-        let keys = self.expires();
+        let keys = self.population(true);
         let position = |rank: usize| if rank < keys { END / keys as u64 * rank as u64 } else { END };
         position(ranks.start)..position(ranks.end)
     }

@@ -14,7 +14,8 @@ use keyspace::types::hash::{HashEncodingView, HashField, HashValue};
 use keyspace::{Keyspace, Type};
 
 pub const FIELD_EXPIRY: DialectFeature = DialectFeature {
-    of: Type::Hash,
+    of: Some(Type::Hash),
+    capability: None,
     what: "fields that expire",
     dialects: &[Dialect::Redis74, Dialect::Valkey9],
     is_essential: true,

@@ -10,7 +10,8 @@ use keyspace::types::set::{SetEncodingView, SetValue};
 use keyspace::{Keyspace, Type};
 
 pub const MEMBER_EXPIRY: DialectFeature = DialectFeature {
-    of: Type::Set,
+    of: Some(Type::Set),
+    capability: None,
     what: "members that expire",
     dialects: &[Dialect::Redis812],
     is_essential: true,

@@ -29,7 +29,8 @@ use state::{put_idempotency, put_released, read_idempotency};
 /// IDMP and XNACK state. RDB formats older than Redis 8.8 cannot represent this state, so those files carry it in a
 /// *supplement*, an extra field that only Balas reads.
 const EXTENDED: DialectFeature = DialectFeature {
-    of: Type::Stream,
+    of: Some(Type::Stream),
+    capability: None,
     what: "state of IDMP and XNACK",
     dialects: &[Dialect::Redis88],
     is_essential: false,

@@ -2,6 +2,7 @@
 
 mod access;
 mod expire;
+mod import;
 pub(super) mod syntax;
 mod type_commands;
 

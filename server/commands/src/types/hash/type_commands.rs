@@ -9,7 +9,7 @@ use persistence::rdb::types::hash::dump_fields;
 
 impl TypeCommands for HashValue {
     const COMMANDS: &'static [&'static [CommandSpec]] =
-        &[super::COMMANDS, super::access::COMMANDS, super::expire::COMMANDS];
+        &[super::COMMANDS, super::access::COMMANDS, super::expire::COMMANDS, super::import::COMMANDS];
     const EVENTS: EventClasses = EventClasses::HASH;
     const DIGEST_NUMBER: u32 = 4;
 

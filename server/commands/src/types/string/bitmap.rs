@@ -270,6 +270,72 @@ fn bitpos(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
+/// Calls `visit` with each position in a range where the bit has the value `bit`, until it returns false. Returns that
+/// position.
+fn each_bit(
+    bytes: &[u8],
+    (first, last): (u64, u64),
+    bit: bool,
+    mut visit: impl FnMut(u64) -> bool,
+) -> Option<u64> {
+    let mut from = first;
+    while from <= last {
+        // Skip to the next match, and then take all matches in the word that begins with its byte.
+        let found = find_bit(bytes, (from, last), bit)?;
+        let (start, rest) = (found / 8 * 8, &bytes[(found / 8) as usize..]);
+        let word = u64::from_be_bytes(std::array::from_fn(|at| rest.get(at).copied().unwrap_or(0)));
+        let mut matches = (if bit { word } else { !word }).reverse_bits() & u64::MAX << (found - start);
+        while matches != 0 {
+            let at = start + u64::from(matches.trailing_zeros());
+            if at > last {
+                return None;
+            }
+            if !visit(at) {
+                return Some(at);
+            }
+            matches &= matches - 1;
+        }
+        from = start + 64;
+    }
+    None
+}
+
+fn bitrangeintarray(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let (key, start, end) = (args.key()?, args.i64()?, args.i64()?);
+    let (mut by_bits, mut bit, mut limit) = (false, true, usize::MAX);
+    while !args.is_empty() {
+        if args.flag("ZEROS") {
+            bit = false;
+        } else if args.left() > 1 && args.flag("LIMIT") {
+            limit =
+                usize::try_from(args.i64()?).map_err(|_| ReplyError::fixed("ERR LIMIT can't be negative"))?;
+        } else {
+            by_bits = counts_bits(args)?;
+        }
+    }
+    let is_reversed = start < 0 && end < 0 && start > end;
+    let (reply, mut count) = (&mut cx.reply, 0);
+    let reply_start = reply.out.len();
+    if let Some(found) = cx.keys.get(key)
+        && let Some(range) = bit_range(len_of(Some(found.value()))?, start, end, by_bits)
+        && !is_reversed
+        && limit > 0
+    {
+        let mut piece_start = range.0 / 8 * 8;
+        search_pieces(found, range, |bytes, range| {
+            let stopped_at = each_bit(bytes, range, bit, |at| {
+                reply.integer((piece_start + at) as i64);
+                count += 1;
+                count < limit && reply.overflow.is_none()
+            });
+            piece_start += 8 * bytes.len() as u64;
+            stopped_at
+        })?;
+    }
+    reply.insert_at(reply_start, |reply| reply.array(count));
+    Ok(())
+}
+
 // ---- BITFIELD --------------------------------------------------------------------------------------------
 
 #[derive(Clone, Copy)]
@@ -477,6 +543,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .syntax(
             "key:key bit:integer [range{start:integer [end-unit-block{end:integer [unit(BYTE|BIT)@7.0.0]}]}]",
         ),
+    row::bitmap("bitrangeintarray", -4, flags!(READONLY), bitrangeintarray)
+        .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
+        .since("8.12.0")
+        .summary("Returns the offsets of the 1 or 0 bits in a part of a string.")
+        .complexity("O(B+N) for B bytes up to the last of N offsets.")
+        .syntax("key:key start:integer end:integer [unit(BYTE|BIT)] [LIMIT=count:integer] [ZEROS]"),
     row::bitmap("getbit", 3, flags!(READONLY | FAST), getbit)
         .keys(&[KeySpec::index(1).flags(key!(RO | ACCESS))])
         .since("2.2.0")
@@ -540,6 +612,12 @@ mod tests {
             for bit in [false, true] {
                 let expected = (first..=last).find(|&at| bit_at(&bytes, at) == bit);
                 assert_eq!(find_bit(&bytes, (first, last), bit), expected, "{bytes:?} {first} {last} {bit}");
+                let mut all = Vec::new();
+                each_bit(&bytes, (first, last), bit, |at| {
+                    all.push(at);
+                    true
+                });
+                assert_eq!(all, Vec::from_iter((first..=last).filter(|&at| bit_at(&bytes, at) == bit)));
             }
         }
     }
