@@ -163,6 +163,7 @@ pub const GROUPS: &[SizedGroup] = &[
         op("CF.EXISTS", CALLS, 50, words!(|s, n| "CF.EXISTS c:{} item:{n}", key(s))),
         op("CF.DEL", CALLS, 50, words!(|s, n| "CF.DEL c:{} item:{n}", n % keys(s))),
         op("CMS.INCRBY", CALLS, 50, words!(|s, _| "CMS.INCRBY m:{} item:{} 1", key(s), skewed(s))),
+        op("CMS.INCRBY up and down", CALLS, 50, words!(|s, n| "CMS.INCRBY m:{} item:{n} 1 item:{n} -1", key(s))),
         op("CMS.QUERY", CALLS, 50, words!(|s, n| "CMS.QUERY m:{} item:{n}", key(s))),
         op("CMS.MERGE", 60, 5, words!(|s, _| "CMS.MERGE m:{} 2 m:{} m:{}", keys(s), key(s), key(s))),
         op("TOPK.ADD", 2 * CALLS, 50, words!(|s, _| "TOPK.ADD t:{} item:{}", key(s), skewed(s))),

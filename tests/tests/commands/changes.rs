@@ -79,6 +79,8 @@ const OF_VALKEY_9: &str =
 /// Commands that the stock servers of the tests lack. `a = b`: clients notice the same of `a` as of the older command `b`.
 const OF_NEWEST: &str = "
     RESTORE-PARTS no = DEL no; RESTORE-PARTS s = LPUSH s a
+    BLESS SET s NO-EVICT = SET s 1; BLESS CLEAR s NO-EVICT = PING; BLESS SET s NO-EVICT & BLESS CLEAR s NO-EVICT = SET s 1
+    HIMPORT PREPARE f a & HIMPORT SET h f 1 = HSET h a 1; HIMPORT PREPARE f a & HIMPORT SET s f 1 = HSET s a 1
     BITCONVERT s = GET s; BITCONVERT no = SET no ''; BITCONVERT l = GET l; BITROAROP NOT no s = BITOP NOT no s
     LMOVEM l l1 LEFT LEFT COUNT 2 OBO = LMOVE l l1 LEFT LEFT; LMOVEM l1 l LEFT LEFT EXACTLY 2 OBO = PING
     LMOVEM l s LEFT LEFT = LMOVE l s LEFT LEFT; BLMOVEM l1 no LEFT LEFT 0 = LMOVE l1 no LEFT LEFT

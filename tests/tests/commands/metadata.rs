@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The commands of Redis 8.10 and 8.12 and Valkey 9.2, which the stock servers of the tests lack.
 const NEWEST: &str = "\
     acl|delrole acl|digest acl|getrole acl|roles acl|setrole \
+    bless bless|clear bless|get bless|scan bless|set bitrangeintarray \
+    himport himport|discard himport|discardall himport|prepare himport|set \
     bitconvert bitroarop blmovem bzmove lmovem sdiffcard sunioncard zmove zmovemember saddex sexpire sexpireat \
     sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl";
 
