@@ -173,7 +173,7 @@ fn backups_keep_the_flag_and_diff_compares_it() {
     run(&source, &["DEL timed", "SET stored 1"]);
     for (name, options) in [("synced", &[][..]), ("scanned", &["--scan"])] {
         let backup = dir.file(name);
-        assert_output(tool(&[&["backup", &backup, &from], options].concat()), 0, "");
+        assert_output(tool(&[&["backup", &from, &backup], options].concat()), 0, "");
         assert_output(tool(&["restore", &backup, &to, "--replace", "--yes"]), 0, "");
         assert_eq!(blessed(&target), BLESSED);
         assert_output(tool(&["diff", &backup, &to]), 0, "");

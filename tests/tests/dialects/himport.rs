@@ -58,6 +58,8 @@ fn the_offsets_of_bits_are_listed() {
         ("BITRANGEINTARRAY b 0 9 BIT BYTE", "1 2 7 9 10 14 18 19"),
         ("BITRANGEINTARRAY b 2 9 BIT", "2 7 9"),
         ("BITRANGEINTARRAY b 0 9 LIMIT 2 ZEROS BIT", "0 3"),
+        ("BITRANGEINTARRAY b 0 -1 LIMIT 3", "1 2 7"),
+        ("BITRANGEINTARRAY b 0 -1 LIMIT 4", "1 2 7 9 10 14"),
         ("BITRANGEINTARRAY b -20 -10", "1 2 7"),
         ("BITRANGEINTARRAY b -10 -20", ""),
         ("BITRANGEINTARRAY b 0 -1 LIMIT 0", ""),

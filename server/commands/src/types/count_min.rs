@@ -7,6 +7,7 @@ use keyspace::types::count_min::{CellSize, CountMinShape, CountMinValue};
 use keyspace::types::number::parse_double;
 use persistence::Dialect;
 use persistence::rdb::types::count_min::EXTENSIONS;
+use protocol::Argv;
 use protocol::number::parse_i64;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -115,7 +116,7 @@ fn incrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         failed.push(at);
         let error = if increment < 0 { "CMS: INCRBY underflow" } else { "CMS: INCRBY overflow" };
         cx.reply.error(&ReplyError::of_state(error));
-        if increment >= 0 && !is_sized && !replication::skips_overflows(cx.session, cx.argv) {
+        if increment >= 0 && !is_sized && !replication::skips_overflows(cx.session, args.argv()) {
             sketch.add_saturating(item, increment as u64);
         }
     }
@@ -124,22 +125,17 @@ fn incrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         cx.keys.count_changes(1);
         Ok(())
     } else {
-        end_with_failures(cx, key, pairs, &failed, is_sized)
+        end_with_failures(cx, args.argv(), &failed, is_sized)
     }
 }
 
 /// Ends a CMS.INCRBY in which the items at the positions `failed` were out of range. Servers disagree about such items, so
 /// none may reach a replica that has the other rule.
 #[cold]
-fn end_with_failures<'a>(
-    cx: &mut Cx<'_>,
-    key: &'a [u8],
-    pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>,
-    failed: &[usize],
-    is_sized: bool,
-) -> HandlerResult {
+fn end_with_failures(cx: &mut Cx<'_>, argv: Argv<'_>, failed: &[usize], is_sized: bool) -> HandlerResult {
     static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    let skips = is_sized || replication::skips_overflows(cx.session, cx.argv);
+    let key = argv.get(1);
+    let skips = is_sized || replication::skips_overflows(cx.session, argv);
     let is_from_aof = cx.session.is(SessionFlags::AOF_REPLAY) && !cx.session.is(SessionFlags::IMPORT);
     if is_from_aof && !is_sized && !HAS_WARNED.swap(true, Relaxed) {
         os::log::warning(&format!(
@@ -154,11 +150,11 @@ fn end_with_failures<'a>(
         ));
     }
     if !skips {
-        cx.server.replication.stop_before(Dialect::Redis812, cx.argv);
+        cx.server.replication.stop_before(Dialect::Redis812, argv);
     } else if cx.session.is(SessionFlags::MASTER) {
         optional_types::admit_feature(cx, key, &EXTENSIONS)?;
     } else {
-        let applied = pairs.enumerate().filter(|(at, _)| failed.binary_search(at).is_err());
+        let applied = argv.tail(2).pairs().enumerate().filter(|(at, _)| failed.binary_search(at).is_err());
         let mut words = vec![&b"CMS.INCRBY"[..], key];
         words.extend(applied.flat_map(|(_, (item, increment))| [item, increment]));
         if words.len() == 2 {

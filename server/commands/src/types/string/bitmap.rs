@@ -321,16 +321,22 @@ fn bitrangeintarray(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         && !is_reversed
         && limit > 0
     {
-        let mut piece_start = range.0 / 8 * 8;
-        search_pieces(found, range, |bytes, range| {
-            let stopped_at = each_bit(bytes, range, bit, |at| {
-                reply.integer((piece_start + at) as i64);
-                count += 1;
-                count < limit && reply.overflow.is_none()
-            });
-            piece_start += 8 * bytes.len() as u64;
-            stopped_at
-        })?;
+        let mut list = |range: (u64, u64), limit: usize| {
+            let mut piece_start = range.0 / 8 * 8;
+            search_pieces(found, range, |bytes, range| {
+                let stopped_at = each_bit(bytes, range, bit, |at| {
+                    reply.integer((piece_start + at) as i64);
+                    count += 1;
+                    count < limit && reply.overflow.is_none()
+                });
+                piece_start += 8 * bytes.len() as u64;
+                stopped_at
+            })
+        };
+        // In a range of bytes, the byte that reaches the limit is completed.
+        if let Some(last) = list(range, limit)?.filter(|last| !by_bits && last % 8 < 7) {
+            list((last + 1, last | 7), usize::MAX)?;
+        }
     }
     reply.insert_at(reply_start, |reply| reply.array(count));
     Ok(())
