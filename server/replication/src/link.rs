@@ -273,7 +273,11 @@ impl MasterLinkAttempt<'_> {
             // shutdown.
             wire.ask(&[b"REPLCONF", b"set-cluster-node-id", id.as_bytes()])?;
         }
-        let skips_overflows = !is_balas && !is_valkey && crate::overflow_rule::ask_master(wire)?;
+        // Ask Redis for its version, which a partial resync does not reveal.
+        let skips_overflows = !is_balas
+            && !is_valkey
+            && crate::inquiry::dialect_of(&crate::inquiry::hello(wire)?)
+                == Some(persistence::Dialect::Redis812);
         Ok(MasterTraits { is_balas, is_valkey, skips_overflows, takes_reports })
     }
 

@@ -6,23 +6,14 @@
 //! A replica of Redis 8.12 *marks* the command for its AOF and its replicas. The mark is a spelling of the command's name,
 //! which preserves the offsets.
 
-use crate::inquiry::{dialect_of, hello};
-use peers::PeerConnection;
-use persistence::Dialect;
 use protocol::Argv;
 use session::Session;
-use std::io;
 
 const MARKED: &[u8] = b"cMs.INCRBY";
 
 /// Whether the server that first ran this CMS.INCRBY has skipped the increments that overflow.
 pub fn skips_overflows(session: &Session, argv: Argv<'_>) -> bool {
     !session.must_obey() || session.skips_overflows || argv.name() == MARKED
-}
-
-/// Asks a Redis master for its version, which a partial resync does not reveal. Returns whether it skips overflows.
-pub(crate) fn ask_master(wire: &mut PeerConnection<'_>) -> io::Result<bool> {
-    Ok(dialect_of(&hello(wire)?) == Some(Dialect::Redis812))
 }
 
 /// Returns the marked form of the encoded command `bytes`, if it needs a mark.

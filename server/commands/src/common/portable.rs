@@ -68,3 +68,10 @@ pub(crate) fn log_contents(cx: &mut Cx<'_>, key: &[u8]) {
         progress.reset();
     }
 }
+
+/// Propagates the flag of BLESS, if `key` has it. Needed after commands that create the key anew on replicas.
+pub(crate) fn log_blessing(cx: &mut Cx<'_>, key: &[u8]) {
+    if cx.keys.held(key).is_some_and(Entry::is_blessed) {
+        cx.keys.rewrite(&persistence::rebuild::blessing(key));
+    }
+}

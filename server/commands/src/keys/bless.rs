@@ -7,18 +7,10 @@ use crate::common::prelude::*;
 use crate::common::{bounded, optional_types, reply_cursor, scan_cursor};
 use keyspace::table::TableItem;
 use persistence::rdb::BLESSED;
-use persistence::rebuild::blessing;
 use protocol::{ReplyWriter, RespVersion};
 
 const FLAG: &str = "NO-EVICT";
 const DEFAULT_COUNT: i64 = 1024;
-
-/// Propagates the flag of `key`, if it has one. Needed after commands that delete and rebuild the key on replicas.
-pub(crate) fn log_flag(cx: &mut Cx<'_>, key: &[u8]) {
-    if cx.keys.held(key).is_some_and(Entry::is_blessed) {
-        cx.keys.rewrite(&blessing(key));
-    }
-}
 
 fn expect_flag(args: &mut Args<'_>) -> HandlerResult {
     if args.flag(FLAG) { Ok(()) } else { Err(ReplyError::SYNTAX) }

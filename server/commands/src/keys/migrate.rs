@@ -2,7 +2,7 @@
 
 use super::payload::{self, PortablePayload};
 use crate::common::expiry::is_past;
-use crate::common::portable::log_contents;
+use crate::common::portable::{log_blessing, log_contents};
 use crate::common::prelude::*;
 use command_table::KeyFlags;
 use command_table::secrets::{self, SecretArgs};
@@ -152,7 +152,7 @@ fn restore_command(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             portable.log_rest(cx, key);
         }
         if unblessed.is_some() {
-            super::bless::log_flag(cx, key);
+            log_blessing(cx, key);
         }
     }
     cx.keys.changed(key, EventClasses::GENERIC, "restore");

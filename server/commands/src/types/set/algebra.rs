@@ -289,7 +289,7 @@ fn store_timed(
     }
     if is_logged {
         log_all_times::<SetValue>(cx, key);
-        crate::keys::bless::log_flag(cx, key);
+        crate::common::portable::log_blessing(cx, key);
     }
     Ok(())
 }
