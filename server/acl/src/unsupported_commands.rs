@@ -9,7 +9,7 @@ use protocol::DataType;
 const MODULES: &str = "json ft _ft search ts timeseries bf cf cms topk tdigest";
 
 /// Unsupported commands outside those modules. Listing a command also covers its subcommands.
-const COMMANDS: &str = "backup bless himport bitrangeintarray config|info";
+const COMMANDS: &str = "backup config|info";
 
 /// Whether `name` is one of the unsupported commands or categories. A category name includes its `@`.
 pub fn contains(name: &[u8]) -> bool {

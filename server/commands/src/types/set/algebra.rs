@@ -280,6 +280,7 @@ fn store_timed(
     }
     if is_logged {
         log_all_times::<SetValue>(cx, key);
+        crate::common::portable::log_blessing(cx, key);
     }
     Ok(())
 }
