@@ -1,4 +1,4 @@
-"""Compares the memory and CPU time of time series in Balas and in Redis 8 with RedisTimeSeries.
+"""Compares the memory and CPU time of time series in Balas and in Redis 8.10 or later with RedisTimeSeries.
 
 It needs `pip install redis`.
 """
@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from datetime import UTC, datetime
-from itertools import islice
+from itertools import chain, islice
 from pathlib import Path
 
 import redis
@@ -102,9 +102,25 @@ def operations(real: list[Series]) -> dict[str, tuple[list[Command], list[Comman
     keys = [rng.randrange(len(real)) for _ in range(20_000)]
     batches = (loaded[at : at + 20] for at in range(0, len(loaded), 20))
     late = ((key, rng.choice(real[key])) for key in keys)
+    short, hosts = small_series(20_000), [f"host=host{key * 4}" for key in keys[:3000]]
+    appends = [(f"metric:{at % 20_000}", START + (10 + at // 20_000) * 10_000, at % 997 / 10) for at in range(400_000)]
+    labeled: list[Command] = [["TS.CREATE", f"metric:{key}", "LABELS", "set", key // 4] for key in range(len(real))]
+
+    def times(key: int, count: int) -> tuple[int, int]:
+        first = rng.randrange(max(len(real[key]) - count, 1))
+        return real[key][first][0], real[key][first : first + count][-1][0]
+
+    def grouped(*aggregation: object) -> list[Command]:
+        query = ["GROUPBY", "set", "REDUCE", "avg"]
+        return [["TS.MRANGE", *times(key, 1000), *aggregation, "FILTER", f"set={key // 4}", *query] for key in keys[:500]]
+
     return {
         "TS.ADD": (creations, loaded),
         "TS.MADD of 20": (creations, [["TS.MADD", *(word for add in batch for word in add[1:])] for batch in batches]),
+        "TS.MADD of 200, short series": (
+            short,
+            [["TS.MADD", *chain(*appends[at : at + 200])] for at in range(0, len(appends), 200)],
+        ),
         "late TS.ADD": (
             loaded,
             [["TS.ADD", f"metric:{key}", at + 1000, value, "ON_DUPLICATE", "LAST"] for key, (at, value) in late],
@@ -118,7 +134,24 @@ def operations(real: list[Series]) -> dict[str, tuple[list[Command], list[Comman
             [["TS.RANGE", f"metric:{key}", "-", "+", "AGGREGATION", "max", 3_600_000] for key in keys[:3000]],
         ),
         "TS.REVRANGE, last 5": (loaded, [["TS.REVRANGE", f"metric:{key}", "-", "+", "COUNT", 5] for key in keys * 3]),
-        "TS.MGET of 100": (small_series(20_000), [["TS.MGET", "FILTER", f"host=host{key * 4}"] for key in keys[:3000]]),
+        "TS.MGET of 100": (short, [["TS.MGET", "FILTER", host] for host in hosts]),
+        "TS.MRANGE, grouped": (labeled + loaded, grouped()),
+        "TS.MRANGE, grouped hourly sums": (labeled + loaded, grouped("AGGREGATION", "sum", 3_600_000)),
+        "TS.MRANGE, 100 short series grouped": (
+            short,
+            [["TS.MRANGE", "-", "+", "FILTER", host, "GROUPBY", "zone", "REDUCE", "max"] for host in hosts],
+        ),
+        "TS.MRANGE of 100, EXCLUDEEMPTY": (
+            short,
+            [["TS.MRANGE", "-", "+", "FILTER_BY_VALUE", 0, 1, "EXCLUDEEMPTY", "FILTER", host] for host in hosts],
+        ),
+        "TS.NRANGE of 2": (
+            loaded,
+            [["TS.NRANGE", 2, f"metric:{key}", f"metric:{max(key - 1, 0)}", *times(key, 100)] for key in keys[:3000]],
+        ),
+        "TS.READ of 10": (loaded, [["TS.READ", f"metric:{key}", times(key, 10)[0], "MAX_COUNT", 10] for key in keys]),
+        "TS.QUERYLABELS of 100": (short, [["TS.QUERYLABELS", "VALUES", "metric", "FILTER", host] for host in hosts]),
+        "TS.QUERYLABELS of 20,000": (short, [["TS.QUERYLABELS", "LABELS"]] * 20),
     }
 
 

@@ -1,4 +1,4 @@
-"""Compares the replies of Balas and of Redis 8 with RedisTimeSeries to seeded TS commands.
+"""Compares the replies of Balas and of Redis 8.10 or later with RedisTimeSeries to seeded TS commands.
 
 Between rounds, each server restarts with the other's RDB file. Exits with 1 after a difference. The commands avoid
 the bugs of Redis that docs/reference/time-series.md lists.
@@ -22,9 +22,11 @@ UNORDERED = "min|max|sum|avg|count|range|std.p|std.s|var.p|var.s"
 PLAIN = f"{UNORDERED}|first|last"
 BUCKETS = "1|7|50|1000 ?BUCKETTIMESTAMP_-|BUCKETTIMESTAMP_+|BUCKETTIMESTAMP_~"
 FILTER = "FILTER kind=a|kind=(a,b)|kind=b ?room=|room!=|room!=1|room=(1,2)|room!=(2,3)"
+ANY = "K|K|kept|gaps|d0|d1"
 LABELS = "?WITHLABELS|SELECTED_LABELS_room_none"
-# In a template, `A|B` is a choice, `?A` is optional, and `_` separates the words of one choice. `K` is a series without
-# rules, `T` a new time, `P` a past one, and `V` a value. The series `gaps` has NaN, and `raw` has rules.
+# In a template, `A|B` is a choice, `?A` is optional, `_` separates the words of one choice, and `-` within a
+# word stands for `_`. `K` is a series without rules, `T` a new time, `P` a past one, and `V` a value. The series `gaps`
+# has NaN, and `raw` has rules.
 CREATIONS = [
     "TS.CREATE K ?ENCODING_UNCOMPRESSED ?CHUNK_SIZE_128 DUPLICATE_POLICY BLOCK|LAST|FIRST|MIN|MAX|SUM ?IGNORE_3_20"
     " LABELS kind a|b ?room_1|room_2",
@@ -56,7 +58,16 @@ READS = [
     f"TS.REVRANGE K|kept|gaps - + COUNT 6 AGGREGATION {UNORDERED}|countnan|countall {BUCKETS} EMPTY",
     "TS.RANGE|TS.REVRANGE K -|P +|P COUNT 6 ?ALIGN_5 AGGREGATION twa|twa,sum 1|7|50|1000 ?EMPTY|BUCKETTIMESTAMP_+",
     f"TS.MGET {LABELS} {FILTER}",
-    f"TS.MRANGE|TS.MREVRANGE P P {LABELS} COUNT 2 ?AGGREGATION_avg_50 {FILTER}",
+    f"TS.MRANGE|TS.MREVRANGE P P {LABELS} COUNT 2 ?AGGREGATION_avg_50 ?EXCLUDEEMPTY {FILTER}",
+    f"TS.MRANGE|TS.MREVRANGE P P ?FILTER-BY-VALUE_0_50 COUNT 9 {FILTER} GROUPBY kind|room"
+    f" REDUCE {UNORDERED}|countnan|countall",
+    f"TS.NRANGE|TS.NREVRANGE 3 {ANY} {ANY} {ANY} -|P +|P ?LATEST ?FILTER-BY-VALUE_0_50 ?FILTER-BY-TS_P_P_P COUNT 6",
+    f"TS.NRANGE|TS.NREVRANGE 2 K|kept|gaps K|kept|gaps P +|P ?FILTER-BY-VALUE_0_50 COUNT 6 ?ALIGN_-|ALIGN_5"
+    f" AGGREGATION {PLAIN}|min,countnan {PLAIN}|countall|count,max {BUCKETS} ?EMPTY",
+    "TS.NRANGE|TS.NREVRANGE 2 K K -|P + COUNT 6 AGGREGATION twa twa,sum|avg 1|7|50|1000",
+    f"TS.READ {ANY}|none|text -|+|$|P|P MAX-COUNT 1|5",
+    "TS.QUERYLABELS LABELS|VALUES_kind|VALUES_room|VALUES_none",
+    f"TS.QUERYLABELS LABELS|VALUES_kind|VALUES_room {FILTER}",
     f"TS.MRANGE|TS.MREVRANGE P + {LABELS} COUNT 3 AGGREGATION max 50 {FILTER} GROUPBY kind|room"
     " REDUCE min|max|sum|avg|count|range|var.s",
 ]
@@ -76,8 +87,8 @@ def commands(rng: Random, clock: list[int], templates: list[str], count: int) ->
     for _ in range(count):
         chosen = [word.lstrip("?") for word in rng.choice(templates).split() if word[0] != "?" or rng.random() < 0.4]
         line = " ".join(rng.choice(word.split("|")) for word in chosen)
-        words = re.sub(r"(?<!ON)(?<!CHUNK)(?<!SELECTED)_(?!POLICY)", " ", line).replace("-BY-", "_BY_").split()
-        words = [str(makers[word]()) if word in makers else word for word in words]
+        words = re.sub(r"(?<!ON)(?<!CHUNK)(?<!SELECTED)_(?!POLICY)", " ", line).split()
+        words = [str(makers[word]()) if word in makers else re.sub(r"\b-\b", "_", word) for word in words]
         if "twa" in line and words[2:4] and all(map(str.isdigit, words[2:4])):
             words[2:4] = sorted(words[2:4], key=int)
         yield " ".join(words)
@@ -131,13 +142,13 @@ def lines(seed: int, steps: int) -> Iterator[str | None]:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/compare/series", description=__doc__)
     parser.add_argument("balas", type=program, help="the program of Balas")
-    parser.add_argument("redis", type=program, help="Redis 8")
+    parser.add_argument("redis", type=program, help="Redis 8.10 or later")
     parser.add_argument("module", type=Path, help="the library of RedisTimeSeries")
     parser.add_argument("--seeds", type=int, default=50, help="the number of seeds, from 0")
     parser.add_argument("--steps", type=int, default=1500, help="the number of commands in each of three rounds")
     parser.add_argument("--record", type=Path, help="a file for the replies of Redis, such as tests/data/series.txt")
     options = parser.parse_args()
-    recording, differences = ["# Replies of Redis 8.8, from tests/compare/series. `?` stands for any value."], 0
+    recording, differences = ["# Replies of Redis, from tests/compare/series. `?` stands for any value."], 0
     with ExitStack() as cleanup:
         common = ["enable-debug-command yes"]
         servers = [

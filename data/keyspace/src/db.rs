@@ -357,6 +357,12 @@ impl Db {
         keys
     }
 
+    /// Returns the keys of all time series with labels, in any order.
+    pub fn labeled_series(&self) -> Vec<KeyName> {
+        let keys = if self.is_empty() { Vec::new() } else { self.labels().keys() };
+        foldhash::HashSet::from_iter(keys).into_iter().collect()
+    }
+
     /// Empties the index of the time series before a flush, so that the caller can free it in the background.
     pub fn take_labels(&self) -> Option<LabelIndex> {
         Some(std::mem::take(&mut *self.db_counts.get()?.labels.lock())).filter(|index| !index.is_empty())

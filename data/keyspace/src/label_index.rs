@@ -30,6 +30,11 @@ impl LabelIndex {
         labels.iter().for_each(|label| _ = self.0.remove(&(hash_of(label), key.clone())));
     }
 
+    /// Returns each key once for each of its labels.
+    pub(crate) fn keys(&self) -> Vec<KeyName> {
+        self.0.iter().map(|(_, key)| key.clone()).collect()
+    }
+
     /// Returns the keys that meet the most selective condition of `filter`. The time depends only on their number.
     pub(crate) fn candidates(&self, filter: &LabelFilter) -> Vec<KeyName> {
         let mut lists = Vec::from_iter(filter.required().map(|(name, values)| {

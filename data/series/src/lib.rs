@@ -23,6 +23,9 @@ mod writes;
 mod range;
 mod matches;
 mod syntax;
+mod joined;
+mod tail;
+mod label_list;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -33,6 +36,8 @@ mod model_tests;
 pub use aggregate::{Aggregator, OVERFLOW_SCALE, Totals};
 pub use bucket::Bucket;
 pub use buckets::Buckets;
+pub use joined::JoinedQuery;
+pub use label_list::{LabelList, LabelListing};
 pub use labels::{LabelFilter, Labels};
 pub use matches::{LabelChoice, LabelQuery, QueryOutput, SeriesGroup, SeriesMatch};
 pub use number::{append_value, parse_value};
@@ -42,6 +47,7 @@ pub use rule::{DestinationWrite, OpenBucket, Rule};
 pub use samples::{ChunkInfo, DefragPolicy, Samples};
 pub use series::{CompactionLinks, DuplicatePolicy, SeriesSettings, TimeSeries, WriteError};
 pub use syntax::{CHUNK_BYTES, SeriesOptions, parse_duplicate_option, parse_rule, parse_span, position_of};
+pub use tail::TailQuery;
 pub use weighted::WeightedMean;
 pub use writes::{Compaction, RuleWrite};
 

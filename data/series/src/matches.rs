@@ -13,6 +13,8 @@ pub struct LabelQuery {
     pub filter: LabelFilter,
     pub labels: LabelChoice,
     pub output: QueryOutput,
+    /// EXCLUDEEMPTY: whether the reply omits the series without rows.
+    pub omits_empty: bool,
 }
 
 /// The labels that a reply includes.
@@ -58,7 +60,7 @@ struct Cells<F> {
     is_complete: bool,
 }
 
-impl<F: FnMut(usize) -> bool> Rows for Cells<F> {
+impl<F: FnMut(u64) -> bool> Rows for Cells<F> {
     fn push(&mut self, time: u64, values: &[f64]) -> ControlFlow<()> {
         self.expect(1, values.len())?;
         self.cells.push(time);
@@ -71,13 +73,28 @@ impl<F: FnMut(usize) -> bool> Rows for Cells<F> {
         let needed = rows.saturating_mul(1 + columns);
         if needed > self.cells.capacity() - self.cells.len() {
             let more = needed.max(self.cells.len() / 2);
-            self.is_complete &= (self.has_room_for)(more.saturating_mul(size_of::<u64>()));
+            self.is_complete &= (self.has_room_for)(more.saturating_mul(size_of::<u64>()) as u64);
             if !self.is_complete {
                 return ControlFlow::Break(());
             }
             self.cells.reserve_exact(more.max(if self.cells.is_empty() { 0 } else { 32 }));
         }
         ControlFlow::Continue(())
+    }
+}
+
+impl RangeQuery {
+    /// Returns rows like [`SeriesMatch::cells`], or `None` if `has_room_for` refuses a number of additional bytes.
+    pub fn cells(
+        &self,
+        series: &TimeSeries,
+        latest: Option<Sample>,
+        budget: &mut BucketBudget,
+        has_room_for: impl FnMut(u64) -> bool,
+    ) -> Result<Option<Vec<u64>>, TooManyBuckets> {
+        let mut rows = Cells { cells: Vec::new(), has_room_for, is_complete: true };
+        self.run(series, latest, budget, &mut rows)?;
+        Ok(rows.is_complete.then_some(rows.cells))
     }
 }
 
@@ -101,21 +118,18 @@ impl LabelQuery {
         series: &TimeSeries,
         latest: Option<Sample>,
         budget: &mut BucketBudget,
-        has_room_for: impl FnMut(usize) -> bool,
+        has_room_for: impl FnMut(u64) -> bool,
     ) -> Result<Option<SeriesMatch>, TooManyBuckets> {
-        let mut rows = Cells { cells: Vec::new(), has_room_for, is_complete: true };
-        match &self.output {
-            QueryOutput::Keys => {}
-            QueryOutput::Last { .. } => {
-                rows.cells = latest
+        let cells = match &self.output {
+            QueryOutput::Keys => Some(Vec::new()),
+            QueryOutput::Last { .. } => Some(
+                latest
                     .or(series.samples.last())
-                    .map_or(Vec::new(), |last| vec![last.time, last.value.to_bits()]);
-            }
-            QueryOutput::Range { range, .. } => _ = range.run(series, latest, budget, &mut rows)?,
-        }
-        let found =
-            SeriesMatch { key: series.name.clone(), labels: series.labels.clone(), cells: rows.cells };
-        Ok(rows.is_complete.then_some(found))
+                    .map_or(Vec::new(), |last| vec![last.time, last.value.to_bits()]),
+            ),
+            QueryOutput::Range { range, .. } => range.cells(series, latest, budget, has_room_for)?,
+        };
+        Ok(cells.map(|cells| SeriesMatch { key: series.name.clone(), labels: series.labels.clone(), cells }))
     }
 }
 

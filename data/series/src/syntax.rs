@@ -15,16 +15,17 @@ pub const CHUNK_BYTES: RangeInclusive<i64> = 48..=1 << 20;
 /// The number of times that FILTER_BY_TS uses.
 const FILTERED_TIMES_MAX: usize = 128;
 
-type Words<'a> = &'a [&'a [u8]];
-type Result<T> = std::result::Result<T, SyntaxError>;
+pub(crate) type Words<'a> = &'a [&'a [u8]];
+pub(crate) type Result<T> = std::result::Result<T, SyntaxError>;
 
 macro_rules! error {
     ($text:literal) => {
-        SyntaxError::Text(concat!("ERR TSDB: ", $text))
+        $crate::SyntaxError::Text(concat!("ERR TSDB: ", $text))
     };
 }
+pub(crate) use error;
 
-fn is(word: &[u8], name: &str) -> bool {
+pub(crate) fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
@@ -41,7 +42,7 @@ fn integer(words: Words<'_>, at: usize) -> Option<i64> {
     parse_i64(words.get(at)?)
 }
 
-fn time(word: &[u8]) -> Option<u64> {
+pub(crate) fn time(word: &[u8]) -> Option<u64> {
     parse_i64(word)?.try_into().ok()
 }
 
@@ -114,11 +115,10 @@ pub fn parse_span(from: &[u8], to: &[u8]) -> Result<RangeInclusive<u64>> {
     Ok(from..=to)
 }
 
-/// Parses the two words after AGGREGATION.
-fn parse_aggregators(words: Words<'_>) -> Result<(Vec<Aggregator>, u64)> {
-    let duration = integer(words, 1).ok_or(error!("Couldn't parse AGGREGATION"))?;
+/// Parses names that are separated by commas.
+pub(crate) fn parse_aggregator_list(word: &[u8]) -> Result<Vec<Aggregator>> {
     let mut aggregators = Vec::new();
-    for name in words[0].split(|&byte| byte == b',') {
+    for name in word.split(|&byte| byte == b',') {
         if name.is_empty() {
             return Err(error!("Empty aggregation type in list"));
         }
@@ -127,6 +127,13 @@ fn parse_aggregators(words: Words<'_>) -> Result<(Vec<Aggregator>, u64)> {
         }
         aggregators.push(Aggregator::named(name).ok_or(error!("Unknown aggregation type"))?);
     }
+    Ok(aggregators)
+}
+
+/// Parses the two words after AGGREGATION.
+fn parse_aggregators(words: Words<'_>) -> Result<(Vec<Aggregator>, u64)> {
+    let duration = integer(words, 1).ok_or(error!("Couldn't parse AGGREGATION"))?;
+    let aggregators = parse_aggregator_list(words[0])?;
     if duration <= 0 {
         return Err(error!("bucketDuration must be greater than zero"));
     }
@@ -236,6 +243,7 @@ impl LabelQuery {
                 filter: LabelFilter::parse(words)?,
                 labels: LabelChoice::None,
                 output: QueryOutput::Keys,
+                omits_empty: false,
             }),
             b"ts.mget" => {
                 let (options, filter) =
@@ -245,6 +253,7 @@ impl LabelQuery {
                     labels: parse_choice(words)?,
                     filter: LabelFilter::parse(&filter[1..])?,
                     output,
+                    omits_empty: false,
                 })
             }
             b"ts.mrange" => parse_ranges(words, Direction::Forward),
@@ -266,6 +275,12 @@ fn parse_ranges(words: Words<'_>, direction: Direction) -> Result<LabelQuery> {
         Some([]) => return Err(error!("missing labels for filter argument")),
         Some(filter) => LabelFilter::parse(filter)?,
     };
+    let omits_empty = position_of(options, "EXCLUDEEMPTY").is_some();
+    if let [_, _, rest @ ..] = &words[group_at..]
+        && (omits_empty || position_of(rest, "EXCLUDEEMPTY").is_some())
+    {
+        return Err(error!("EXCLUDEEMPTY is not allowed with GROUPBY"));
+    }
     let grouping = match &words[group_at..] {
         [] => None,
         [_, label, word, reducer] if is(word, "REDUCE") => {
@@ -279,11 +294,12 @@ fn parse_ranges(words: Words<'_>, direction: Direction) -> Result<LabelQuery> {
     if grouping.is_some() && range.columns() > 1 {
         return Err(error!("GROUPBY is not allowed when multiple aggregators are specified"));
     }
-    Ok(LabelQuery { filter, labels, output: QueryOutput::Range { range, grouping } })
+    Ok(LabelQuery { filter, labels, output: QueryOutput::Range { range, grouping }, omits_empty })
 }
 
 fn parse_choice(words: Words<'_>) -> Result<LabelChoice> {
-    const ENDS: [&str; 6] = ["FILTER", "AGGREGATION", "COUNT", "FILTER_BY_TS", "FILTER_BY_VALUE", "GROUPBY"];
+    const ENDS: [&str; 7] =
+        ["FILTER", "EXCLUDEEMPTY", "AGGREGATION", "COUNT", "FILTER_BY_TS", "FILTER_BY_VALUE", "GROUPBY"];
     match (position_of(words, "WITHLABELS"), after(words, "SELECTED_LABELS")) {
         (None, None) => Ok(LabelChoice::None),
         (Some(_), None) => Ok(LabelChoice::All),

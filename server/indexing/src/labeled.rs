@@ -3,6 +3,7 @@
 //! A slot is locked only to take a reference to a series. A write during the evaluation then copies the series' open chunk.
 
 use crate::memory_limit::has_room_for;
+use crate::series_lookup::SeriesLookup;
 use crate::shard_request::{KeyScope, ShardQuery, ShardScope};
 use crate::shards::retry_unsettled;
 use crate::{Deadline, Result, SearchError, SearchService, patterns};
@@ -13,13 +14,8 @@ use os::data_clock;
 use protocol::{ReplyError, Slot};
 use series::{BucketBudget, KeyName, LabelQuery, QueryOutput, SeriesMatch, SyntaxError};
 use std::cell::RefCell;
-use std::time::Duration;
 use store::{AccessClock, IndexerLockMode};
 
-/// How long to wait for a slot before checking the deadline, and letting commands with exclusive access run.
-const LOCK_TIMEOUT: Duration = Duration::from_millis(1);
-/// The number of series between two checks of the deadline.
-const STEP_SERIES: usize = 64;
 const FORBIDDEN: ReplyError = ReplyError::fixed(
     "NOPERM TSDB: current user doesn't have read permission to one or more keys that match the specified filter",
 );
@@ -112,6 +108,10 @@ impl SearchService {
         if matches.len() < found && !matches!(query.request.output, QueryOutput::Keys) {
             return Err(FORBIDDEN.into());
         }
+        // This is not left to the shards, because those of Balas 0.7.0 ignore the option.
+        if query.request.omits_empty {
+            matches.retain(|found| !found.cells.is_empty());
+        }
         Ok(matches)
     }
 
@@ -121,31 +121,23 @@ impl SearchService {
         scope: Option<&KeyScope<'_>>,
         access: IndexerLockMode,
     ) -> Result<Vec<SeriesMatch>> {
-        // SWAPDB can run between the steps, so each step looks up the database.
-        let (db, request) = (|| &self.data.keyspace().dbs()[query.db], &query.request);
-        let candidates = until_ready(query, || {
-            self.data.beside_commands(access, || db().series_candidates(&request.filter))
-        })?;
+        let lookup = SeriesLookup { data: &self.data, db: query.db, access, deadline: &query.deadline };
+        let request = &query.request;
         let (mut matches, now_ms) = (Vec::new(), data_clock::now_ms());
         let (clock, mut budget) =
             (AccessClock::new(&self.config.settings_shared(), now_ms), BucketBudget::default());
         let rng = RefCell::new(fastrand::Rng::with_seed(query.touch_seed.unwrap_or(0)));
         let fetch = |key: &[u8], is_used: &dyn Fn(&TimeSeriesValue) -> bool| {
-            let value_of = |mut slot: keyspace::SlotGuard<'_>| {
+            lookup.with_slot(key, |mut slot| {
                 let value = slot.get(key).filter(|entry| !entry.is_expired(now_ms))?.object_arc().cloned();
                 if query.touch_seed.is_some() && series_of(&value).is_some_and(is_used) {
                     slot.get_and_touch(key, |bits| clock.read(bits, &mut rng.borrow_mut()));
                 }
                 value
-            };
-            let attempt = || db().try_lock_for(Slot::of(key), LOCK_TIMEOUT).map(value_of);
-            until_ready(query, || self.data.beside_commands(access, attempt).flatten())
+            })
         };
         let is_match = |series: &TimeSeriesValue| request.filter.matches(&series.labels);
-        for (index, key) in candidates.iter().enumerate() {
-            if index % STEP_SERIES == STEP_SERIES - 1 && query.deadline.has_passed() {
-                return Err(SearchError::TIMEOUT);
-            }
+        lookup.each_candidate(Some(&request.filter), |key| {
             let (mut value, mut source) = (fetch(key, &is_match)?, None);
             if let Some(name) = series_of(&value)
                 .filter(|series| request.wants_latest() && is_match(series))
@@ -155,15 +147,15 @@ impl SearchService {
                 // The bucket may have closed since the first lookup.
                 value = fetch(key, &|_| false)?;
             }
-            let Some(series) = series_of(&value).filter(|series| is_match(series)) else {
-                continue;
-            };
-            if scope.is_none_or(|scope| scope.accept(key)) {
+            if let Some(series) = series_of(&value).filter(|series| is_match(series))
+                && scope.is_none_or(|scope| scope.accept(key))
+            {
                 let latest = series_of(&source).and_then(|source| series.latest_from(source));
-                let found = request.evaluate(series, latest, &mut budget, |bytes| has_room_for(bytes as u64));
+                let found = request.evaluate(series, latest, &mut budget, has_room_for);
                 matches.push(found.map_err(ReplyError::from)?.ok_or(SearchError::TooLarge)?);
             }
-        }
+            Ok(())
+        })?;
         Ok(matches)
     }
 
@@ -189,14 +181,4 @@ impl SearchService {
 
 fn series_of(value: &Option<SharedObject>) -> Option<&TimeSeriesValue> {
     TimeSeriesValue::from_object(value.as_ref()?)
-}
-
-fn until_ready<T>(query: &SeriesQuery, attempt: impl Fn() -> Option<T>) -> Result<T> {
-    loop {
-        match attempt() {
-            Some(result) => return Ok(result),
-            None if query.deadline.has_passed() => return Err(SearchError::TIMEOUT),
-            None => {}
-        }
-    }
 }

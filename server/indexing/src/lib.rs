@@ -34,14 +34,17 @@ mod vocabulary;
 mod profile;
 mod aggregation;
 mod cursors;
+mod series_lookup;
 mod labeled;
+mod label_list;
 
 pub use cpu::with_cpu_nanos;
 pub use cursors::{AggregateCursor, CursorOwner};
 pub use deadline::Deadline;
 pub use error::SearchError;
+pub use label_list::LabelListQuery;
 pub use labeled::SeriesQuery;
-pub use memory_limit::MemoryLimit;
+pub use memory_limit::{MemoryLimit, has_room_for};
 pub use messages::write_info;
 pub use profile::ProfileRequest;
 pub use purge::is_quick_to_purge;

@@ -64,7 +64,7 @@ pub(crate) fn is_exceeded() -> bool {
 }
 
 /// Whether this thread's search may allocate `more_bytes`. If not, it counts as having exceeded its limit.
-pub(crate) fn has_room_for(more_bytes: u64) -> bool {
+pub fn has_room_for(more_bytes: u64) -> bool {
     let bytes = memory::search_bytes().saturating_add(more_bytes);
     let all_bytes = || SEARCHES.bytes().saturating_add(more_bytes);
     if bytes > SMALL_BYTES

@@ -1,6 +1,6 @@
 //! The requests that shards answer, and the set of keys that each answer covers.
 
-use crate::{Deadline, Result, SearchService};
+use crate::{Deadline, Result, SearchService, patterns};
 use cluster_bus::SlotSet;
 use config::Settings;
 use protocol::{ArgVec, Slot};
@@ -41,9 +41,7 @@ impl<Q: ShardRequest> ShardQuery for PreparedQuery<Q> {
     fn words(&self) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
         let head =
             vec![Q::NAME.into(), self.index.definition.name().into(), self.index.version.to_string().into()];
-        let pattern_count = self.patterns.as_ref().map_or(-1, |patterns| patterns.len() as i64);
-        let mut tail = vec![pattern_count.to_string().into_bytes()];
-        tail.extend(self.patterns.iter().flatten().map(|pattern| pattern.to_vec()));
+        let mut tail = patterns::words(self.patterns.as_deref());
         tail.extend(self.args.as_argv().iter().map(Vec::from).chain(Q::args_for_shards()));
         (head, tail)
     }

@@ -23,8 +23,8 @@ pub enum IoThreadMessage {
     /// Unblocks a client with `reply`. If the command wrote anything, `write_offset` is the resulting write log offset.
     Unblock { client: u64, reply: Vec<u8>, write_offset: Option<u64>, ticket: CommitTicket },
     /// A key that clients are blocked on was removed. The thread must unblock the clients whose command fails without
-    /// the key, such as XREADGROUP.
-    KeyReady { db: usize, key: Box<[u8]> },
+    /// the key, such as XREADGROUP. With `only`, it reruns the command of just that client, whose wait has timed out.
+    KeyReady { db: usize, key: Box<[u8]>, only: Option<u64> },
     /// A Pub/Sub message. The clients in `served` have received it already.
     Deliver { delivery: Box<PubSubDelivery>, served: Vec<u64> },
     /// A shard channel has moved to another node, so the subscriptions of these clients end.

@@ -531,4 +531,8 @@ pub struct BlockedCommand {
     pub places: Vec<DbSlot>,
     /// The time at which the command times out, if it has a timeout.
     pub deadline_ms: Option<i64>,
+    /// For [`BlockedOn::Series`]: the wait has timed out, so the next run must reply.
+    pub is_overdue: AtomicBool,
+    /// For [`BlockedOn::Series`]: the key existed in the last run. If it is missing in the next, it was deleted.
+    pub has_seen_key: AtomicBool,
 }

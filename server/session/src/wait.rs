@@ -144,6 +144,9 @@ pub enum BlockedOn {
     Stream,
     /// A stream with a consumer group. Deleting the stream or the group also unblocks the command.
     Group,
+    /// A time series with enough samples. Deleting it also unblocks the command. After a timeout, the command runs once more,
+    /// to reply with the samples that exist.
+    Series,
 }
 
 impl BlockedOn {
@@ -152,7 +155,7 @@ impl BlockedOn {
             BlockedOn::List | BlockedOn::LongerList => found == Some(Type::List),
             BlockedOn::SortedSet => found == Some(Type::ZSet),
             BlockedOn::Stream => found == Some(Type::Stream),
-            BlockedOn::Group => true,
+            BlockedOn::Group | BlockedOn::Series => true,
         }
     }
 }

@@ -58,7 +58,7 @@ pub struct BlockedClients {
 #[derive(Default)]
 pub struct BlockedClientMetrics {
     pub keys: usize,
-    /// The number of keys whose deletion would unblock a client, which applies to streams read with XREADGROUP.
+    /// The number of keys whose deletion would unblock a client, which applies to XREADGROUP and TS.READ.
     pub keys_on_nokey: usize,
     pub with_deadline: usize,
 }
@@ -68,8 +68,8 @@ pub struct BlockedClientMetrics {
 struct BlockedClientCounts {
     /// The number of waiters per (database, key hash).
     by_key: HashMap<(usize, u64), usize>,
-    /// The number of XREADGROUP waiters per (database, key hash).
-    by_group_key: HashMap<(usize, u64), usize>,
+    /// The same for the waiters that a deletion unblocks.
+    by_needed_key: HashMap<(usize, u64), usize>,
     with_deadline: usize,
 }
 
@@ -79,8 +79,8 @@ impl BlockedClientCounts {
         if waiter.deadline_ms.is_some() {
             self.with_deadline = self.with_deadline.saturating_add_signed(change);
         }
-        let of_groups = (waiter.awaits == BlockedOn::Group).then_some(&mut self.by_group_key);
-        for table in of_groups.into_iter().chain([&mut self.by_key]) {
+        let needs_key = matches!(waiter.awaits, BlockedOn::Group | BlockedOn::Series);
+        for table in needs_key.then_some(&mut self.by_needed_key).into_iter().chain([&mut self.by_key]) {
             for key in waiter.keys.iter().map(|key| (waiter.session.db(), keyspace::hash::hash(key))) {
                 let count = table.entry(key).or_default();
                 *count = count.saturating_add_signed(change);
@@ -147,10 +147,10 @@ impl BlockedClients {
     }
 
     pub fn summary(&self) -> BlockedClientMetrics {
-        let BlockedClientCounts { by_key, by_group_key, with_deadline } = &*self.counts.lock();
+        let BlockedClientCounts { by_key, by_needed_key, with_deadline } = &*self.counts.lock();
         BlockedClientMetrics {
             keys: by_key.len(),
-            keys_on_nokey: by_group_key.len(),
+            keys_on_nokey: by_needed_key.len(),
             with_deadline: *with_deadline,
         }
     }
@@ -203,7 +203,8 @@ impl Dataset {
         if let Some(&first) = side.blocked.get(key).first()
             && let Some(waiter) = self.waiters.get(first)
         {
-            self.mailboxes.post(waiter.session.thread(), IoThreadMessage::KeyReady { db, key: key.into() });
+            self.mailboxes
+                .post(waiter.session.thread(), IoThreadMessage::KeyReady { db, key: key.into(), only: None });
         }
     }
 
@@ -219,8 +220,21 @@ impl Dataset {
         });
         self.waiters.retries_ms.lock().shrink_if_sparse();
         for ((db, key), thread) in due {
-            self.mailboxes.post(thread, IoThreadMessage::KeyReady { db, key });
+            self.mailboxes.post(thread, IoThreadMessage::KeyReady { db, key, only: None });
         }
+    }
+
+    /// Handles the timeout of a command that [replies by itself](BlockedOn::Series), by asking its thread to run it a last time.
+    /// Returns false for any other command, and if the client has been served.
+    pub fn rerun_overdue(&self, waiter: &BlockedCommand) -> bool {
+        let (db, client) = (waiter.session.db(), waiter.session.id());
+        if waiter.awaits != BlockedOn::Series || self.waiters.get(client).is_none() {
+            return false;
+        }
+        waiter.is_overdue.store(true, Relaxed);
+        let message = IoThreadMessage::KeyReady { db, key: waiter.keys[0].clone(), only: Some(client) };
+        self.mailboxes.post(waiter.session.thread(), message);
+        true
     }
 
     /// Records statistics for a blocked command that ended without being rerun, for example on a timeout.
@@ -259,6 +273,9 @@ impl Dataset {
         error: Option<&ReplyError>,
     ) -> bool {
         let Some(waiter) = conn.session().blocked().cloned() else { return false };
+        if error.is_none() && self.rerun_overdue(&waiter) {
+            return true;
+        }
         if !self.forget_waiter(conn.session_mut()) {
             return false;
         }

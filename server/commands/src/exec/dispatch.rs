@@ -389,8 +389,8 @@ impl Executor {
         db.prefetch_keys(keys);
     }
 
-    /// Serves the clients that are blocked on a key which another thread has removed.
-    pub fn serve_key(&mut self, batch: &BatchContext, db: usize, key: Box<[u8]>) {
+    /// Serves the clients that are blocked on a key which another thread has removed, or `only` one of them.
+    pub fn serve_key(&mut self, batch: &BatchContext, db: usize, key: Box<[u8]>, only: Option<u64>) {
         let logged = batch.logged && !batch.role_is_replica;
         self.effects.begin(logged);
         self.effects.wake_only([(db, key)]);
@@ -408,7 +408,7 @@ impl Executor {
         let server = &self.server;
         let stats = &self.stats;
         let timer = &mut self.timer;
-        serve(UnblockContext { server, batch, stats, timer }, keys);
+        serve(UnblockContext { server, batch, stats, timer }, keys, only);
         self.effects.add_to_stats(&self.stats);
     }
 }
@@ -434,7 +434,7 @@ fn serve_ready(cx: Cx<'_>) {
     // Begin a new batch if the command had exclusive access, because it may have changed settings or routing.
     let changed = exclusive.is_some().then(|| BatchContext::begin(server));
     let batch = changed.as_ref().unwrap_or(batch);
-    serve(UnblockContext { server, batch, stats, timer }, keys);
+    serve(UnblockContext { server, batch, stats, timer }, keys, None);
 }
 
 /// Appends the writes of a command to the log, and sends its messages to other clients. Messages for the client

@@ -23,11 +23,12 @@ pub(super) struct UnblockContext<'a> {
     pub timer: &'a mut CommandTimer,
 }
 
-/// Retries the commands of clients blocked on ready keys, including keys that those commands make ready in turn.
+/// Retries the commands of clients blocked on ready keys, including keys that those commands make ready in turn. With
+/// `only`, the other clients of the first key are skipped.
 ///
 /// Requires: the command that made the keys ready has been propagated to the AOF and replicas, and its slots are still
 /// locked.
-pub(super) fn serve(tools: UnblockContext<'_>, keys: KeyspaceAccess<'_>) {
+pub(super) fn serve(tools: UnblockContext<'_>, keys: KeyspaceAccess<'_>, mut only: Option<u64>) {
     let UnblockContext { server, batch, stats, mut timer } = tools;
     let mut runs = WaiterRetries::default();
     let later_batches = &super::BatchContextArena::default();
@@ -36,8 +37,8 @@ pub(super) fn serve(tools: UnblockContext<'_>, keys: KeyspaceAccess<'_>) {
     let mut keys = keys;
     keys.begin_writes();
     while let Some((db, key)) = keys.effects().next_ready() {
-        let mut at = 0;
-        while let Some(waiter) = next(server.data.waiters(), &mut keys, (db, &key), &mut at) {
+        let (mut at, only) = (0, only.take());
+        while let Some(waiter) = next(server.data.waiters(), &mut keys, (db, &key), only, &mut at) {
             let WaiterRetry { waiter, session, out, next } = WaiterRetry::push(free, waiter);
             free = next;
             keys.select(db);
@@ -150,6 +151,7 @@ fn next(
     waiters: &BlockedClients,
     keys: &mut KeyspaceAccess<'_>,
     (db, key): (usize, &[u8]),
+    only: Option<u64>,
     at: &mut usize,
 ) -> Option<Arc<BlockedCommand>> {
     let place: DbSlot = (db, Slot::of(key));
@@ -162,7 +164,12 @@ fn next(
         }
         let found = keys.type_in(db, key, data_clock::now_ms());
         // There can be thousands of waiters, so search them in a single call.
-        let clients = keys.waiting_for(db, key).get(*at..)?;
+        let mut clients = keys.waiting_for(db, key).get(*at..)?;
+        if let Some(only) = only {
+            let index = clients.iter().position(|&client| client == only)?;
+            clients = &clients[index..=index];
+            *at += index;
+        }
         let (skipped, waiter) = waiters.first_met_by(clients, found)?;
         *at += skipped;
         if keys.lock_also(&waiter.places) {

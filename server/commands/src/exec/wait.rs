@@ -35,8 +35,17 @@ pub(crate) fn wait(
     places.dedup();
     let session = cx.session.copy_for_commands();
     let command = cx.command;
-    let waiter =
-        Arc::new(BlockedCommand { session, command, argv, awaits, keys: awaited, places, deadline_ms });
+    let waiter = Arc::new(BlockedCommand {
+        session,
+        command,
+        argv,
+        awaits,
+        keys: awaited,
+        places,
+        deadline_ms,
+        is_overdue: false.into(),
+        has_seen_key: false.into(),
+    });
     cx.server.data.waiters().add(&cx.server.stats, waiter.clone());
     cx.session.block(waiter);
 }

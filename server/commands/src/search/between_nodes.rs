@@ -5,7 +5,9 @@ use super::permissions::IndexOperation;
 use crate::common::prelude::*;
 use crate::common::search_thread::{NOT_IN_TRANSACTION, reply_from_lane};
 use cluster_bus::SlotSet;
-use indexing::{Deadline, JobKind, PreparedQuery, ProfileRequest, SearchError, SeriesQuery, ShardRequest};
+use indexing::{
+    Deadline, JobKind, LabelListQuery, PreparedQuery, ProfileRequest, SearchError, SeriesQuery, ShardRequest,
+};
 use persistence::index_catalog::IndexCatalog;
 use protocol::{ArgVec, ReplyWriter, RespVersion};
 use search::{AggregationPlan, SearchRequest, SpellCheckRequest, TagValsRequest};
@@ -39,6 +41,7 @@ fn shard(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let answer = match &*String::from_utf8_lossy(args.bytes()?).to_ascii_uppercase() {
         SeriesQuery::NAME => return answer_series(cx, args),
+        LabelListQuery::NAME => return answer_labels(cx, args),
         "INFO" => answer_info,
         AggregationPlan::NAME => answer::<AggregationPlan>,
         SearchRequest::NAME => answer::<SearchRequest>,
@@ -74,9 +77,31 @@ fn parse_scope(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<Scope, ReplyError
     Ok((deadline, slots, args.take(count).ok_or(ReplyError::SYNTAX)?.iter().map(Vec::from).collect()))
 }
 
-fn answer_series(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+fn parse_database(cx: &mut Cx<'_>, args: &mut Args<'_>) -> Result<usize, ReplyError> {
     let db = crate::common::database(args.bytes()?, cx.settings.databases)?;
     super::permissions::check_database(cx, args, db)?;
+    Ok(db)
+}
+
+/// Reads the key patterns of the user who asks. `None` stands for all keys.
+fn parse_patterns(args: &mut Args<'_>) -> Result<Option<Vec<Box<[u8]>>>, ReplyError> {
+    let Ok(count) = usize::try_from(args.i64()?) else { return Ok(None) };
+    Ok(Some(args.take(count).ok_or(ReplyError::SYNTAX)?.iter().map(Box::from).collect()))
+}
+
+fn answer_labels(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let db = parse_database(cx, args)?;
+    let (deadline, slots, excluded) = parse_scope(cx, args)?;
+    let patterns = parse_patterns(args)?;
+    let query = LabelListQuery::parse(db, &Vec::from_iter(args.rest()), deadline, patterns)
+        .map_err(|_| ReplyError::SYNTAX)?;
+    reply_from_lane(cx, JobKind::ThisNode, Some(SeriesQuery::LANE), move |searches, out| {
+        searches.write_answer(&query, slots.as_ref(), &excluded, out)
+    })
+}
+
+fn answer_series(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let db = parse_database(cx, args)?;
     let (deadline, slots, excluded) = parse_scope(cx, args)?;
     let words = Vec::from_iter(args.rest());
     let touch_seed = Some(cx.keys.rng().u64(..));
@@ -89,10 +114,7 @@ fn answer_series(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn answer<Q: ShardRequest>(cx: &mut Cx<'_>, args: &mut Args<'_>, index: Arc<LiveIndex>) -> HandlerResult {
     index.note_use();
     let (deadline, slots, excluded) = parse_scope(cx, args)?;
-    let patterns = match usize::try_from(args.i64()?) {
-        Ok(count) => Some(args.take(count).ok_or(ReplyError::SYNTAX)?.iter().map(Box::from).collect()),
-        Err(_) => None,
-    };
+    let patterns = parse_patterns(args)?;
     let request = Q::parse(&index.definition, &args.rest().collect::<Vec<_>>()).map_err(refusal)?;
     let query = PreparedQuery { index, request, args: ArgVec::default(), patterns, deadline };
     reply_later(cx, JobKind::ThisNode, Some(&query.index.clone()), move |searches, out| {

@@ -141,7 +141,9 @@ impl IoThread {
                     self.resume(guard, token, Some(PostedReply { bytes: &reply, write_offset, ticket }));
                 }
             }
-            IoThreadMessage::KeyReady { db, key } => self.processor.executor.serve_key(&guard.batch, db, key),
+            IoThreadMessage::KeyReady { db, key, only } => {
+                self.processor.executor.serve_key(&guard.batch, db, key, only)
+            }
             IoThreadMessage::Kill { client } => {
                 if let Some(token) = guard.state().token_of(client) {
                     self.work_on(guard, token, |_, _, _| Err(ConnectionClosed));

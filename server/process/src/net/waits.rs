@@ -127,11 +127,14 @@ fn is_pause_over(data: &Dataset) -> bool {
 }
 
 /// Handles a client's timeout, and returns whether it ends the wait. A client blocked on keys is unregistered, so that
-/// it can no longer be served.
+/// it can no longer be served, unless its command replies by itself.
 pub(super) fn times_out(data: &Dataset, stats: &ThreadStats, conn: &mut Conn) -> bool {
     match conn.wait() {
         Some(WaitCondition::Keys) => {
             let Some(waiter) = conn.session().blocked().cloned() else { return false };
+            if data.rerun_overdue(&waiter) {
+                return false;
+            }
             // False if the client has already been served and its reply is in the mailbox.
             let was_blocked = data.forget_waiter(conn.session_mut());
             if was_blocked {

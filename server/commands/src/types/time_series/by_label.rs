@@ -5,44 +5,67 @@ use super::refusal;
 use crate::common::prelude::*;
 use crate::common::readable_patterns;
 use crate::common::search_thread::{NOT_IN_TRANSACTION, reply_from_lane};
-use indexing::{Deadline, JobKind, SearchService, SeriesQuery, ShardScope};
+use indexing::{Deadline, JobKind, LabelListQuery, SearchError, SearchService, SeriesQuery, ShardScope};
 use protocol::{ReplyWriter, RespVersion};
 use series::{
-    Aggregator, LabelChoice, LabelQuery, Labels, QueryOutput, RangeQuery, SeriesGroup, SeriesMatch,
+    Aggregator, LabelChoice, LabelList, LabelQuery, Labels, QueryOutput, RangeQuery, SeriesGroup, SeriesMatch,
 };
 use store::IndexerLockMode;
 
 fn query(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
-    let is_cluster = cx.server.cluster.is_some();
     let readable = readable_patterns(cx, args);
     let words = Vec::from_iter([cx.name().as_bytes()].into_iter().chain(args.rest()));
-    let deadline = if is_cluster {
-        Deadline::of_client(cx.session, cx.settings.search_timeout_ms)
-    } else {
-        Deadline::after(0)
-    };
     let touch_seed = cx.keys.rules().touches.then(|| cx.keys.rng().u64(..));
-    let query = SeriesQuery::parse(cx.session.db(), &words, deadline, touch_seed)
+    let query = SeriesQuery::parse(cx.session.db(), &words, deadline_of(cx), touch_seed)
         .map_err(|error| refusal(cx, error))?;
-    let bounded = BoundedReply::of(cx);
-    let memory = bounded.memory;
-    let job = move |searches: &SearchService, place, out: &mut Vec<u8>| {
+    ask_shards(cx, move |searches, place, bounded, out| {
         let matches = searches.find_series(&query, place, readable.as_deref())?;
         bounded.write(out, |reply| write_matches(reply, &query.request, &matches))
-    };
-    if is_cluster {
+    })
+}
+
+fn query_labels(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let readable = readable_patterns(cx, args);
+    let query =
+        LabelListQuery::parse(cx.session.db(), &Vec::from_iter(args.rest()), deadline_of(cx), readable)
+            .map_err(|error| refusal(cx, error))?;
+    ask_shards(cx, move |searches, place, bounded, out| {
+        let LabelList(list) = searches.list_labels(&query, place)?;
+        bounded.write(out, |reply| {
+            reply.set(list.len());
+            list.iter().for_each(|text| reply.bulk(text));
+        })
+    })
+}
+
+fn deadline_of(cx: &mut Cx<'_>) -> Deadline {
+    match cx.server.cluster {
+        Some(_) => Deadline::of_client(cx.session, cx.settings.search_timeout_ms),
+        None => Deadline::after(0),
+    }
+}
+
+/// Runs `job` on another thread in a cluster, and otherwise immediately.
+fn ask_shards(
+    cx: &mut Cx<'_>,
+    job: impl FnOnce(&SearchService, ShardScope, &BoundedReply, &mut Vec<u8>) -> Result<(), SearchError>
+    + Send
+    + 'static,
+) -> HandlerResult {
+    let bounded = BoundedReply::of(cx);
+    if cx.server.cluster.is_some() {
         if !cx.may_wait() {
             return Err(NOT_IN_TRANSACTION);
         }
         let place = ShardScope::AllShards { reads_here: cx.session.is(SessionFlags::READONLY) };
         return reply_from_lane(cx, JobKind::OtherNodes, Some(SeriesQuery::LANE), move |searches, out| {
-            job(searches, place, out)
+            job(searches, place, &bounded, out)
         });
     }
     cx.stop_other_threads()?;
     cx.keys.unlock();
     let place = ShardScope::Here(IndexerLockMode::Transaction { mark: 0 });
-    Ok(memory.run(|| job(&cx.server.searches, place, cx.reply.out))?)
+    Ok(bounded.memory.run(|| job(&cx.server.searches, place, &bounded, cx.reply.out))?)
 }
 
 fn write_matches(reply: &mut ReplyWriter<'_>, query: &LabelQuery, matches: &[SeriesMatch]) {
@@ -139,8 +162,8 @@ fn write_cells(reply: &mut ReplyWriter<'_>, row: &[u64]) {
 const RANGES_COMPLEXITY: &str = "That of TS.QUERYINDEX, plus that of TS.RANGE for each match.";
 const RANGES_SYNTAX: &str = "from to [LATEST] [FILTER_BY_TS=timestamp:integer...] [FILTER_BY_VALUE=values{min:double max:double}] \
     [WITHLABELS] [SELECTED_LABELS=name...] [COUNT=count:integer] [ALIGN=alignment] \
-    [AGGREGATION=aggregation{aggregators duration:integer [BUCKETTIMESTAMP=position] [EMPTY]}] FILTER=filter... \
-    [grouping{GROUPBY=label REDUCE=reducer}]";
+    [AGGREGATION=aggregation{aggregators duration:integer [BUCKETTIMESTAMP=position] [EMPTY]}] [EXCLUDEEMPTY@8.10.0] \
+    FILTER=filter... [grouping{GROUPBY=label REDUCE=reducer}]";
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
     row::time_series("ts.queryindex", -2, flags!(READONLY | WALKS), query)
@@ -148,6 +171,11 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         .summary("Lists the time series whose labels match a filter.")
         .complexity("O(log(N)+M) for N series, of which M meet the most selective condition.")
         .syntax("filter..."),
+    row::time_series("ts.querylabels", -2, flags!(READONLY | WALKS), query_labels)
+        .since("8.10.0")
+        .summary("Lists the label names of time series, or the values of one label.")
+        .complexity("That of TS.QUERYINDEX. Without a filter, O(L) for L labels of all series.")
+        .syntax("what(LABELS|VALUES=label) [FILTER=filter...]"),
     row::time_series("ts.mget", -3, flags!(READONLY | WALKS), query)
         .since("8.0.0")
         .summary("Returns the last sample of each time series whose labels match a filter.")

@@ -3,10 +3,12 @@
 mod add;
 mod by_label;
 mod create;
+mod joined;
 mod links;
 mod propagation;
 mod read;
 mod rules;
+mod tail;
 
 use crate::common::prelude::*;
 use crate::common::type_commands::TypeCommands;
@@ -21,8 +23,15 @@ const WRONG_TYPE: ReplyError =
     ReplyError::of(ErrorKind::State, "ERR WRONGTYPE Operation against a key holding the wrong kind of value");
 
 impl TypeCommands for TimeSeriesValue {
-    const COMMANDS: &'static [&'static [CommandSpec]] =
-        &[create::COMMANDS, add::COMMANDS, rules::COMMANDS, read::COMMANDS, by_label::COMMANDS];
+    const COMMANDS: &'static [&'static [CommandSpec]] = &[
+        create::COMMANDS,
+        add::COMMANDS,
+        rules::COMMANDS,
+        read::COMMANDS,
+        joined::COMMANDS,
+        tail::COMMANDS,
+        by_label::COMMANDS,
+    ];
     const EVENTS: EventClasses = EventClasses::MODULE;
     const DIGEST_NUMBER: u32 = 5;
 

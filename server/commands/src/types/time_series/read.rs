@@ -8,7 +8,10 @@ use keyspace::ValueType;
 use keyspace::types::number::append_double;
 use protocol::reply::ReplyLimit;
 use protocol::{ReplyWriter, RespVersion};
-use series::{BucketBudget, ChunkInfo, Direction, RangeQuery, Rows, Rule, append_value};
+use series::{
+    BucketBudget, ChunkInfo, Direction, RangeQuery, Rows, Rule, Sample, TimeSeries, TooManyBuckets,
+    append_value,
+};
 use session::ClientPresence;
 use std::ops::ControlFlow;
 use std::sync::Weak;
@@ -58,10 +61,14 @@ impl BoundedReply {
 
 /// Writes a time and its values as one array.
 pub(super) fn write_row(reply: &mut ReplyWriter<'_>, time: u64, values: impl ExactSizeIterator<Item = f64>) {
+    reply.array(1 + values.len());
+    reply.integer(time as i64);
+    write_values(reply, values);
+}
+
+fn write_values(reply: &mut ReplyWriter<'_>, values: impl ExactSizeIterator<Item = f64>) {
     const VALUE_BYTES_MAX: usize = 32;
     let (resp, columns) = (reply.resp, values.len());
-    reply.array(1 + columns);
-    reply.integer(time as i64);
     let Some(out) = reply.room_for(columns * VALUE_BYTES_MAX) else { return };
     for value in values {
         if resp == RespVersion::V2 {
@@ -104,18 +111,42 @@ pub(super) fn entry_of(reply: &mut ReplyWriter<'_>, name: &[u8], len: usize) {
 }
 
 /// Writes rows until the reply exceeds its limit.
-struct ReplyRows<'r, 'b>(&'r mut ReplyWriter<'b>);
+pub(super) struct ReplyRows<'r, 'b> {
+    pub reply: &'r mut ReplyWriter<'b>,
+    /// Whether the values of a row are an array of their own.
+    pub are_values_nested: bool,
+}
 
 impl Rows for ReplyRows<'_, '_> {
     fn push(&mut self, time: u64, values: &[f64]) -> ControlFlow<()> {
-        write_row(self.0, time, values.iter().copied());
-        if self.0.overflow.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.are_values_nested {
+            self.reply.array(2);
+            self.reply.integer(time as i64);
+            self.reply.array(values.len());
+            write_values(self.reply, values.iter().copied());
+        } else {
+            write_row(self.reply, time, values.iter().copied());
+        }
+        if self.reply.overflow.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     fn expect(&mut self, rows: usize, columns: usize) -> ControlFlow<()> {
         let bytes = rows.saturating_mul(b"*2\r\n:0\r\n".len() + columns * b"+0\r\n".len());
-        if self.0.room_for(bytes).is_none() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        if self.reply.room_for(bytes).is_none() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
+}
+
+pub(super) fn write_range(
+    reply: &mut ReplyWriter<'_>,
+    query: &RangeQuery,
+    series: &TimeSeries,
+    latest: Option<Sample>,
+) -> Result<(), TooManyBuckets> {
+    let start = reply.out.len();
+    let rows = &mut ReplyRows { reply, are_values_nested: false };
+    let len = query.run(series, latest, &mut BucketBudget::default(), rows)?;
+    reply.insert_at(start, |reply| reply.array(len));
+    Ok(())
 }
 
 fn range(cx: &mut Cx<'_>, args: &mut Args<'_>, direction: Direction) -> HandlerResult {
@@ -126,20 +157,13 @@ fn range(cx: &mut Cx<'_>, args: &mut Args<'_>, direction: Direction) -> HandlerR
     let latest = if query.wants_latest { links::latest(cx, key)? } else { None };
     let bounded = query.has_empty_buckets().then(|| BoundedReply::of(cx));
     let series = series_of(cx.keys.held(key))?;
-    let mut result = Ok(0);
-    let mut write = |reply: &mut ReplyWriter<'_>| {
-        let start = reply.out.len();
-        result = query.run(&series, latest, &mut BucketBudget::default(), &mut ReplyRows(reply));
-        if let Ok(len) = result {
-            reply.insert_at(start, |reply| reply.array(len));
-        }
-    };
+    let mut result = Ok(());
+    let mut write = |reply: &mut ReplyWriter<'_>| result = write_range(reply, &query, &series, latest);
     match bounded {
         Some(bounded) => bounded.memory.run(|| bounded.write(cx.reply.out, write))?,
         None => write(&mut cx.reply),
     }
-    result?;
-    Ok(())
+    Ok(result?)
 }
 
 fn get(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
@@ -228,7 +252,7 @@ fn write_chunk(reply: &mut ReplyWriter<'_>, ChunkInfo { first_time, last_time, l
     score(reply, bytes as f64 / len.max(1) as f64);
 }
 
-const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
+pub(super) const READS: &[KeySpec] = &[KeySpec::index(1).flags(key!(RO | ACCESS))];
 const RANGE_COMPLEXITY: &str = "O(log(C)+S) for C chunks, and S samples in the chunks of the range.";
 const RANGE_SYNTAX: &str = "key:key from to [LATEST] [FILTER_BY_TS=timestamp:integer...] \
     [FILTER_BY_VALUE=values{min:double max:double}] [COUNT=count:integer] [ALIGN=alignment] \
