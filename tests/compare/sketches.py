@@ -65,7 +65,7 @@ class Peer:
 
     def read(self) -> str:
         line = self.file.readline()[:-2].decode()
-        if line[0] in "*%" and line != "*-1":
+        if line[0] in "*%~" and line != "*-1":
             return f"{line[0]}[{','.join(self.read() for _ in range(int(line[1:]) * (2 if line[0] == '%' else 1)))}]"
         if line[0] != "$" or line == "$-1":
             return line

@@ -14,6 +14,7 @@ mod recorded_valkey;
 mod sketches;
 mod time_series;
 mod time_series_logs;
+mod time_series_queries;
 mod valkey_json;
 mod values;
 mod vector_sets;

@@ -38,6 +38,8 @@ pub(crate) fn treatment(command: &Command) -> Treatment {
             Treatment::Skip
         }
         _ if command.has(Flags::PUSHES) => Treatment::Subscription,
+        // As in Redis, it lacks the flag.
+        ("ts.read", _) => Treatment::Blocking,
         _ if command.has(Flags::BLOCKING) => Treatment::Blocking,
         _ => Treatment::Send,
     }
@@ -64,6 +66,7 @@ pub(crate) fn comparison(command: &Command, argv: Argv<'_>) -> Comparison {
         | "ts.mrange"
         | "ts.mrevrange"
         | "ts.queryindex"
+        | "ts.querylabels"
         | "ft.tagvals"
         | "ft.dictdump"
         | "json.objkeys" => Comparison::Content(Order::AnyOfItems),

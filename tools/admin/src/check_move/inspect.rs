@@ -24,7 +24,8 @@ const INEXACTLY_REPLICATED: [(&str, &str); 3] = [
 ];
 
 /// The queries that ask all masters of a cluster, with a protocol that Redis and Balas do not share.
-const CROSS_SHARD_QUERIES: [&str; 4] = ["ts.mget", "ts.mrange", "ts.mrevrange", "ts.queryindex"];
+const CROSS_SHARD_QUERIES: [&str; 5] =
+    ["ts.mget", "ts.mrange", "ts.mrevrange", "ts.queryindex", "ts.querylabels"];
 
 /// Prefixes of the commands that bundled modules use internally.
 const INTERNAL_COMMANDS: [&str; 4] = ["_ft.", "ft.internal_update", "search.", "timeseries."];
