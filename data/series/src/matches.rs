@@ -1,6 +1,8 @@
 //! Queries by label, and their results. Each shard evaluates its own series, and one node groups them.
 
+use crate::aggregate::Needs;
 use crate::labels::{put_string, take_string};
+use crate::range::add_run;
 use crate::{
     Aggregator, BucketBudget, Direction, KeyName, LabelFilter, Labels, RangeQuery, Rows, Sample, TimeSeries,
     TooManyBuckets, Totals,
@@ -168,15 +170,21 @@ impl<'m> SeriesGroup<'m> {
 
     /// Combines the values with the same time. Returns rows like [`SeriesMatch::cells`].
     pub fn reduce(&self, range: &RangeQuery, reducer: Aggregator) -> Vec<u64> {
-        let mut rows = Vec::from_iter(self.members.iter().flat_map(|member| member.cells.as_chunks::<2>().0));
+        let mut samples = Vec::with_capacity(self.members.iter().map(|member| member.cells.len() / 2).sum());
+        for member in &self.members {
+            let rows = member.cells.as_chunks().0.iter();
+            samples.extend(rows.map(|&[time, bits]| Sample { time, value: f64::from_bits(bits) }));
+        }
         // The sort is stable, so that sums do not depend on where the series are.
-        rows.sort_by_key(|&&[time, _]| if range.direction == Direction::Forward { time } else { !time });
-        let reduced = rows.chunk_by(|a, b| a[0] == b[0]).take(range.count_max).flat_map(|same_time| {
-            let mut totals = Totals::for_all(&[reducer]);
-            same_time.iter().for_each(|row| totals.add(f64::from_bits(row[1])));
-            let of_nothing = if reducer.is_count() { 0.0 } else { f64::NAN };
-            [same_time[0][0], totals.value(reducer).unwrap_or(of_nothing).to_bits()]
+        let flip = if range.direction == Direction::Forward { 0 } else { u64::MAX };
+        samples.sort_by_key(|sample| sample.time ^ flip);
+        let (no_totals, needs) = (Totals::for_all(&[reducer]), Needs::of(&[reducer]));
+        let of_nothing = if reducer.is_count() { 0.0 } else { f64::NAN };
+        let reduced = samples.chunk_by(|a, b| a.time == b.time).take(range.count_max).map(|same_time| {
+            let mut totals = no_totals;
+            add_run(&mut totals, same_time, needs);
+            [same_time[0].time, totals.value(reducer).unwrap_or(of_nothing).to_bits()]
         });
-        reduced.collect()
+        Vec::from_iter(reduced).into_flattened()
     }
 }

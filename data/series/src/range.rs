@@ -211,7 +211,10 @@ fn aggregate(
         let number = buckets.number_of(sample.time);
         let (bucket, mut totals) = (buckets.times(number), no_totals);
         let (start, width) = (*bucket.start(), bucket.end() - bucket.start());
-        samples.take_while(|time| time.wrapping_sub(start) <= width, |inside| totals.add_all(inside, needs));
+        samples.take_while(
+            |time| time.wrapping_sub(start) <= width,
+            |inside| add_run(&mut totals, inside, needs),
+        );
         if *direction == Direction::Backward {
             (totals.first, totals.last) = (totals.last, totals.first);
         }
@@ -228,6 +231,12 @@ fn aggregate(
         Some([from, last]) => writer.write_empty(from, from.abs_diff(last).saturating_add(1), *direction),
         None => ControlFlow::Continue(()),
     }
+}
+
+/// Keeps the totals in registers while it adds the samples. Inlined, each addition would wait for a store of the previous one.
+#[inline(never)]
+pub(crate) fn add_run(totals: &mut Totals, samples: &[Sample], needs: Needs) {
+    totals.add_all(samples, needs);
 }
 
 fn advance(number: u64, steps: u64, direction: Direction) -> u64 {
