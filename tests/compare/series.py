@@ -63,7 +63,8 @@ READS = [
     f" REDUCE {UNORDERED}|countnan|countall",
     f"TS.NRANGE|TS.NREVRANGE 3 {ANY} {ANY} {ANY} -|P +|P ?LATEST ?FILTER-BY-VALUE_0_50 ?FILTER-BY-TS_P_P_P COUNT 6",
     f"TS.NRANGE|TS.NREVRANGE 2 K|kept|gaps K|kept|gaps P +|P ?FILTER-BY-VALUE_0_50 COUNT 6 ?ALIGN_-|ALIGN_5"
-    f" AGGREGATION {PLAIN}|min,countnan {PLAIN}|countall|count,max {BUCKETS} ?EMPTY",
+    f" AGGREGATION {PLAIN}|min,countnan {PLAIN}|countall|count,max {BUCKETS}",
+    f"TS.NRANGE|TS.NREVRANGE 2 K K -|P + COUNT 6 AGGREGATION {PLAIN} {PLAIN}|count,max {BUCKETS} EMPTY",
     "TS.NRANGE|TS.NREVRANGE 2 K K -|P + COUNT 6 AGGREGATION twa twa,sum|avg 1|7|50|1000",
     f"TS.READ {ANY}|none|text -|+|$|P|P MAX-COUNT 1|5",
     "TS.QUERYLABELS LABELS|VALUES_kind|VALUES_room|VALUES_none",
@@ -101,7 +102,7 @@ def agreed(ours: str, theirs: str) -> str | None:
         if re.findall(r"[][]", a) != re.findall(r"[][]", b):
             return False
         try:
-            return math.isclose(float(a.strip("+]")), float(b.strip("+]")), rel_tol=1e-9, abs_tol=1e-6)
+            return math.isclose(float(a.strip("*[+]")), float(b.strip("*[+]")), rel_tol=1e-9, abs_tol=1e-6)
         except ValueError:
             return False
 

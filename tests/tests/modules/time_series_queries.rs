@@ -132,7 +132,7 @@ fn a_read_is_served_by_a_replica_and_redirected_by_a_failover() {
     let cluster = Cluster::start(&[Kind::Balas; 2], &[]);
     cluster.form(1);
     let (master, replica) = (&cluster.nodes[0], &cluster.nodes[1]);
-    replica.wait_until_in_sync(master);
+    replica.wait_until_linked();
     let reading_here = |server: &Server, line: &str| {
         let mut client = server.client();
         client.ok(&["READONLY"]);
