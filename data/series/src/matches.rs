@@ -1,6 +1,8 @@
 //! Queries by label, and their results. Each shard evaluates its own series, and one node groups them.
 
+use crate::aggregate::Needs;
 use crate::labels::{put_string, take_string};
+use crate::range::add_run;
 use crate::{
     Aggregator, BucketBudget, Direction, KeyName, LabelFilter, Labels, RangeQuery, Rows, Sample, TimeSeries,
     TooManyBuckets, Totals,
@@ -13,6 +15,8 @@ pub struct LabelQuery {
     pub filter: LabelFilter,
     pub labels: LabelChoice,
     pub output: QueryOutput,
+    /// EXCLUDEEMPTY: whether the reply omits the series without rows.
+    pub omits_empty: bool,
 }
 
 /// The labels that a reply includes.
@@ -58,7 +62,7 @@ struct Cells<F> {
     is_complete: bool,
 }
 
-impl<F: FnMut(usize) -> bool> Rows for Cells<F> {
+impl<F: FnMut(u64) -> bool> Rows for Cells<F> {
     fn push(&mut self, time: u64, values: &[f64]) -> ControlFlow<()> {
         self.expect(1, values.len())?;
         self.cells.push(time);
@@ -71,13 +75,28 @@ impl<F: FnMut(usize) -> bool> Rows for Cells<F> {
         let needed = rows.saturating_mul(1 + columns);
         if needed > self.cells.capacity() - self.cells.len() {
             let more = needed.max(self.cells.len() / 2);
-            self.is_complete &= (self.has_room_for)(more.saturating_mul(size_of::<u64>()));
+            self.is_complete &= (self.has_room_for)(more.saturating_mul(size_of::<u64>()) as u64);
             if !self.is_complete {
                 return ControlFlow::Break(());
             }
             self.cells.reserve_exact(more.max(if self.cells.is_empty() { 0 } else { 32 }));
         }
         ControlFlow::Continue(())
+    }
+}
+
+impl RangeQuery {
+    /// Returns rows like [`SeriesMatch::cells`], or `None` if `has_room_for` refuses a number of additional bytes.
+    pub fn cells(
+        &self,
+        series: &TimeSeries,
+        latest: Option<Sample>,
+        budget: &mut BucketBudget,
+        has_room_for: impl FnMut(u64) -> bool,
+    ) -> Result<Option<Vec<u64>>, TooManyBuckets> {
+        let mut rows = Cells { cells: Vec::new(), has_room_for, is_complete: true };
+        self.run(series, latest, budget, &mut rows)?;
+        Ok(rows.is_complete.then_some(rows.cells))
     }
 }
 
@@ -101,21 +120,18 @@ impl LabelQuery {
         series: &TimeSeries,
         latest: Option<Sample>,
         budget: &mut BucketBudget,
-        has_room_for: impl FnMut(usize) -> bool,
+        has_room_for: impl FnMut(u64) -> bool,
     ) -> Result<Option<SeriesMatch>, TooManyBuckets> {
-        let mut rows = Cells { cells: Vec::new(), has_room_for, is_complete: true };
-        match &self.output {
-            QueryOutput::Keys => {}
-            QueryOutput::Last { .. } => {
-                rows.cells = latest
+        let cells = match &self.output {
+            QueryOutput::Keys => Some(Vec::new()),
+            QueryOutput::Last { .. } => Some(
+                latest
                     .or(series.samples.last())
-                    .map_or(Vec::new(), |last| vec![last.time, last.value.to_bits()]);
-            }
-            QueryOutput::Range { range, .. } => _ = range.run(series, latest, budget, &mut rows)?,
-        }
-        let found =
-            SeriesMatch { key: series.name.clone(), labels: series.labels.clone(), cells: rows.cells };
-        Ok(rows.is_complete.then_some(found))
+                    .map_or(Vec::new(), |last| vec![last.time, last.value.to_bits()]),
+            ),
+            QueryOutput::Range { range, .. } => range.cells(series, latest, budget, has_room_for)?,
+        };
+        Ok(cells.map(|cells| SeriesMatch { key: series.name.clone(), labels: series.labels.clone(), cells }))
     }
 }
 
@@ -154,15 +170,21 @@ impl<'m> SeriesGroup<'m> {
 
     /// Combines the values with the same time. Returns rows like [`SeriesMatch::cells`].
     pub fn reduce(&self, range: &RangeQuery, reducer: Aggregator) -> Vec<u64> {
-        let mut rows = Vec::from_iter(self.members.iter().flat_map(|member| member.cells.as_chunks::<2>().0));
+        let mut samples = Vec::with_capacity(self.members.iter().map(|member| member.cells.len() / 2).sum());
+        for member in &self.members {
+            let rows = member.cells.as_chunks().0.iter();
+            samples.extend(rows.map(|&[time, bits]| Sample { time, value: f64::from_bits(bits) }));
+        }
         // The sort is stable, so that sums do not depend on where the series are.
-        rows.sort_by_key(|&&[time, _]| if range.direction == Direction::Forward { time } else { !time });
-        let reduced = rows.chunk_by(|a, b| a[0] == b[0]).take(range.count_max).flat_map(|same_time| {
-            let mut totals = Totals::for_all(&[reducer]);
-            same_time.iter().for_each(|row| totals.add(f64::from_bits(row[1])));
-            let of_nothing = if reducer.is_count() { 0.0 } else { f64::NAN };
-            [same_time[0][0], totals.value(reducer).unwrap_or(of_nothing).to_bits()]
+        let flip = if range.direction == Direction::Forward { 0 } else { u64::MAX };
+        samples.sort_by_key(|sample| sample.time ^ flip);
+        let (no_totals, needs) = (Totals::for_all(&[reducer]), Needs::of(&[reducer]));
+        let of_nothing = if reducer.is_count() { 0.0 } else { f64::NAN };
+        let reduced = samples.chunk_by(|a, b| a.time == b.time).take(range.count_max).map(|same_time| {
+            let mut totals = no_totals;
+            add_run(&mut totals, same_time, needs);
+            [same_time[0].time, totals.value(reducer).unwrap_or(of_nothing).to_bits()]
         });
-        reduced.collect()
+        Vec::from_iter(reduced).into_flattened()
     }
 }

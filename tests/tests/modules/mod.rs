@@ -16,6 +16,7 @@ mod sketches;
 mod time_series;
 mod time_series_copies;
 mod time_series_logs;
+mod time_series_queries;
 mod valkey_json;
 mod values;
 mod vector_sets;
