@@ -267,7 +267,7 @@ mod tests {
     fn path_hashes_decide_the_dialect() {
         for other in [Type::String, Type::Hash, Type::Stream, Type::Set, Type::Array] {
             let features =
-                DialectFeature::all().filter(|it| [Type::PathHash, other].contains(&it.of)).collect();
+                DialectFeature::all().filter(|it| [Some(Type::PathHash), Some(other)].contains(&it.of)).collect();
             assert_eq!(Dialect::ALL.map(|own| own.or_newer(features, ServerFamily::Redis)), [Valkey92; 9]);
         }
     }

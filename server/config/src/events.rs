@@ -69,10 +69,10 @@ const LETTERS: [(EventClasses, char); 23] = [
 ];
 
 impl EventClasses {
-    /// Whether hash events are also published on the channels that include field names.
+    /// Whether the events of hashes or sets are also published on the channels that include the names of fields or members.
     #[inline]
     pub fn names_fields(self) -> bool {
-        self.intersects(EventClasses::FIELD_CHANNELS) && self.contains(EventClasses::HASH)
+        self.intersects(EventClasses::FIELD_CHANNELS) && self.intersects(EventClasses::HASH | EventClasses::SET)
     }
 
     /// Parses a string of class letters. Returns `None` if a letter is unknown.

@@ -14,7 +14,7 @@ use os::{clock, log, supervised};
 use peers::PeerConnection;
 use protocol::json_rules::JsonWriteOrigin;
 use recovery::{Event, Lineage, PERSISTS_NOTHING};
-use session::{Conn, IoThreadMessage, Session, SharedLink};
+use session::{LogWriter, Conn, IoThreadMessage, Session, SharedLink};
 use socket2::SockRef;
 use std::io;
 use std::sync::Arc;
@@ -88,8 +88,7 @@ impl Replication {
 struct MasterTraits {
     is_balas: bool,
     is_valkey: bool,
-    /// Whether it is a Redis that [skips](crate::overflow_rule) the increments that would overflow a Count-Min sketch.
-    skips_overflows: bool,
+    log_writer: LogWriter,
     /// Whether it accepts REPLCONF RECEIVED.
     takes_reports: bool,
 }
@@ -273,11 +272,15 @@ impl MasterLinkAttempt<'_> {
             wire.ask(&[b"REPLCONF", b"set-cluster-node-id", id.as_bytes()])?;
         }
         // Ask Redis for its version, which a partial resync does not reveal.
-        let skips_overflows = !is_balas
-            && !is_valkey
-            && crate::inquiry::dialect_of(&crate::inquiry::hello(wire)?)
-                == Some(persistence::Dialect::Redis812);
-        Ok(MasterTraits { is_balas, is_valkey, skips_overflows, takes_reports })
+        let log_writer = match (is_balas, is_valkey) {
+            (true, _) => LogWriter::Balas,
+            (_, true) => LogWriter::Other,
+            _ => match crate::inquiry::dialect_of(&crate::inquiry::hello(wire)?) {
+                Some(persistence::Dialect::Redis812) => LogWriter::Redis812,
+                _ => LogWriter::Other,
+            },
+        };
+        Ok(MasterTraits { is_balas, is_valkey, log_writer, takes_reports })
     }
 
     fn psync(&self, wire: &mut PeerConnection<'_>) -> io::Result<PsyncReply> {
@@ -389,7 +392,7 @@ impl MasterLinkAttempt<'_> {
         wire: PeerConnection<'_>,
         mut leftover: Vec<u8>,
         writer: JsonWriteOrigin,
-        MasterTraits { takes_reports, skips_overflows, .. }: MasterTraits,
+        MasterTraits { takes_reports, log_writer, .. }: MasterTraits,
     ) -> io::Result<LinkReader> {
         let replication = self.replication;
         let MasterEndpoint { host, port, .. } = &self.master;
@@ -400,7 +403,7 @@ impl MasterLinkAttempt<'_> {
         let id = replication.mailboxes.next_client_id();
         let mut session = Session::new(id, format!("{host}:{port}"), local, clock::now_ms());
         session.set_json_writer(writer);
-        session.skips_overflows = skips_overflows;
+        session.log_writer = log_writer;
         session.select(replication.data.history().stream_db());
         let link = Arc::new(SharedLink::new(replication.data.log().end(), leftover, takes_reports));
         let reader = LinkReader { client: id, link: link.clone(), socket: socket.duplicate()? };

@@ -101,10 +101,7 @@ impl Replication {
             Some((master, _)) if protocol::json_rules::is_write(argv.name()) => master.expect_json_write(),
             _ => {}
         }
-        let is_from_redis = conn.is_master() && conn.session().json_writer().is_redis();
-        let marked = is_from_redis.then(|| crate::redis_marks::marked(argv, bytes)).flatten();
-        let bytes = marked.as_deref().unwrap_or(bytes);
-        let marked = crate::overflow_rule::marked(conn.session(), argv, bytes);
+        let marked = crate::redis_marks::marked(conn.session(), argv, bytes);
         let bytes = marked.as_deref().unwrap_or(bytes);
         self.append_to_log(conn, bytes, large.unwrap_or(&LargeArguments::default()), out);
     }

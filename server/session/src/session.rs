@@ -146,8 +146,7 @@ pub struct Session {
     /// Redis and Valkey interpret some JSON commands differently. A mark records which semantics apply, in the letter
     /// case of the command name.
     json_marks: Vec<Option<SemanticsMark>>,
-    /// Whether the replayed commands come from a server that skips the increments that would overflow a Count-Min sketch.
-    pub skips_overflows: bool,
+    pub log_writer: LogWriter,
     /// `None` before the first HIMPORT PREPARE.
     pub field_sets: Option<Box<crate::FieldSets>>,
     pub(crate) multi: Option<Box<MultiState>>,
@@ -190,6 +189,17 @@ pub struct Session {
     /// CLIENT CAPA balas-internal-addresses: redirects and CLUSTER replies use the nodes' internal addresses instead of
     /// those announced for clients.
     wants_internal_addresses: bool,
+}
+
+/// The server that first ran the commands that a session replays. A few commands mean different things to different servers.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub enum LogWriter {
+    #[default]
+    Balas,
+    /// Redis 8.12 or later.
+    Redis812,
+    /// Another server, or an unknown one.
+    Other,
 }
 
 /// An error returned by a command that came from the AOF, the master, a replica or a slot migration's source node.

@@ -197,7 +197,7 @@ impl Dataset {
         let (class, event) =
             if of == Type::Set { (EventClasses::SET, "sexpired") } else { (EventClasses::HASH, "hexpired") };
         self.notify(notify, class, db, event, key, &mut effects.deliveries);
-        if of == Type::Hash && notify.names_fields() {
+        if notify.contains(class) && notify.names_fields() {
             self.notify_fields(notify, db, event, key, names, &mut effects.deliveries);
         }
         if slot.get(key).is_none() {

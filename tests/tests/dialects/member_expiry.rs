@@ -38,7 +38,7 @@ const WRITES: &[(&str, &str)] = &[
     ("SEXPIRE b 9 XX GT MEMBERS 1 x", "-ERR Multiple condition flags specified"),
     ("SEXPIRE a 0 MEMBERS 1 4", "2"),
     ("COPY b a", "1"),
-    ("ZUNION 1 a", "-ERR sets with members that expire cannot be used as sorted sets"),
+    ("ZUNION 1 a", "-ERR operation not supported on a set with member expirations"),
     ("STTL a MEMBERS 1 1 2", "-ERR unknown argument: 2"),
 ];
 
@@ -98,6 +98,10 @@ fn only_changes_of_members_publish_events() {
         ("SMOVE s t a", "1", "srem s, spersist t"),
         ("SADD s a", "1", "sadd s"),
         ("SMOVE s t a", "1", "srem s"),
+        ("CONFIG SET notify-keyspace-events sT", "OK", ""),
+        ("SADDEX s EXAT 6000000000 MEMBERS 2 c d", "1", "sadd 1:s|1:d, sexpire 1:s|1:d"),
+        ("SPERSIST s MEMBERS 2 c x", "1 -2", "spersist 1:s|1:c"),
+        ("SADDEX s EXAT 1 MEMBERS 2 c x", "1", "srem 1:s|1:c"),
     ]);
 }
 

@@ -12,10 +12,11 @@ use keyspace::types::path_hash::PathHashValue;
 use keyspace::{Type, ValueType};
 
 const PATHS: DialectFeature = DialectFeature {
-    of: Type::PathHash,
+    of: Some(Type::PathHash),
     what: "paths",
     dialects: &[Dialect::Valkey92],
     is_essential: true,
+    capability: None,
     first_key: |keyspace| keyspace.first_of(Type::PathHash.data_type()),
 };
 

@@ -108,15 +108,6 @@ impl JsonReplay {
         storage: &impl Storage,
         (path, offset): (&str, u64),
     ) -> io::Result<()> {
-        // SMOVE differs only for members that expire, and the only other server that has those is Redis.
-        if command.is_some_and(|command| &*command.full_name == "smove") {
-            let is_of_balas = self.base.writer == JsonWriteOrigin::Balas;
-            session.set_json_writer(if is_of_balas {
-                JsonWriteOrigin::Balas
-            } else {
-                JsonWriteOrigin::Redis
-            });
-        }
         // Identify JSON writes by `command` rather than the logged name, which `rename-command` may have changed.
         if !command.is_some_and(is_json_write) || SemanticsMark::of(argv.name()).is_some() {
             return Ok(());

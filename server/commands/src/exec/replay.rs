@@ -354,8 +354,11 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     ) -> Result<Option<ParsedSeal>, LoadError> {
         let mut session = Session::for_aof(clock::now_ms());
         // Assume that the server that wrote the base has also written the commands.
-        session.skips_overflows = !self.json.borrow().is_base_of_balas()
-            && self.server.disk.saves().dialect().last_producer() == persistence::Dialect::Redis812;
+        session.log_writer = match self.server.disk.saves().dialect().last_producer() {
+            _ if self.json.borrow().is_base_of_balas() => session::LogWriter::Balas,
+            persistence::Dialect::Redis812 => session::LogWriter::Redis812,
+            _ => session::LogWriter::Other,
+        };
         let mut reader = AofReader::new(source, offset);
         let mut replies = ClientReplyBuffer::default();
         let mut batch = BatchContext::begin(self.server);

@@ -116,7 +116,7 @@ fn incrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         failed.push(at);
         let error = if increment < 0 { "CMS: INCRBY underflow" } else { "CMS: INCRBY overflow" };
         cx.reply.error(&ReplyError::of_state(error));
-        if increment >= 0 && !is_sized && !replication::skips_overflows(cx.session, args.argv()) {
+        if increment >= 0 && !is_sized && !replication::follows_redis(cx.session, args.argv()) {
             sketch.add_saturating(item, increment as u64);
         }
     }
@@ -135,7 +135,7 @@ fn incrby(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 fn end_with_failures(cx: &mut Cx<'_>, argv: Argv<'_>, failed: &[usize], is_sized: bool) -> HandlerResult {
     static HAS_WARNED: AtomicBool = AtomicBool::new(false);
     let key = argv.get(1);
-    let skips = is_sized || replication::skips_overflows(cx.session, argv);
+    let skips = is_sized || replication::follows_redis(cx.session, argv);
     let is_from_aof = cx.session.is(SessionFlags::AOF_REPLAY) && !cx.session.is(SessionFlags::IMPORT);
     if is_from_aof && !is_sized && !HAS_WARNED.swap(true, Relaxed) {
         os::log::warning(&format!(

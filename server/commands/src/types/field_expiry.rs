@@ -76,8 +76,8 @@ fn is_of_valkey<T: ExpiringFields>(cx: &Cx<'_>) -> bool {
     T::TYPE == Type::Hash && cx.settings.identity == Identity::Valkey
 }
 
-/// Counts the changes and publishes their keyspace event. The event includes the field names only for hashes.
-fn publish<'f, T: FieldExpiryNames>(
+/// Counts the changes and publishes their keyspace event.
+pub(super) fn publish<'f, T: FieldExpiryNames>(
     cx: &mut Cx<'_>,
     changes: usize,
     key: &[u8],
@@ -85,11 +85,7 @@ fn publish<'f, T: FieldExpiryNames>(
     names: impl Iterator<Item = &'f [u8]>,
 ) {
     cx.keys.count_changes(changes as u64);
-    if T::TYPE == Type::Hash {
-        cx.keys.field_event(event, key, names)
-    } else {
-        cx.keys.event(T::EVENTS, event, key)
-    }
+    cx.keys.subkey_event(T::EVENTS, event, key, names);
 }
 
 /// Updates the statistics and publishes the keyspace event for fields that were removed because their new expiry is in

@@ -93,6 +93,8 @@ macro_rules! rows {
         Param::custom("ts-chunk-size-bytes", "4096", custom::chunk_bytes) => series_chunk_bytes: ChunkBytes;
         /// Queries across shards use the threads of search.
         Param::int("ts-num-threads", 3, 1..=16).harmless();
+        /// Queries across shards always use the current topology.
+        Param::bool("ts-topology-events", true).harmless();
         /// Shards exchange time series in the protocol of search.
         Param::choice("ts-libmr-protocol", &["INTERNAL", "GEARS"], "INTERNAL").harmless();
     } };

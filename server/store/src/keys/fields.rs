@@ -1,4 +1,4 @@
-//! Keyspace notifications that list the changed hash fields (`S`, `T`, `I` and `V` in `notify-keyspace-events`).
+//! Keyspace notifications that list the changed hash fields or set members (`S`, `T`, `I` and `V` in `notify-keyspace-events`).
 
 use super::KeyspaceAccess;
 use config::EventClasses;
@@ -57,14 +57,20 @@ impl KeyspaceAccess<'_> {
     /// `names`.
     #[inline]
     pub fn field_event<'f>(&mut self, event: &str, key: &[u8], names: impl IntoIterator<Item = &'f [u8]>) {
-        if self.rules.notify.contains(EventClasses::HASH) {
-            self.publish_fields(event, key, &mut names.into_iter());
+        self.subkey_event(EventClasses::HASH, event, key, names);
+    }
+
+    /// Like [`KeyspaceAccess::field_event`], for the events of `class`.
+    #[inline]
+    pub fn subkey_event<'f>(&mut self, class: EventClasses, event: &str, key: &[u8], names: impl IntoIterator<Item = &'f [u8]>) {
+        if self.rules.notify.contains(class) {
+            self.publish_fields(class, event, key, &mut names.into_iter());
         }
     }
 
     #[cold]
-    fn publish_fields(&mut self, event: &str, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
-        self.event(EventClasses::HASH, event, key);
+    fn publish_fields(&mut self, class: EventClasses, event: &str, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
+        self.event(class, event, key);
         let notify = self.rules.notify;
         if notify.names_fields() {
             let names: Vec<&[u8]> = names.collect();

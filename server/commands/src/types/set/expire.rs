@@ -104,11 +104,7 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let changes = match expiry {
         _ if !is_allowed => 0,
         ExpiryUpdate::At(at_ms) if field_expiry::is_past(cx, at_ms) => {
-            let removed = super::remove(cx, key, members)?;
-            if removed > 0 {
-                cx.keys.rewrite_with(&[b"SREM", key], members);
-            }
-            removed
+            remove(cx, key, members)?
         }
         _ => add(cx, key, members, expiry)?,
     };
@@ -116,11 +112,27 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     Ok(())
 }
 
+/// Removes members because their expiry is in the past. Returns how many existed.
+fn remove(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>) -> Result<usize, ReplyError> {
+    let mut removed = cx.keys.no_changed_fields();
+    if let Some(mut set) = cx.keys.timed_mut::<SetValue>(key, members.iter())? {
+        members.iter().filter(|member| set.remove(member)).for_each(|member| removed.add(member));
+    }
+    if removed.count() == 0 {
+        cx.keys.unchanged();
+        return Ok(0);
+    }
+    field_expiry::publish::<SetValue>(cx, removed.count(), key, "srem", removed.names());
+    cx.keys.remove_if_empty(key);
+    cx.keys.rewrite_with(&[b"SREM", key], members);
+    Ok(removed.count())
+}
+
 /// Adds members, and propagates the change as SADD followed by any expiry update. Returns the number of members that
 /// were added or had their expiry set or removed.
 fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: ExpiryUpdate) -> Result<usize, ReplyError> {
     let limits = &cx.settings.limits;
-    let mut changes = 0;
+    let mut changed = cx.keys.no_changed_fields();
     let mut has_persisted = false;
     let mut set = cx.keys.get_or_create_timed::<SetValue>(key, members.iter())?;
     for member in members.iter() {
@@ -135,22 +147,23 @@ fn add(cx: &mut Cx<'_>, key: &[u8], members: Argv<'_>, expiry: ExpiryUpdate) -> 
             _ if is_new => {}
             _ => continue,
         }
-        changes += 1;
+        changed.add(member);
     }
     drop(set);
-    cx.keys.changed_by(changes, key, EventClasses::SET, "sadd");
-    if changes == 0 {
+    if changed.count() == 0 {
+        cx.keys.unchanged();
         return Ok(0);
     }
+    field_expiry::publish::<SetValue>(cx, changed.count(), key, "sadd", changed.names());
     cx.keys.rewrite_with(&[b"SADD", key], members);
     if let ExpiryUpdate::At(at_ms) = expiry {
         cx.keys.note_field_expiry(key);
-        cx.keys.event(EventClasses::SET, "sexpire", key);
+        cx.keys.subkey_event(EventClasses::SET, "sexpire", key, changed.names());
         field_expiry::log_times::<SetValue>(cx, key, at_ms, members.len(), |at| members.get(at));
     } else if has_persisted {
         field_expiry::log_persist::<SetValue>(cx, key, members);
     }
-    Ok(changes)
+    Ok(changed.count())
 }
 
 pub(super) const COMMANDS: &[CommandSpec] = &[

@@ -74,7 +74,7 @@ fn smove(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let members = args.argv().tail(3);
     remove(cx, from, members)?;
     // Balas 0.7.0 kept the destination's expiry, and its logs must keep their results.
-    let replaces_expiry = !cx.session.must_obey() || replication::is_of_redis(cx.session, cx.argv);
+    let replaces_expiry = replication::follows_redis(cx.session, args.argv());
     let mut set = cx.keys.get_or_create_timed::<SetValue>(to, [member])?;
     let is_new = set.insert(member, &cx.settings.limits);
     let old_ms = set.stored().expires_at(member);

@@ -62,7 +62,7 @@ impl IncrexNumber for i64 {
     }
 
     fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: ExpiryUpdate) {
-        insert(cx, key, NewValue::Int(self), expiry);
+        update(cx, key, NewValue::Int(self), expiry);
         log_set(cx, key, itoa::Buffer::new().format(self).as_bytes(), expiry);
     }
 
@@ -102,7 +102,7 @@ impl IncrexNumber for LongDouble {
 
     fn store(self, cx: &mut Cx<'_>, key: &[u8], expiry: ExpiryUpdate) {
         let text = self.text();
-        insert(cx, key, NewValue::Plain(&text), expiry);
+        update(cx, key, NewValue::Plain(&text), expiry);
         log_set(cx, key, &text, expiry);
     }
 

@@ -121,15 +121,10 @@ impl<'a> Addition<'a> {
     }
 }
 
-/// Returns the rounding of the server that has accepted this VADD.
-fn rounding_of(cx: &Cx<'_>) -> ScaleRounding {
-    let is_from_redis = replication::is_of_redis(cx.session, cx.argv);
-    if cx.session.must_obey() && !is_from_redis { ScaleRounding::Twice } else { ScaleRounding::Once }
-}
-
 /// Creates a set with its first member. Returns whether it has been propagated.
-fn create(cx: &mut Cx<'_>, key: &[u8], addition: &Addition<'_>) -> Result<bool, ReplyError> {
-    let (input_dimensions, rounding) = (addition.vector.len(), rounding_of(cx));
+fn create(cx: &mut Cx<'_>, key: &[u8], addition: &Addition<'_>, argv: protocol::Argv<'_>) -> Result<bool, ReplyError> {
+    let input_dimensions = addition.vector.len();
+    let rounding = if replication::follows_redis(cx.session, argv) { ScaleRounding::Once } else { ScaleRounding::Twice };
     let matrix_bytes =
         addition.reduced_dimensions.map_or(0, |rows| Projection::bytes_of(input_dimensions, rows));
     if matrix_bytes > MATRIX_BYTES_MAX && !addition.must_obey {
@@ -157,7 +152,7 @@ fn vadd(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let (key, addition) = (args.key()?, Addition::parse(args, cx.session.must_obey())?);
     let added =
         cx.keys.typed_mut::<VectorSetValue>(key)?.map(|mut set| addition.apply(&mut set)).transpose()?;
-    let is_propagated = added.is_none() && create(cx, key, &addition)?;
+    let is_propagated = added.is_none() && create(cx, key, &addition, args.argv())?;
     // CAS asks Redis to use a thread. It has no effect here, and makes Redis crash when it loads the AOF.
     if !addition.cas_at.is_empty() && !is_propagated {
         let others =

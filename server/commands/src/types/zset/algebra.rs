@@ -233,7 +233,7 @@ fn look_up(keys: &mut KeyspaceAccess<'_>, names: &[&[u8]]) -> HandlerResult {
         }
         if entry.timed_fields().is_some() && !keys.rules().ignores_expiry {
             return Err(ReplyError::of_state(
-                "ERR sets with members that expire cannot be used as sorted sets",
+                "ERR operation not supported on a set with member expirations",
             ));
         }
     }
