@@ -131,6 +131,13 @@ pub const GROUPS: &[Group] = &[
         op("DIGEST", KEYS, 16, words!(|s, _| "DIGEST key:{}", random(s, KEYS))),
         op("MSETEX 3", HUNDRED_THOUSAND, 16, words!(|s, n| "MSETEX 3 {{{n}}}a x {{{n}}}b y {{{n}}}c z EX 1000")),
         op("INCREX", KEYS, 16, words!(|s, n| "INCREX counter:{} UBOUND 1000 EX 1000 ENX", n % 10_000)),
+        op("INCREX XX", KEYS, 16, words!(|s, n| "INCREX counter:{} XX", n % 20_000)),
+        op("MULTI, SET, EXEC IFEQ", 3 * 60_000, 48, |s, n| match n % 3 {
+            0 => s.words("MULTI"),
+            1 => s.words(&format!("SET key:{0} value:{0}", n / 3)),
+            _ => s.words(&format!("EXEC IFEQ key:{0} value:{0}", n / 3)),
+        }),
+        op("CONFIG INFO", 2000, 1, words!(|s, _| "CONFIG INFO max*")),
         op("DELEX IFEQ", KEYS / 2, 16, words!(|s, n| "DELEX key:{0} IFEQ value:{0}", 2 * n)),
         op("DELIFEQ", KEYS / 2, 16, words!(|s, n| "DELIFEQ key:{0} value:{0}", 2 * n + 1)),
     ] },

@@ -111,6 +111,19 @@ impl IncrexNumber for LongDouble {
     }
 }
 
+/// Stores the new number. As with INCR, an existing key does not count as overwritten.
+fn update(cx: &mut Cx<'_>, key: &[u8], value: NewValue<'_>, expiry: ExpiryUpdate) {
+    match cx.keys.get_mut(key) {
+        Some(mut entry) => entry.set_value(value),
+        None => return insert(cx, key, value, expiry),
+    }
+    match expiry {
+        ExpiryUpdate::Keep => {}
+        ExpiryUpdate::Remove => cx.keys.set_expire(key, None),
+        ExpiryUpdate::At(at_ms) => cx.keys.set_expire(key, Some(at_ms)),
+    }
+}
+
 /// Parses a numeric argument. `name` identifies the argument in the error message.
 fn argument<N: IncrexNumber>(text: &[u8], name: &str) -> Result<N, ReplyError> {
     N::parse(text).ok_or_else(|| ReplyError::new(format!("ERR {name} is not {}", N::EXPECTED)))
