@@ -110,9 +110,9 @@ def operations(real: list[Series]) -> dict[str, tuple[list[Command], list[Comman
         first = rng.randrange(max(len(real[key]) - count, 1))
         return real[key][first][0], real[key][first : first + count][-1][0]
 
-    def grouped(*aggregation: object) -> list[Command]:
-        query = ["GROUPBY", "set", "REDUCE", "avg"]
-        return [["TS.MRANGE", *times(key, 1000), *aggregation, "FILTER", f"set={key // 4}", *query] for key in keys[:500]]
+    def grouped(*options: object) -> list[Command]:
+        group = ["GROUPBY", "set", "REDUCE", "avg"]
+        return [["TS.MRANGE", *times(key, 1000), *options, "FILTER", f"set={key // 4}", *group] for key in keys[:500]]
 
     return {
         "TS.ADD": (creations, loaded),
