@@ -135,11 +135,6 @@ impl Totals {
     }
 
     #[inline]
-    pub(crate) fn add(&mut self, value: f64) {
-        self.add_all(&[Sample { time: 0, value }], Needs { extremes: true, sums: true, squares: true });
-    }
-
-    #[inline]
     fn add_to_sum(&mut self, value: f64) {
         // Knuth's TwoSum.
         let sum = self.sum + value;

@@ -266,8 +266,9 @@ mod tests {
     #[test]
     fn path_hashes_decide_the_dialect() {
         for other in [Type::String, Type::Hash, Type::Stream, Type::Set, Type::Array] {
-            let features =
-                DialectFeature::all().filter(|it| [Some(Type::PathHash), Some(other)].contains(&it.of)).collect();
+            let features = DialectFeature::all()
+                .filter(|it| [Some(Type::PathHash), Some(other)].contains(&it.of))
+                .collect();
             assert_eq!(Dialect::ALL.map(|own| own.or_newer(features, ServerFamily::Redis)), [Valkey92; 9]);
         }
     }

@@ -72,7 +72,8 @@ impl EventClasses {
     /// Whether the events of hashes or sets are also published on the channels that include the names of fields or members.
     #[inline]
     pub fn names_fields(self) -> bool {
-        self.intersects(EventClasses::FIELD_CHANNELS) && self.intersects(EventClasses::HASH | EventClasses::SET)
+        self.intersects(EventClasses::FIELD_CHANNELS)
+            && self.intersects(EventClasses::HASH | EventClasses::SET)
     }
 
     /// Parses a string of class letters. Returns `None` if a letter is unknown.
@@ -91,7 +92,9 @@ impl fmt::Display for EventClasses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut rest = *self;
         // Redis 7 shows `A` without the classes of newer types.
-        if rest.contains(EventClasses::ALL - EventClasses::ARRAY - EventClasses::BITMAP - EventClasses::PATH_HASH) {
+        if rest.contains(
+            EventClasses::ALL - EventClasses::ARRAY - EventClasses::BITMAP - EventClasses::PATH_HASH,
+        ) {
             f.write_str("A")?;
             rest -= EventClasses::ALL;
         }

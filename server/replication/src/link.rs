@@ -14,7 +14,7 @@ use os::{clock, log, supervised};
 use peers::PeerConnection;
 use protocol::json_rules::JsonWriteOrigin;
 use recovery::{Event, Lineage, PERSISTS_NOTHING};
-use session::{LogWriter, Conn, IoThreadMessage, Session, SharedLink};
+use session::{Conn, IoThreadMessage, LogWriter, Session, SharedLink};
 use socket2::SockRef;
 use std::io;
 use std::sync::Arc;

@@ -18,7 +18,9 @@ const CMS_INCRBY: &[u8] = b"cMs.INCRBY";
 
 /// Whether one of these commands has the meaning of the newest Redis.
 pub fn follows_redis(session: &Session, argv: Argv<'_>) -> bool {
-    !session.must_obey() || mark_for(session, argv).is_some() || [VADD, SMOVE, CMS_INCRBY].contains(&argv.name())
+    !session.must_obey()
+        || mark_for(session, argv).is_some()
+        || [VADD, SMOVE, CMS_INCRBY].contains(&argv.name())
 }
 
 /// Returns the mark for a command whose writer has given it the meaning of the newest Redis.
@@ -26,7 +28,9 @@ pub fn follows_redis(session: &Session, argv: Argv<'_>) -> bool {
 fn mark_for(session: &Session, argv: Argv<'_>) -> Option<&'static [u8]> {
     let mark = [VADD, SMOVE, CMS_INCRBY].into_iter().find(|mark| argv.name().eq_ignore_ascii_case(mark))?;
     let has_meaning = match mark {
-        VADD => session.json_writer().is_redis() && argv.len() > 2 && argv.get(2).eq_ignore_ascii_case(b"REDUCE"),
+        VADD => {
+            session.json_writer().is_redis() && argv.len() > 2 && argv.get(2).eq_ignore_ascii_case(b"REDUCE")
+        }
         // Only members that expire make a difference, and no other server has those.
         SMOVE => session.log_writer != LogWriter::Balas,
         _ => session.log_writer == LogWriter::Redis812,

@@ -65,8 +65,9 @@ pub use presence::ClientPresence;
 pub use queue::{CommandQueue, MultiState, QueuedCommand};
 pub use receipt::{InvalidationReceipt, InvalidationReceipts};
 pub use request::{DeferredConnAction, ReceivedReport, ReplicaAck, ReplicaHandshake, ReplicaProfile};
-pub use session::{LogWriter, 
-    BlockedCommand, ClientMode, CommandFailure, JsonDialectEvidence, ReplyMode, Session, SessionFlags,
+pub use session::{
+    BlockedCommand, ClientMode, CommandFailure, JsonDialectEvidence, LogWriter, ReplyMode, Session,
+    SessionFlags,
 };
 pub use shared_link::{SharedLink, SharedLinkStatus};
 pub use subscriptions::{SubscriptionKind, Subscriptions};

@@ -62,14 +62,26 @@ impl KeyspaceAccess<'_> {
 
     /// Like [`KeyspaceAccess::field_event`], for the events of `class`.
     #[inline]
-    pub fn subkey_event<'f>(&mut self, class: EventClasses, event: &str, key: &[u8], names: impl IntoIterator<Item = &'f [u8]>) {
+    pub fn subkey_event<'f>(
+        &mut self,
+        class: EventClasses,
+        event: &str,
+        key: &[u8],
+        names: impl IntoIterator<Item = &'f [u8]>,
+    ) {
         if self.rules.notify.contains(class) {
             self.publish_fields(class, event, key, &mut names.into_iter());
         }
     }
 
     #[cold]
-    fn publish_fields(&mut self, class: EventClasses, event: &str, key: &[u8], names: &mut dyn Iterator<Item = &[u8]>) {
+    fn publish_fields(
+        &mut self,
+        class: EventClasses,
+        event: &str,
+        key: &[u8],
+        names: &mut dyn Iterator<Item = &[u8]>,
+    ) {
         self.event(class, event, key);
         let notify = self.rules.notify;
         if notify.names_fields() {

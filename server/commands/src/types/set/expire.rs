@@ -103,9 +103,7 @@ fn saddex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     drop(set);
     let changes = match expiry {
         _ if !is_allowed => 0,
-        ExpiryUpdate::At(at_ms) if field_expiry::is_past(cx, at_ms) => {
-            remove(cx, key, members)?
-        }
+        ExpiryUpdate::At(at_ms) if field_expiry::is_past(cx, at_ms) => remove(cx, key, members)?,
         _ => add(cx, key, members, expiry)?,
     };
     cx.reply.integer(i64::from(changes > 0));

@@ -122,9 +122,15 @@ impl<'a> Addition<'a> {
 }
 
 /// Creates a set with its first member. Returns whether it has been propagated.
-fn create(cx: &mut Cx<'_>, key: &[u8], addition: &Addition<'_>, argv: protocol::Argv<'_>) -> Result<bool, ReplyError> {
+fn create(
+    cx: &mut Cx<'_>,
+    key: &[u8],
+    addition: &Addition<'_>,
+    argv: protocol::Argv<'_>,
+) -> Result<bool, ReplyError> {
     let input_dimensions = addition.vector.len();
-    let rounding = if replication::follows_redis(cx.session, argv) { ScaleRounding::Once } else { ScaleRounding::Twice };
+    let rounding =
+        if replication::follows_redis(cx.session, argv) { ScaleRounding::Once } else { ScaleRounding::Twice };
     let matrix_bytes =
         addition.reduced_dimensions.map_or(0, |rows| Projection::bytes_of(input_dimensions, rows));
     if matrix_bytes > MATRIX_BYTES_MAX && !addition.must_obey {

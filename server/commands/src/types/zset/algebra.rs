@@ -232,9 +232,7 @@ fn look_up(keys: &mut KeyspaceAccess<'_>, names: &[&[u8]]) -> HandlerResult {
             return Err(ReplyError::WRONG_TYPE);
         }
         if entry.timed_fields().is_some() && !keys.rules().ignores_expiry {
-            return Err(ReplyError::of_state(
-                "ERR operation not supported on a set with member expirations",
-            ));
+            return Err(ReplyError::of_state("ERR operation not supported on a set with member expirations"));
         }
     }
     Ok(())
