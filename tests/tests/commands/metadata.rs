@@ -9,6 +9,7 @@ const NEWEST: &str = "\
     acl|delrole acl|digest acl|getrole acl|roles acl|setrole \
     bless bless|clear bless|get bless|scan bless|set bitrangeintarray \
     himport himport|discard himport|discardall himport|prepare himport|set \
+    phdel phget phgetall phmget phmset phpathcount phpathdel phpathexists phpathscan phprefixes phscan phset \
     config|info bitconvert bitroarop blmovem bzmove lmovem sdiffcard sunioncard zmove zmovemember saddex sexpire sexpireat \
     sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl";
 

@@ -159,13 +159,14 @@ fn parts_reach_a_stock_replica_whole_and_damaged_ones_are_removed() {
 #[test]
 fn a_replica_serves_clients_while_it_decodes_parts() {
     let master = Server::start_for_replication(Kind::Balas, &["replication-mode async"]);
-    let mut replica = replica_of(&master, Kind::Balas, AOF);
+    // A list that is small enough to be packed into its key is decoded immediately.
+    let mut replica = replica_of(&master, Kind::Balas, &[AOF, &["list-max-listpack-size 1"]].concat());
     run(&master, &["VADD v VALUES 2 1 2 m", "CMS.INITBYDIM c 1000 5", "TS.ADD t 1 2"]);
     for (key, meanwhile) in [("v", "PING"), ("c", "CLIENT KILL TYPE master"), ("t", "BGREWRITEAOF")] {
         let payload = master.call(&["DUMP", key]).bytes().unwrap().to_vec();
         wait_until("a client is served before the value is decoded", SOON, || {
             run(&master, &[&format!("DEL {key}")]);
-            payload.chunks(50).for_each(|part| _ = master.call(&[b"RPUSH", key.as_bytes(), part]));
+            payload.chunks(20).for_each(|part| _ = master.call(&[b"RPUSH", key.as_bytes(), part]));
             replica.wait_until_in_sync(&master);
             // The replica finds both requests waiting, and begins with its master's.
             let mut client = replica.accepted_client();
@@ -263,10 +264,8 @@ fn a_loaded_series_does_not_recompute_a_bucket_without_its_expired_samples() {
     run(&server, &["TS.CREATE whole", "TS.CREATE sums", "TS.CREATERULE whole sums AGGREGATION sum 100"]);
     run(&server, &["TS.MADD whole 10 100 whole 110 1", "SAVE"]);
     server.restart();
-    for line in ["TS.ADD s 95 1", "TS.ADD s 5 1", "TS.ADD s 150 1", "TS.DEL s 0 95"] {
-        assert!(server.client().call_line(line).is_error(), "{line}");
-    }
-    assert!(server.ask_line("TS.RANGE d 0 0").contains("101"));
+    run(&server, &["TS.ADD s 95 1", "TS.ADD s 5 1", "TS.ADD s 150 1", "TS.DEL s 0 95"]);
+    assert_eq!(server.ask_line("TS.RANGE d - +").replace('\n', " "), "0 101 100 2");
     run(&server, &["TS.ADD s 205 1", "TS.ADD whole 5 2"]);
     assert!(server.ask_line("TS.RANGE sums 0 0").contains("102"));
 }
