@@ -40,6 +40,11 @@ pub fn reason_for_replies(peer: Kind, step: &Step, stock: &Value, balas: &Value)
         b"hexpire" | b"hpexpire" | b"hpexpireat" if !peer.is_valkey() && both_begin("-") => {
             "the HEXPIRE family has the error texts of Redis 7.4"
         }
+        b"httl" | b"hpttl" | b"hexpiretime" | b"hpexpiretime" | b"hpersist" | b"hgetdel"
+            if peer == Kind::Valkey9 && !has("fields") && begins(balas, "-ERR syntax") =>
+        {
+            "as in Valkey 9.2, no other word can replace FIELDS"
+        }
         _ if !NEWEST.contains(&peer) => return None,
         _ if step.is_malformed && both_begin("-") => {
             "both refuse a malformed command, and each version checks and words that in its own way"

@@ -44,7 +44,7 @@ fn rules_of_users_apply_to_the_modules() {
 #[test]
 fn missing_types_are_named() {
     // A Count-Min sketch in a later version of its format.
-    let newer_sketch = balas_tests::mutate::with_footer(from_hex("078108c4a4f9360f100100"));
+    let newer_sketch = balas_tests::mutate::with_footer(from_hex("078108c4a4f9360f100200"));
     let server = Server::start(Kind::Balas, &[]);
     let reply = server.ask_line("BF.LOAD k a");
     assert!(reply.starts_with("-ERR unknown command") && reply.contains("of Valkey"), "{reply}");

@@ -91,7 +91,8 @@ fn each_write_stops_the_replay_with_an_unknown_option_but_not_with_other_data() 
     let strings = encoded(&Vec::from_iter(keys.iter().map(|key| format!("SET {key} text"))).join("; "));
     let (writes, mut wrong) = (stage.admin.call_line("ACL CAT write").texts(), Vec::new());
     for call in sections(&["keys"]) {
-        if !writes.iter().any(|name| call.is_of(name)) || call.is_of("migrate") {
+        // These two are logged as other commands, because they depend on a connection.
+        if !writes.iter().any(|name| call.is_of(name)) || call.is_of("migrate") || call.is_of("himport") {
             continue;
         }
         let mut words = stage.arguments(call.line);

@@ -13,7 +13,7 @@ const WHOLE_SERVER: &str = "-flushall -flushdb -swapdb -debug -monitor";
 /// and queries by label check each key that they find instead.
 const WITHOUT_VALUES: &str = "strlen exists type touch object memory keys scan clusterscan randomkey dbsize llen sismember scard \
     zcard hlen hexists hstrlen xlen lolwut ft.aggregate ft.cursor ft.hybrid ft.search ft.spellcheck ft.tagvals \
-    ts.mget ts.mrange ts.mrevrange ts.queryindex ts.querylabels";
+    bless|get bless|scan ts.mget ts.mrange ts.mrevrange ts.queryindex ts.querylabels";
 
 /// A user, and what it may do with the dataset. Most can use the key `own`, to which commands can copy values.
 struct User {

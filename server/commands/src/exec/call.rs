@@ -71,7 +71,7 @@ pub(super) fn call_in_run(cx: &mut Cx<'_>, command: &'static Command, argv: Argv
     if cx.session.is(SessionFlags::TRACKING) {
         remember_keys(cx, command, argv);
     }
-    if is_monitored && !command.has(Flags::RUNS_SCRIPT) {
+    if is_monitored && !command.has(Flags::RUNS_SCRIPT) && !matches!(cx.wait, Some(WaitCondition::Decoding)) {
         monitor::show(cx, command, argv);
     }
     // Do not count a blocked command yet: it is counted when it completes.
