@@ -1,7 +1,7 @@
 /* A Redis module with the name of Valkey's Bloom filter type, for the tests of types and commands that Balas lacks.
  *
  *     BF.LOAD key ...       stores the number of its arguments
- *     PHGET key             returns OK
+ *     BACKUP key             returns OK
  */
 #include <stddef.h>
 #include <stdint.h>
@@ -56,5 +56,5 @@ int RedisModule_OnLoad(void *context, void **argv, int argc) {
     get_api = *(void **)context;
     CALL(void, SetModuleAttribs, (void *, const char *, int, int))(context, "bf", 1, 1);
     type = CALL(void *, CreateDataType, (void *, const char *, int, void *))(context, "bloomfltr", 0, &methods);
-    return add_command(context, "BF.LOAD", create, "write") || add_command(context, "PHGET", info, "readonly");
+    return add_command(context, "BF.LOAD", create, "write") || add_command(context, "BACKUP", info, "readonly");
 }

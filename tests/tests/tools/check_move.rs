@@ -50,7 +50,7 @@ fn an_unsupported_type_and_its_commands_are_found_from_any_node() {
     for line in ["SELECT 3", "DEBUG POPULATE 3000", "BF.LOAD points"] {
         assert!(!master.call_line(line).is_error());
     }
-    replica.ask_line("PHGET points");
+    replica.ask_line("BACKUP points");
     for seed in [replica, &group.sentinels[0]] {
         let output = check(seed, &[]);
         assert_output(
@@ -59,7 +59,7 @@ fn an_unsupported_type_and_its_commands_are_found_from_any_node() {
             "BLOCKS: the Bloom filters of Valkey: 1 in database 3, such as 'points'",
         );
         assert_output(output.clone(), 1, "BLOCKS: the command BF.LOAD is in use");
-        assert_output(output, 1, &format!("PHGET is in use ({})", replica.address()));
+        assert_output(output, 1, &format!("BACKUP is in use ({})", replica.address()));
     }
 }
 
