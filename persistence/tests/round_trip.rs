@@ -253,7 +253,13 @@ fn large_values_are_encoded_in_pieces() {
             encoded.append(piece);
         };
         let mut pieces = StreamingBuffer::new(&mut rest, &mut take);
-        Encoder::default().parts_in_pieces(&mut pieces, b"k", None, 0, entry.value());
+        Encoder::default().parts_in_pieces(
+            &mut pieces,
+            b"k",
+            None,
+            EvictionMetadata::default(),
+            entry.value(),
+        );
         encoded.append(&mut rest);
         assert!(longest < 200_000, "a piece of {longest} bytes");
         let loaded = entries_of(&file(&encoded, Dialect::Redis72), &limits).unwrap().remove(0);
