@@ -299,7 +299,11 @@ impl Side {
 
     /// Whether a replica has failed to apply a command. It then disconnects, asks for another full sync, or logs that.
     fn is_lost(&self, replica: &Server) -> bool {
-        !replica.is_linked() || self.master.syncs().0 != self.full_syncs || problem_in_log(replica).is_some()
+        // Redis replicates some commands that have failed, and its own replica logs each of them.
+        let is_all_stock = replica.kind == self.master.kind && replica.kind != Kind::Balas;
+        !replica.is_linked()
+            || self.master.syncs().0 != self.full_syncs
+            || !is_all_stock && problem_in_log(replica).is_some()
     }
 
     fn has_lost_replica(&self) -> bool {

@@ -60,6 +60,22 @@ pub fn reason_for_replies(peer: Kind, step: &Step, stock: &Value, balas: &Value)
         b"xinfo" if stream_info(stock) == stream_info(balas) => {
             "XINFO STREAM has the fields of Redis 8 only for streams that use its features"
         }
+        b"xinfo"
+            if without_fields(&stream_info(stock), &["lag"])
+                == without_fields(&stream_info(balas), &["lag"]) =>
+        {
+            "the lag is 0 whenever a group has no entries left to read"
+        }
+        b"hexpire" | b"hpexpire" | b"hpexpireat" if begins(stock, "-ERR Multiple condition") => {
+            "the HEXPIRE family accepts Valkey's pairs of conditions under both identities"
+        }
+        b"ts.querylabels" | b"ts.mrange" | b"ts.mrevrange"
+            if !balas.is_error()
+                && balas.items().len() < stock.items().len()
+                && balas.items().iter().all(|item| stock.items().contains(item)) =>
+        {
+            "Redis' index of labels includes the series of other databases"
+        }
         b"copy" if begins(stock, "-ERR not supported for this module key") => "COPY works for all types",
         b"geopos"
         | b"geosearch"
