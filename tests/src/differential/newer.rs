@@ -93,6 +93,12 @@ impl Run {
         steps.iter().for_each(|step| self.findings.remember(&step.argv));
         let (expected, expected_events) = self.stock.run(&steps);
         let (replies, events) = self.balas.run(&steps);
+        // In Redis, a module's write breaks a WATCH even if it fails.
+        let is_of_module = |name: String| name.contains('.') || name.starts_with('v');
+        if steps.iter().zip(&expected).any(|(step, reply)| reply.is_error() && is_of_module(name(&step.argv)))
+        {
+            [&mut self.stock, &mut self.balas].into_iter().for_each(|side| side.client.ok(&["UNWATCH"]));
+        }
         let mut has_diverged = false;
         for (step, stock, balas) in pair_replies(&steps, &expected, &replies) {
             let may_have_written = steps.len() > 1 || self.peer.is_write(&step.argv);
