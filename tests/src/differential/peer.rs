@@ -33,7 +33,11 @@ impl Peer {
 
     /// Whether the stock server has a command. Balas also accepts the syntax of the other fork.
     pub(super) fn has(&self, argv: &Argv) -> bool {
-        self.commands.contains(&name(argv)) && (self.kind.is_valkey() || !is_only_in_valkey(argv))
+        // After XSETID has lowered a stream's count of entries, Redis 8.10 cannot load its own files.
+        let is_fatal = self.kind == Kind::Redis810 && name(argv) == "xsetid";
+        !is_fatal
+            && self.commands.contains(&name(argv))
+            && (self.kind.is_valkey() || !is_only_in_valkey(argv))
     }
 
     pub(super) fn is_in_balas(&self, argv: &Argv) -> bool {
