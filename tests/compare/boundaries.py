@@ -29,7 +29,15 @@ WORK = pipeline(
     ]
 )
 # Lines that Balas refuses on purpose, with the reason.
-DELIBERATE = {"maxclients 4294967295": "stock servers accept it only because their count of open files overflows"}
+WRAPS = "stock servers accept it only because it wraps around to a negative number"
+DELIBERATE = {
+    "maxclients 4294967295": "stock servers accept it only because their count of open files overflows",
+    "maxmemory-clients 18446744073709551615": WRAPS,
+    "maxmemory-scripts 18446744073709551615": WRAPS,
+    "commandlog-request-larger-than 18446744073709551615": WRAPS,
+    "commandlog-reply-larger-than 18446744073709551615": WRAPS,
+    "slot-migration-max-failover-repl-bytes 18446744073709551615": WRAPS,
+}
 
 
 class Subject:

@@ -85,7 +85,7 @@ mod tests {
         );
         let [note] = &texts(info, "536870912", &[])[..] else { panic!("one finding") };
         assert!(note.starts_with("note: 4 compressed bitmaps become strings"), "{note}");
-        assert!(texts(info, "2147483648", &[])[0].starts_with("BLOCKS"));
+        assert!(texts(info, "2147483648", &[])[1].starts_with("BLOCKS"));
     }
 
     #[test]

@@ -73,8 +73,7 @@ impl Fields {
         match self {
             Fields::Small(hash) => hash.defragment(defragmenter),
             Fields::Large(hash) => {
-                defragmenter.once(|defragmenter| _ = defragmenter.shared(hash));
-                if let Some(hash) = Arc::get_mut(hash) {
+                if let Some(hash) = defragmenter.shared(hash) {
                     hash.defragment(defragmenter);
                 }
             }
