@@ -54,6 +54,18 @@ impl Aggregator {
         matches!(self, StdP | StdS | VarP | VarS)
     }
 
+    /// Returns what becomes of a `stored` result, if that of its latest samples changes from `old` to `new`. Most aggregators
+    /// would need the earlier samples for that, and keep the stored result.
+    pub(crate) fn amend(self, stored: f64, old: Option<f64>, new: Option<f64>) -> f64 {
+        match self {
+            Min => new.map_or(stored, |new| new.min(stored)),
+            Max => new.map_or(stored, |new| new.max(stored)),
+            Last => new.unwrap_or(stored),
+            Sum | Count | CountNan | CountAll => stored + (new.unwrap_or(0.0) - old.unwrap_or(0.0)),
+            _ => stored,
+        }
+    }
+
     /// Returns the value of a bucket without samples, if there is a meaningful one.
     pub(crate) fn of_nothing(self) -> Option<f64> {
         (self.is_count() || self == Sum).then_some(0.0)

@@ -436,6 +436,33 @@ fn a_longer_retention_admits_history_and_keeps_the_buckets_of_expired_samples() 
     trial.set(15, 100.0);
     trial.set(105, 3.0);
     assert_eq!(trial.compacted(0), Points::from([(0, 5.0), (100, 2.0), (300, 1.0)]));
+    for (aggregator, extreme) in [(Aggregator::Min, -100.0), (Aggregator::Max, 100.0)] {
+        let mut trial = Trial::of(aggregator, 100, 50, &[(10, 4.0), (20, 6.0), (110, 1.0), (300, 1.0)]);
+        trial.alter(0);
+        [(15, 5.0), (16, extreme), (17, 5.0)].into_iter().for_each(|(time, value)| trial.set(time, value));
+        assert_eq!(trial.compacted(0)[&0], extreme);
+    }
+}
+
+#[test]
+fn a_new_rule_keeps_what_its_destination_knows_of_expired_samples() {
+    use Aggregator::*;
+    for (aggregator, expected) in [(Sum, 1505.0), (Count, 1001.0), (Max, 5.0), (Last, 5.0), (Avg, 1.5)] {
+        for expiring in [0, 100] {
+            let samples =
+                Vec::from_iter((0..=1000).map(|time| (2 * time, if time < 500 { 2.0 } else { 1.0 })));
+            let mut trial = Trial::of(aggregator, 2000, 300, &samples);
+            let old = trial.source.rules()[0].clone();
+            trial.source.edit_links(|links| links.rules.clear());
+            trial.source.add_rule(Rule::new(old.destination, aggregator, old.buckets), Semantics::Exact);
+            trial.set(2000 + expiring, 1.0);
+            // If samples have expired since, the new rule gets a summary of only those.
+            trial.alter(400);
+            assert_eq!(trial.source.rules()[0].summary.is_some(), expiring > 0);
+            trial.set(1999, 5.0);
+            assert_eq!(points(&trial.destinations[0])[&0], expected, "{aggregator:?}");
+        }
+    }
 }
 
 #[test]

@@ -4,8 +4,8 @@
 
 use crate::samples::RetainedSamples;
 use crate::{
-    Aggregator::Twa, Bucket, DestinationWrite, Direction, OpenBucket, Rule, Sample, Samples, Semantics,
-    Totals,
+    Aggregator::{Max, Min, Twa},
+    Bucket, DestinationWrite, Direction, OpenBucket, Rule, Sample, Samples, Semantics, Totals,
 };
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
@@ -24,6 +24,8 @@ pub(crate) struct Revision {
     times: RangeInclusive<u64>,
     buckets: Vec<AffectedBucket>,
     newest_time: Option<u64>,
+    /// Whether a result with unknown samples can be [amended](crate::Aggregator::amend).
+    amends: bool,
 }
 
 struct AffectedBucket {
@@ -103,13 +105,12 @@ impl Rule {
     ) -> Revision {
         let (history, (from, to)) = (self.history(source, semantics), times.clone().into_inner());
         let is_exact = semantics == Semantics::Exact;
-        // A bucket that has lost samples without a summary keeps its value, unless the change covers all of it.
-        let is_forgotten = |bucket: &RangeInclusive<u64>| {
+        // A bucket can have lost samples that no summary covers. They matter unless the change covers all of it.
+        let is_cut = |bucket: &RangeInclusive<u64>| {
             let is_covered = times.contains(bucket.start()) && times.contains(bucket.end());
-            let is_summarized = self.summary.as_ref().is_some_and(|summary| summary.times == *bucket);
-            is_exact && *bucket.start() < self.horizon && !is_summarized && !is_covered
+            is_exact && *bucket.start() < self.horizon && !is_covered
         };
-        let changed = [from, to].map(|time| self.buckets.around(time)).map(|it| (is_forgotten(&it), it));
+        let changed = [from, to].map(|time| self.buckets.around(time)).map(|it| (is_cut(&it), it));
         let mut affected = Vec::from(changed);
         if self.aggregator == Twa && is_exact {
             // An open bucket without numbers still holds the previous one.
@@ -126,7 +127,9 @@ impl Rule {
             let old = bucket.as_ref().and_then(|bucket| history.result(bucket));
             AffectedBucket { unchanged: bucket.filter(|_| *times.end() < from), times, is_conditional, old }
         });
-        Revision { times, buckets: buckets.collect(), newest_time: history.newest_time() }
+        // A sample before the horizon can repeat a removed one, which only an extreme can ignore.
+        let amends = self.aggregator != Twa && (from >= self.horizon || matches!(self.aggregator, Min | Max));
+        Revision { times, buckets: buckets.collect(), newest_time: history.newest_time(), amends }
     }
 
     /// Follows a planned change. Returns the changes to the destination, and whether each is [portable](Bucket::is_portable).
@@ -157,7 +160,12 @@ impl Rule {
             let time = *times.start();
             let bucket = unchanged.unwrap_or_else(|| history.bucket(time, u64::MAX));
             let new = history.result(&bucket);
-            let replace = is_conditional.then_some(DestinationWrite::Replace { time, old, new });
+            let replace = is_conditional.then_some(DestinationWrite::Replace {
+                aggregator: revision.amends.then_some(self.aggregator),
+                time,
+                old,
+                new,
+            });
             writes.push((
                 replace.unwrap_or(DestinationWrite::setting(time, new)),
                 bucket.is_portable(self.aggregator),

@@ -35,8 +35,10 @@ pub enum DestinationWrite {
     Close(Sample),
     /// A closed bucket has a new value.
     Correct(Sample),
-    /// A closed bucket changes only if its value is `old`. Any other value depends on samples that the rule does not know.
+    /// A closed bucket becomes `new` if its value is `old`. Any other value depends on samples that the rule does not know,
+    /// and is [amended](Aggregator::amend) only if there is an `aggregator`.
     Replace {
+        aggregator: Option<Aggregator>,
         time: u64,
         old: Option<f64>,
         new: Option<f64>,
@@ -80,7 +82,12 @@ impl OpenBucket {
             return None;
         }
         let [old, new] = [old, Some(new)].map(|next| self.settled.result(aggregator, next, Semantics::Exact));
-        new.map(|_| DestinationWrite::Replace { time: *self.settled.times.start(), old, new })
+        new.map(|_| DestinationWrite::Replace {
+            aggregator: None,
+            time: *self.settled.times.start(),
+            old,
+            new,
+        })
     }
 }
 

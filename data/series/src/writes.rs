@@ -156,8 +156,16 @@ impl TimeSeries {
         removed
     }
 
+    /// Adds a rule, which does not count the samples that have expired before it.
+    pub fn add_rule(&mut self, rule: Rule, semantics: Semantics) {
+        let own = self.newest_hidden_time().map(|newest| newest + 1);
+        let horizon = self.rules().iter().map(|other| other.horizon).chain(own).max().unwrap_or(0);
+        self.purge(semantics);
+        self.edit_links(|links| links.rules.push(Rule { horizon, ..rule }));
+    }
+
     /// Removes all hidden samples, unless they can return.
-    pub fn purge(&mut self, semantics: Semantics) {
+    fn purge(&mut self, semantics: Semantics) {
         self.expire_until(self.newest_hidden_time().filter(|_| semantics == Semantics::Exact));
     }
 
@@ -200,11 +208,16 @@ impl TimeSeries {
                 }
                 self.close_if_full(earliest_time);
             }
-            DestinationWrite::Replace { time, old, new } => {
+            DestinationWrite::Replace { aggregator, time, old, new } => {
                 let stored = self.retained().get(time).map(|stored| stored.value);
-                if old.zip(stored).map_or(old == stored, |(old, stored)| is_close(old, stored)) {
-                    self.apply(DestinationWrite::setting(time, new), semantics);
-                }
+                let is_expected =
+                    old.zip(stored).map_or(old == stored, |(old, stored)| is_close(old, stored));
+                let value = match aggregator {
+                    _ if is_expected => new,
+                    Some(aggregator) => stored.map(|stored| aggregator.amend(stored, old, new)).or(new),
+                    None => return,
+                };
+                self.apply(DestinationWrite::setting(time, value), semantics);
             }
             DestinationWrite::Remove(times) => {
                 _ = self.remove(times, &mut Compaction { semantics, writes: Vec::new() })

@@ -201,19 +201,42 @@ fn a_rule_does_not_count_samples_that_expired_before_it() {
 /// Redis would otherwise store the bucket twice.
 #[test]
 fn a_bucket_that_a_late_sample_creates_last_is_deleted_before_it_is_logged() {
+    [30, 0].into_iter().for_each(assert_last_bucket_is_deleted);
+}
+
+fn assert_last_bucket_is_deleted(retention: u64) {
     let mut server = Server::start(Kind::Balas, LOGGING);
+    server.ok(&["TS.CREATE", "s", "RETENTION", &retention.to_string()]);
     assert_replies(
         &server,
-        "TS.CREATE s RETENTION 30 => +OK
-         TS.CREATE sums => +OK
+        "TS.CREATE sums => +OK
          TS.CREATERULE s sums AGGREGATION sum 100 => +OK
          TS.ADD s 110 1 => :110
          TS.ADD s 90 2 => :90",
     );
     server.kill();
     let log = std::fs::read(server.dir.join(INCREMENT)).unwrap();
-    let expected = encoded(&["tS.ADD s 90 2", "tS.DEL sums 0 0", "TS.ADD sums 0 2 ON_DUPLICATE LAST"]);
+    let expected = encoded(&["tS.ADD s 90 2", "tS.DEL sums 0 0", "TS.ADD sums 0 2 ON_DUPLICATE FIRST"]);
     assert!(log.windows(expected.len()).any(|bytes| bytes == expected), "{}", String::from_utf8_lossy(&log));
+}
+
+#[test]
+fn a_logged_bucket_is_not_ignored() {
+    let mut server = Server::start(Kind::Balas, LOGGING);
+    assert_replies(
+        &server,
+        "TS.CREATE s => +OK
+         TS.CREATE d DUPLICATE_POLICY LAST IGNORE 100 5 => +OK
+         TS.CREATERULE s d AGGREGATION twa 100 => +OK
+         TS.MADD s 0 10 s 100 10 s 200 10 => *[:0, :100, :200]
+         TS.ADD s 190 12 => :190
+         TS.ADD s 300 50 => :300",
+    );
+    let buckets = server.ask_line("TS.RANGE d - +");
+    assert_eq!(buckets.lines().count(), 6);
+    server.terminate();
+    server.restart();
+    assert_eq!(server.ask_line("TS.RANGE d - +"), buckets);
 }
 
 #[test]

@@ -167,26 +167,31 @@ const RANGES_SYNTAX: &str = "from to [LATEST] [FILTER_BY_TS=timestamp:integer...
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
     row::time_series("ts.queryindex", -2, flags!(READONLY | WALKS), query)
+        .tips(&[CommandTip::DontCache])
         .since("8.0.0")
         .summary("Lists the time series whose labels match a filter.")
         .complexity("O(log(N)+M) for N series, of which M meet the most selective condition.")
         .syntax("filter..."),
     row::time_series("ts.querylabels", -2, flags!(READONLY | WALKS), query_labels)
+        .tips(&[CommandTip::DontCache])
         .since("8.10.0")
         .summary("Lists the label names of time series, or the values of one label.")
         .complexity("That of TS.QUERYINDEX. Without a filter, O(L) for L labels of all series.")
         .syntax("what(LABELS|VALUES=label) [FILTER=filter...]"),
     row::time_series("ts.mget", -3, flags!(READONLY | WALKS), query)
+        .tips(&[CommandTip::DontCache])
         .since("8.0.0")
         .summary("Returns the last sample of each time series whose labels match a filter.")
         .complexity("That of TS.QUERYINDEX.")
         .syntax("[LATEST] [WITHLABELS] [SELECTED_LABELS=name...] FILTER=filter..."),
     row::time_series("ts.mrange", -4, flags!(READONLY | WALKS), query)
+        .tips(&[CommandTip::DontCache])
         .since("8.0.0")
         .summary("Returns a range of each time series whose labels match a filter, oldest first.")
         .complexity(RANGES_COMPLEXITY)
         .syntax(RANGES_SYNTAX),
     row::time_series("ts.mrevrange", -4, flags!(READONLY | WALKS), query)
+        .tips(&[CommandTip::DontCache])
         .since("8.0.0")
         .summary("Returns a range of each time series whose labels match a filter, newest first.")
         .complexity(RANGES_COMPLEXITY)

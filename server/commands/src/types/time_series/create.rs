@@ -96,7 +96,7 @@ pub(super) fn create_for_write(cx: &mut Cx<'_>, argv: Argv<'_>, options: &[&[u8]
             // A Redis master links no destination that exists already.
             continue;
         }
-        rules::link(cx, (key, &name), rule.aggregator, rule.buckets)?;
+        rules::link(cx, (key, &name), rule.aggregator, rule.buckets, series::Semantics::Exact)?;
         let numbers = [rule.buckets.duration, rule.buckets.alignment].map(|number| number.to_string());
         let [duration, alignment] = numbers.each_ref().map(String::as_bytes);
         let aggregator = rule.aggregator.name().as_bytes();

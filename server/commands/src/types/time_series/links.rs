@@ -170,12 +170,18 @@ pub(super) fn write_through<R>(
         cx.keys.find(name);
         for RuleWrite { write, is_portable, .. } in writes.extract_if(.., |write| write.rule == at) {
             let (time, is_closed) = (write.time(), matches!(write, DestinationWrite::Close(_)));
-            propagation.buckets.extend((!is_portable).then(|| LoggedBucket {
+            let is_appended = edit(cx, name, |series| {
+                let last_time = |series: &TimeSeries| series.samples.last().map(|last| last.time);
+                let before = last_time(series);
+                series.apply(write, semantics);
+                last_time(series) > before
+            })?;
+            // If a late sample creates the last bucket, Redis would append later ones out of order.
+            propagation.buckets.extend((!is_portable || is_appended && !is_closed).then(|| LoggedBucket {
                 key: name.clone(),
                 time,
                 is_closed,
             }));
-            edit(cx, name, |series| series.apply(write, semantics))?;
             cx.keys.count_changes(1);
             if is_closed {
                 cx.keys.event(EventClasses::MODULE, "ts.add:dest", name);

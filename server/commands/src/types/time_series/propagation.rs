@@ -75,18 +75,22 @@ fn log_bucket(cx: &mut Cx<'_>, bucket: &LoggedBucket) {
     let Some(series) = series else { return };
     let sample = series.iter(time..=time, Direction::Forward).next();
     let is_last = series.samples.last().is_some_and(|last| last.time == time);
+    let ignores = series.settings.ignored_time > 0 || series.settings.ignored_value > 0.0;
     let mut buffer = itoa::Buffer::new();
     let time = buffer.format(time).as_bytes();
     match sample {
         None => cx.keys.rewrite(&[b"tS.DEL", key, time, time]),
         Some(sample) if sample.value.is_finite() => {
             // If a late sample creates the last bucket, Redis does not notice that it is the last, and would store it twice.
-            if is_last && !bucket.is_closed {
+            // And IGNORE, which applies only with the policy LAST, could drop the last bucket's value.
+            let is_deleted = is_last && (!bucket.is_closed || ignores);
+            if is_deleted {
                 cx.keys.rewrite(&[b"tS.DEL", key, time, time]);
             }
+            let policy: &[u8] = if is_deleted { b"FIRST" } else { b"LAST" };
             let mut value = Vec::new();
             append_value(&mut value, sample.value);
-            cx.keys.rewrite(&[b"TS.ADD", key, time, &value, b"ON_DUPLICATE", b"LAST"]);
+            cx.keys.rewrite(&[b"TS.ADD", key, time, &value, b"ON_DUPLICATE", policy]);
         }
         // No command can write a result that has overflowed.
         Some(_) => {}

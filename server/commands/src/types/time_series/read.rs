@@ -281,6 +281,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     row::time_series("ts.info", -2, flags!(READONLY), info)
         .keys(READS)
         .acl(acl!(TIMESERIES | FAST))
+        .tips(&[CommandTip::DontCache])
         .since("8.0.0")
         .summary("Describes the size, settings, labels and rules of a time series.")
         .complexity("O(C+R) for C chunks and R rules.")

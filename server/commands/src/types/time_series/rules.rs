@@ -3,7 +3,7 @@
 use super::propagation::Propagation;
 use super::{edit, links, refusal, series_of};
 use crate::common::prelude::*;
-use series::{Aggregator, Buckets, Rule, parse_rule};
+use series::{Aggregator, Buckets, Rule, Semantics, parse_rule};
 
 fn state_error(text: &'static str) -> HandlerResult {
     Err(ReplyError::of(ErrorKind::State, text))
@@ -15,13 +15,12 @@ pub(super) fn link(
     (source, destination): (&[u8], &[u8]),
     aggregator: Aggregator,
     buckets: Buckets,
+    semantics: Semantics,
 ) -> HandlerResult {
     let rule = Rule::new(destination.into(), aggregator, buckets);
     edit(cx, source, |series| {
-        series.edit_links(|links| {
-            links.source = None;
-            links.rules.push(rule);
-        })
+        series.edit_links(|links| links.source = None);
+        series.add_rule(rule, semantics);
     })?;
     edit(cx, destination, |series| {
         series.edit_links(|links| (links.source, links.rules) = (Some(source.into()), Vec::new()))
@@ -48,12 +47,8 @@ fn create_rule(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     }
     let others = links::destinations(cx, source)?;
     let propagation = Propagation { needs_mark: true, ..Propagation::of(cx, args.argv()) };
-    edit(cx, source, |series| {
-        series.edit_links(|links| links::keep_rules(&mut links.rules, &others));
-        // The rule must not count samples that have expired before it.
-        series.purge(propagation.semantics);
-    })?;
-    link(cx, (source, destination), aggregator, buckets)?;
+    edit(cx, source, |series| series.edit_links(|links| links::keep_rules(&mut links.rules, &others)))?;
+    link(cx, (source, destination), aggregator, buckets, propagation.semantics)?;
     propagation.log_as(cx, b"TS.CREATERULE", args.argv());
     cx.keys.changed(source, EventClasses::MODULE, "ts.createrule:src");
     cx.keys.event(EventClasses::MODULE, "ts.createrule:dest", destination);

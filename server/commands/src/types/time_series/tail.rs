@@ -55,6 +55,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     // As in Redis, it is not in `@blocking`.
     row::time_series("ts.read", -3, flags!(READONLY), read)
         .keys(READS)
+        .tips(&[CommandTip::DontCache])
         .since("8.10.0")
         .summary("Returns the samples from a timestamp on, and can wait for them.")
         .complexity("O(C+S) for C chunks, and S samples in the chunks that it reads.")
