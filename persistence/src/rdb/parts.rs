@@ -46,7 +46,7 @@ impl<'p> DumpPayload<'p> {
         let form = RawEncoding::of_head(body, dialect)?;
         let mut value = &body[1..];
         let mut supplement = &[][..];
-        if matches!(form.value_type(), Some(Type::Stream | Type::TDigest)) {
+        if form.value_type().is_some() && memchr::memmem::find(value, SUPPLEMENT).is_some() {
             let mut input = ChecksumReader::with_buffer(value, value.len());
             ValueWalker::new(&mut input, &mut Vec::new(), 0).value(form.form.kind, dialect)?;
             (value, supplement) = value.split_at(input.offset() as usize);

@@ -48,6 +48,19 @@ fn a_scanned_backup_has_all_data_and_is_marked() {
 }
 
 #[test]
+fn a_scanned_backup_keeps_the_summaries_of_compaction_rules() {
+    let [source, target] = [(); 2].map(|()| Server::start(Kind::Balas, &[]));
+    let (dir, to) = (TempDir::new(), target.address());
+    run(&source, &["TS.CREATE s RETENTION 5", "TS.CREATE d", "TS.CREATERULE s d AGGREGATION min 100"]);
+    run(&source, &["TS.MADD s 10 1 s 99 7 s 100 7", "TS.ALTER s RETENTION 6", "SET text balas-stream"]);
+    let backup = dir.file("backup");
+    assert_output(balas(&format!("backup {} {backup} --scan", source.address())), 0, MARK);
+    assert_output(balas(&format!("restore {backup} {to}")), 0, MARK);
+    run(&target, &["TS.ADD s 98 5"]);
+    assert_eq!(["TS.GET d", "GET text"].map(|line| target.ask_line(line)), ["0\n1", "balas-stream"]);
+}
+
+#[test]
 fn a_scan_that_is_refused_anything_saves_nothing() {
     let (server, dir) = (Server::start(Kind::Balas, &[]), TempDir::new());
     server.call(&["FUNCTION", "LOAD", LIBRARY]);
