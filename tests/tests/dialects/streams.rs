@@ -118,18 +118,33 @@ fn older_servers_load_the_files() {
 
 #[test]
 fn all_replicas_follow_the_log_and_a_full_sync() {
+    assert_replicas_follow(false);
+}
+
+#[test]
+fn all_replicas_follow_a_restore() {
+    assert_replicas_follow(true);
+}
+
+fn assert_replicas_follow(is_restored: bool) {
     let master = Server::start_for_replication(Kind::Balas, &[]);
     let kinds = installed([Kind::Balas, Kind::Redis8, Kind::Stock, Kind::Valkey9]);
     let directives = [&format!("replicaof 127.0.0.1 {}", master.port), "propagation-error-behavior panic"];
     let mut replicas = Server::start_all(&kinds, &directives);
     replicas.iter().for_each(Server::wait_until_linked);
     make_stream(&master);
+    if is_restored {
+        let payload = master.call(&["DUMP", "s"]);
+        master.ok(&[b"RESTORE", &b"s"[..], b"0", payload.bytes().unwrap(), b"REPLACE"]);
+    }
     replicas.extend(Server::start_all(&kinds, &directives));
     for replica in &replicas {
         replica.wait_until_in_sync(&master);
         assert_has_entries(&master, replica);
         if matches!(replica.kind, Kind::Balas | Kind::Redis8) {
-            assert_eq!(state(replica, &["lag"]), state(&master, &["lag"]), "{:?}", replica.kind);
+            // No command sets the count of duplicates.
+            let ignored = if is_restored { &["lag", "iids-duplicates"][..] } else { &["lag"] };
+            assert_eq!(state(replica, ignored), state(&master, ignored), "{:?}", replica.kind);
             replica.ok(&["REPLICAOF", "NO", "ONE"]);
             assert_remembers(replica);
         }

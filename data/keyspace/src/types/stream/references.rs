@@ -48,10 +48,11 @@ impl StreamValue {
     ///
     /// After an acknowledgment, pass the acknowledging group as `first`. If groups acknowledge the entry in name order,
     /// the next group still refers to it, so the search ends without rechecking all the earlier groups.
-    pub fn is_referred_to(&self, id: StreamId, first: &[u8]) -> bool {
+    pub fn is_referred_to(&self, id: StreamId, first: &[u8], skips_first: bool) -> bool {
         let groups = &self.inner.groups;
         let refer = |names| groups.values_in(names).any(|group| group.refers_to(id));
-        refer((Bound::Included(first), Bound::Unbounded)) || refer((Bound::Unbounded, Bound::Excluded(first)))
+        let start = if skips_first { Bound::Excluded(first) } else { Bound::Included(first) };
+        refer((start, Bound::Unbounded)) || refer((Bound::Unbounded, Bound::Excluded(first)))
     }
 
     /// Returns whether `id` is pending in any group.

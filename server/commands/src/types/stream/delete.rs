@@ -48,8 +48,9 @@ impl<'a> DeleteArgs<'a> {
 #[derive(Default)]
 struct EntryDeleter {
     references: ReferencePolicy,
-    /// As in Valkey, a group that has not read as far as a missing entry does not refer to it.
-    ignores_unread_gaps: bool,
+    /// In Valkey, a group that has not read as far as an entry does not refer to it if the entry is missing, or if the
+    /// group has just acknowledged it.
+    is_valkey: bool,
     deleted: Vec<StreamId>,
     /// With DELREF, the IDs to remove from every group's pending entries list.
     unreferenced: Vec<StreamId>,
@@ -57,21 +58,17 @@ struct EntryDeleter {
 
 impl EntryDeleter {
     fn new(references: ReferencePolicy, identity: Identity) -> EntryDeleter {
-        EntryDeleter {
-            references,
-            ignores_unread_gaps: identity == Identity::Valkey,
-            ..EntryDeleter::default()
-        }
+        EntryDeleter { references, is_valkey: identity == Identity::Valkey, ..EntryDeleter::default() }
     }
 
-    fn is_referred_to(&self, stream: &StreamValue, id: StreamId, group: &[u8]) -> bool {
-        stream.is_referred_to(id, group)
-            && (!self.ignores_unread_gaps || stream.contains(id) || stream.is_pending(id))
+    fn is_referred_to(&self, stream: &StreamValue, id: StreamId, group: Option<&[u8]>) -> bool {
+        stream.is_referred_to(id, group.unwrap_or_default(), self.is_valkey && group.is_some())
+            && (!self.is_valkey || stream.contains(id) || stream.is_pending(id))
     }
 
     /// Deletes an entry if the reference policy allows it. `group` names the group that has just acknowledged the
-    /// entry, and is empty for XDELEX.
-    fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: &[u8]) -> DeleteOutcome {
+    /// entry.
+    fn delete(&mut self, stream: &mut StreamValue, id: StreamId, group: Option<&[u8]>) -> DeleteOutcome {
         match self.references {
             ReferencePolicy::Respect if self.is_referred_to(stream, id, group) => {
                 return DeleteOutcome::StillReferenced;
@@ -131,7 +128,7 @@ fn xdelex(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut deletion = EntryDeleter::new(request.references, cx.settings.identity);
     cx.reply.array(ids.len());
     for id in ids {
-        cx.reply.integer(deletion.delete(stream, id, b"") as i64);
+        cx.reply.integer(deletion.delete(stream, id, None) as i64);
     }
     let deleted = deletion.deleted.len();
     deletion.finish(cx, key, deleted)
@@ -151,7 +148,7 @@ fn xackdel(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     cx.reply.array(ids.len());
     ids.retain(|&id| {
         let was_pending = stream.group_mut(name).is_some_and(|group| group.acknowledge(id));
-        cx.reply.integer(match was_pending.then(|| deletion.delete(stream, id, name)) {
+        cx.reply.integer(match was_pending.then(|| deletion.delete(stream, id, Some(name))) {
             None => DeleteOutcome::NotFound,
             Some(DeleteOutcome::StillReferenced) => DeleteOutcome::StillReferenced,
             // A pending entry is reported as deleted even if it was already gone from the stream.

@@ -160,9 +160,18 @@ pub(super) fn release(cx: &mut Cx<'_>, key: &[u8], group: &[u8], released: &[(St
 /// After RESTORE, logs the stream state that was added in Redis 8, such as idempotency records. A Redis 8 replica
 /// cannot read that state from the logged payload.
 pub(super) fn log_restored_state(cx: &mut Cx<'_>, key: &[u8]) {
-    if let Some(stream) = cx.keys.held_stream(key).filter(|stream| stream.is_extended()).cloned() {
-        wrapped(cx, key, |log| log.whole_state(&stream, false));
+    let Some(stream) = cx.keys.held_stream(key).filter(|stream| stream.is_extended()).cloned() else {
+        return;
+    };
+    // The payload gives released entries to an unnamed consumer. Deleting it drops them, and only those that are still in
+    // the stream can be added again.
+    let exist = stream.groups().all(|(_, group)| group.released().all(|(id, _)| stream.contains(id)));
+    for (name, group) in stream.groups() {
+        if exist && group.released_len() > 0 && group.consumer(b"").is_none() {
+            cx.keys.log_also(&[b"XGROUP", b"DELCONSUMER", key, name, b""]);
+        }
     }
+    wrapped(cx, key, |log| log.whole_state(&stream, exist));
 }
 
 type WrappingLog<'a> = CommandWrapper<'a, &'a mut dyn FnMut(&[&[u8]])>;
