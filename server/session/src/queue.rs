@@ -103,8 +103,12 @@ impl CommandQueue {
     pub fn memory_bytes(&self) -> usize {
         self.commands.len() * size_of::<CommandQueueEntry>()
             + self.ranges.len() * size_of::<ArgRange>()
-            + self.bytes.len()
-            + self.large.total_bytes()
+            + self.request_bytes()
+    }
+
+    /// Returns about how many bytes the client has sent for the queued commands.
+    pub fn request_bytes(&self) -> usize {
+        self.bytes.len() + self.large.total_bytes()
     }
 }
 

@@ -321,3 +321,30 @@ fn a_setting_applies_from_the_next_command_of_a_transaction() {
     assert_eq!(balas, stock);
     assert_eq!(balas.1.len(), 2);
 }
+
+#[test]
+fn a_full_server_runs_transactions_that_need_no_memory() {
+    let node = start(Kind::Balas);
+    node.ask_line("RPUSH q a b c");
+    node.ok(&["CONFIG", "SET", "maxmemory", "1"]);
+    let mut client = node.client();
+    let mut run = |lines: [&str; 4]| lines.map(|line| client.call_line(line).to_string());
+    assert_eq!(run(["MULTI", "LLEN q", "LPOP q", "EXEC"]), ["OK", "QUEUED", "QUEUED", "3\na"]);
+    let [.., push, exec] = run(["MULTI", "LPOP q", "RPUSH q d", "EXEC"]);
+    assert!(push.contains("OOM") && exec.contains("EXECABORT"), "{push} {exec}");
+}
+
+#[test]
+fn a_queued_transaction_counts_toward_the_query_buffer_limit() {
+    let node = Server::start(Kind::Balas, &["client-query-buffer-limit 1mb"]);
+    let (mut client, value) = (node.client(), "x".repeat(400_000));
+    client.ok(&["MULTI"]);
+    (0..2).for_each(|_| assert_eq!(client.ask(&["ECHO", &value]), "QUEUED"));
+    // The server may close the connection before it has everything.
+    let mut request = Vec::new();
+    balas_tests::resp::encode(&["ECHO", &value], &mut request);
+    _ = std::io::Write::write_all(&mut client.socket(), &request);
+    wait_until("the limit is noticed", SOON, || {
+        node.info_number("client_query_buffer_limit_disconnections") == 1
+    });
+}

@@ -113,6 +113,8 @@ fn the_keys_of_conditions_are_routed() {
     assert_eq!(transaction(client, &["INCR {06S}a"], "EXEC IFEQ {06S}a 1"), "2");
     assert!(transaction(client, &["INCR {06S}a"], "EXEC NX {06S}b").starts_with("-TRYAGAIN"));
     assert_eq!(transaction(client, &["PING"], "EXEC NX {06S}b"), format!("-ASK 0 {}", target.address()));
+    source.ok(&["CONFIG", "SET", "server-identity", "valkey"]);
+    assert_eq!(transaction(client, &["SET {06S}b 1"], "EXEC"), format!("-ASK 0 {}", target.address()));
 }
 
 #[test]
@@ -233,6 +235,11 @@ fn groups_refer_to_missing_entries_only_while_they_are_pending() {
         ("XDEL x 1 2", "2"),
         ("XDELEX x ACKED IDS 4 1 2 3 4", "2 -1 2 -1"),
         ("XACKDEL x g ACKED IDS 1 1", "1"),
+        ("XGROUP DESTROY x idle", "1"),
+        ("XREADGROUP GROUP g c STREAMS x >", "x 3-0 f v"),
+        ("XGROUP SETID x g 0", "OK"),
+        ("XACKDEL x g ACKED IDS 1 3", "1"),
+        ("XLEN x", "0"),
     ]);
 }
 

@@ -272,9 +272,7 @@ fn enough_memory(c: &CheckContext<'_>) -> Result<(), ReplyError> {
         c.evicted.set(Some(Box::new(evicted)));
     }
     c.is_out_of_memory.set(out_of_memory);
-    // Queuing uses memory, so inside MULTI even commands without `DENYOOM` are rejected.
-    let is_queued = queue::takes(c.session, c.command);
-    if out_of_memory && (is_queued || c.does(Flags::DENYOOM)) && !c.batch.role_is_replica {
+    if out_of_memory && c.does(Flags::DENYOOM) && !c.batch.role_is_replica {
         return Err(ReplyError::OOM);
     }
     Ok(())

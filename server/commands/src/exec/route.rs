@@ -205,9 +205,10 @@ fn count_keys(
     slot: Slot,
     mut exists: Option<KeyExistsFn<'_>>,
 ) -> Result<KeyPresence, ReplyError> {
-    // After a queued SELECT, the keys may be in a different database, so defer the check to EXEC.
+    // After a queued SELECT, the keys may be in a different database, so defer the check to EXEC. Valkey always does.
+    let is_valkey = c.batch.settings.identity == config::Identity::Valkey;
     if !c.command.has(Flags::RUNS_QUEUE)
-        && c.session.multi().is_some_and(|multi| multi.selected_db().is_some())
+        && c.session.multi().is_some_and(|multi| is_valkey || multi.selected_db().is_some())
     {
         return Ok(KeyPresence::default());
     }

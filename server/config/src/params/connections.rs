@@ -77,7 +77,7 @@ macro_rules! rows {
         Param::memory("proto-max-bulk-len", 536870912, 1048576..=i64::MAX) => proto_max_bulk_len: i64;
         /// The maximum number of keys that the server remembers for CLIENT TRACKING before it invalidates some. 0 means no limit.
         Param::int("tracking-table-max-keys", 1000000, 0..=i64::MAX) => tracking_table_max_keys: usize;
-        /// A client is disconnected if its unprocessed requests are larger than this.
+        /// A client is disconnected if its unprocessed requests, including a queued transaction, are larger than this.
         Param::memory("client-query-buffer-limit", 1073741824, 1048576..=i64::MAX) =>
             query_buffer_limit_bytes: usize;
         /// Output buffer limits. Each consists of a client class (`normal`, `replica` or `pubsub`), a hard limit, a soft limit and a

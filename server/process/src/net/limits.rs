@@ -55,10 +55,10 @@ pub(super) fn close_for_query(batch: &BatchContext, stats: &ThreadStats, conn: &
     ConnectionClosed
 }
 
-/// Whether a client's query buffer exceeds its limit.
+/// Whether a client's query buffer and its queued transaction exceed their limit.
 #[inline]
 pub(super) fn is_query_too_large(conn: &Conn, limit_bytes: usize) -> bool {
-    let bytes = conn.unread_bytes();
+    let bytes = conn.unread_bytes() + conn.session().multi().map_or(0, |multi| multi.queue().request_bytes());
     bytes > UNAUTHENTICATED_INPUT_BYTES && (bytes > limit_bytes || conn.session().is_anonymous())
 }
 
