@@ -297,6 +297,13 @@ impl BusStateMachine {
             return None;
         }
         let at_ms = self.master_ended_while_in_sync(cx, idx)?;
+        // A stock replica waits for the node timeout, so it could not use its better priority.
+        let is_preferred_stock = |node: &Node| {
+            !node.abilities.is_balas && !node.has(NodeFlags::FAILING) && node.priority < self.me().priority
+        };
+        if self.rivals(idx).any(is_preferred_stock) {
+            return None;
+        }
         (self.can_be_elected_early(idx) && !self.awaits_restart(cx, idx, at_ms))
             .then_some((idx, ElectionCause::Ended { at_ms }))
     }

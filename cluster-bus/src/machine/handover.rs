@@ -93,8 +93,8 @@ impl BusStateMachine {
         self.handover.began_ms = None;
     }
 
-    /// Asks the replicas whose IDs `is_fit` accepts to take over. Call repeatedly until the result is `Done` or
-    /// `Impossible`.
+    /// Asks the replicas with the best priority to take over, among those whose IDs `is_fit` accepts. Call repeatedly
+    /// until the result is `Done` or `Impossible`.
     ///
     /// Requires: [`set_leaving`](BusStateMachine::set_leaving) has been called, and writes are paused at `repl_offset`.
     pub fn hand_over(
@@ -114,9 +114,13 @@ impl BusStateMachine {
         }
         let is_healthy =
             |idx: &NodeIdx| !self.nodes[*idx].has(NodeFlags::FAILING.with(NodeFlags::NOFAILOVER));
+        let is_candidate =
+            |idx: &NodeIdx| is_healthy(idx) && is_reachable(*idx) && is_fit(self.nodes[*idx].id.as_str());
+        let priorities = self.balas_replicas().filter(is_candidate).map(|idx| self.nodes[idx].priority);
+        let best = priorities.min();
         let links: Vec<LinkId> = self
             .balas_replicas()
-            .filter(|idx| is_healthy(idx) && is_fit(self.nodes[*idx].id.as_str()))
+            .filter(|idx| is_candidate(idx) && Some(self.nodes[*idx].priority) == best)
             .filter_map(|idx| self.answered_links(idx).next())
             .collect();
         let began_ms = *self.handover.began_ms.get_or_insert(cx.now_ms);

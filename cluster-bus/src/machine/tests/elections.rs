@@ -11,7 +11,7 @@ pub(super) fn with_replica() -> Cluster {
 }
 
 impl Cluster {
-    fn set_link(&mut self, at: usize, master_link: MasterLinkState) {
+    pub(super) fn set_link(&mut self, at: usize, master_link: MasterLinkState) {
         let facts = ReplicationStatus {
             master_link,
             provenance: DatasetOrigin::Copy,

@@ -32,3 +32,39 @@ fn if_empty_stops_only_a_replica_that_has_received_nothing() {
     assert_eq!(successor(&[(0, 0)], true), None);
     assert_eq!(successor(&[(1, 0)], true), Some(0));
 }
+
+/// Three masters, and nodes 3 and 4 as caught-up replicas of node 0 with these priorities.
+fn with_priorities(priorities: [u32; 2]) -> Cluster {
+    let mut cluster = Cluster::connected(5, 3);
+    for (at, replica_priority) in (3..).zip(priorities) {
+        cluster.replica_of(at, 0);
+        let config = BusConfig { replica_priority, ..cluster.machines[at].config.clone() };
+        cluster.call(at, |m, cx| m.reconfigure(cx, config));
+        cluster.set_link(at, MasterLinkState::Up { last_interaction_ms: cluster.now_ms });
+    }
+    cluster
+}
+
+#[test]
+fn fast_failover_does_not_overtake_a_preferred_stock_replica() {
+    for priority in [0, 1] {
+        let mut cluster = with_priorities([priority, 0]);
+        cluster.machines[4].config.speaks_like_redis = true;
+        cluster.tick(30);
+        cluster.crash_master(|link| BusEvent::LinkClosed { link });
+        cluster.tick(9);
+        assert_eq!(cluster.machines[3].is_master(), priority == 0);
+    }
+}
+
+#[test]
+fn a_handover_asks_the_preferred_replica() {
+    for (priorities, preferred) in [([1, 2], 3), ([2, 1], 4)] {
+        let mut cluster = with_priorities(priorities);
+        cluster.tick(30);
+        cluster.machines[0].set_leaving(true);
+        cluster.call(0, |m, cx| _ = m.hand_over(cx, 0, |_| true));
+        cluster.tick(2);
+        assert_eq!([3, 4].map(|at| cluster.logged(at, "Taking over")), [3, 4].map(|at| at == preferred));
+    }
+}

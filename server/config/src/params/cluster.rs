@@ -7,7 +7,8 @@ macro_rules! rows {
         /// Disables automatic failover to this replica. With `if-empty`, this applies only until the replica has received data.
         Param::bool("cluster-replica-no-failover", false).alias("cluster-slave-no-failover").or_one_of(&["if-empty"]) =>
             cluster_replica_no_failover: NoFailoverMode;
-        /// Among replicas with the same data, the one with the lowest value requests votes first.
+        /// Among replicas with the same data, the one with the lowest value requests votes first. A master that shuts down hands
+        /// over to the Balas replica with the lowest value.
         Param::int("cluster-replica-priority", 0, 0..=U32_MAX) => cluster_replica_priority: u32;
         /// Whether the server runs in cluster mode.
         Param::bool("cluster-enabled", false).immutable() => cluster_enabled: bool;
