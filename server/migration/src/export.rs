@@ -155,6 +155,15 @@ impl JobContext<'_> {
         ))
     }
 
+    /// Describes a migrating key that BLESS protects, if there is one.
+    fn blessed_key(&self) -> Option<String> {
+        let key = self.data.keyspace().dbs().iter().find_map(|db| {
+            let mut slots = self.job.slots.iter().filter(|&slot| db.key_count(slot) > 0);
+            slots.find_map(|slot| db.lock(slot).first_blessed())
+        })?;
+        Some(format!("the key '{}' needs BLESS on the target and its replicas", log::key(&key)))
+    }
+
     /// If the slots have keys of optional types, waits for the target to announce its types, and fails if one is missing.
     /// Valkey announces nothing, and rejects such a key when it arrives.
     fn check_types(&self, link: &mut MigrationLink<'_>) -> Result<(), MigrationError> {
@@ -184,10 +193,12 @@ impl JobContext<'_> {
 }
 
 impl SlotExporter<'_> {
-    /// If any migrating key has a type that the target has not announced, adds one such key to the failure
-    /// message.
+    /// If any migrating key has a type that the target has not announced, or a flag that Valkey lacks, adds one such key
+    /// to the failure message.
     fn with_module_key(&self, failure: MigrationError) -> MigrationError {
-        match self.task.unfit_key(self.out.link.peer.types) {
+        let peer = &self.out.link.peer;
+        let blessed = || (!peer.is_balas).then(|| self.task.blessed_key()).flatten();
+        match self.task.unfit_key(peer.types).or_else(blessed) {
             Some(reason) => MigrationError::Other(format!("{failure} ({reason})")),
             None => failure,
         }

@@ -164,6 +164,33 @@ fn the_flag_moves_with_its_slot() {
     wait_until("the source has no blessed keys", SOON, || source.info_number("blessed_keys") == 0);
 }
 
+/// Moves all slots of a master with a blessed key to the other. Returns the tool's output, and the target's flags of that key.
+fn rebalance(kinds: [Kind; 2]) -> (String, String) {
+    let cluster = Cluster::start(&kinds, &[]);
+    cluster.form(2);
+    let (nodes, key) = (Vec::from_iter(cluster.running()), "b");
+    assert_eq!(cluster.owner_of(key), 0);
+    run(nodes[0], &["MSET b 1 {b}plain 2", "BLESS SET b NO-EVICT"]);
+    let weight = format!("{}=0", nodes[0].id());
+    let (status, output) =
+        text(run_ours(&["cluster", "rebalance", &nodes[0].address(), "--weight", &weight, "--yes"]));
+    assert_eq!(status, Some(0), "{output}");
+    assert_eq!(nodes[1].ask_line("DBSIZE"), "2");
+    (output, nodes[1].ask_line("BLESS SCAN 0 NO-EVICT"))
+}
+
+#[test]
+fn rebalance_warns_if_the_target_lacks_the_flag() {
+    assert!(rebalance([Kind::Balas, Kind::Stock]).0.contains("lose their protection from eviction"));
+}
+
+#[test]
+fn newest_cluster_of_redis_8_12_keeps_the_flag_in_a_rebalance() {
+    for kinds in [[Kind::Redis812, Kind::Balas], [Kind::Balas, Kind::Redis812]] {
+        assert_eq!(rebalance(kinds).1, "0\nb");
+    }
+}
+
 #[test]
 fn backups_keep_the_flag_and_diff_compares_it() {
     let (source, target, dir) = (start(&[]), start(&[]), TempDir::new());

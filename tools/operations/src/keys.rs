@@ -84,6 +84,8 @@ pub struct KeyMover {
     login: ConnectConfig,
     options: KeyMigrationOptions,
     round_keys: usize,
+    /// Whether the user has been told that the target lacks BLESS.
+    has_warned: bool,
 }
 
 /// The source and target of a [`KeyMover`], and the database being migrated.
@@ -106,7 +108,7 @@ impl KeyMover {
         let known = cluster.members[source].view.by_id(&cluster.node(target).id);
         let address = known.unwrap_or(cluster.as_known(target)).address.clone();
         let login = login_for(&mut cluster.members[target], &cluster.auth);
-        KeyMover { source, target, address, login, options, round_keys: ROUND_KEYS_MIN }
+        KeyMover { source, target, address, login, options, round_keys: ROUND_KEYS_MIN, has_warned: false }
     }
 
     /// Moves all keys in `slots`, adding each slot's key count to `moved`. Aborts on the second interrupt signal.
@@ -121,6 +123,7 @@ impl KeyMover {
         observer: EventCallback<'_>,
     ) -> Result<(), Error> {
         let [source, target] = cluster.pair(self.source, self.target);
+        let has_blessed_keys = source.client.info_section("default")?.number("blessed_keys") > Some(0);
         for db in source.databases()? {
             source.in_database(db, |source| {
                 if db != 0 && source.count_selected(slots)?.iter().any(|count| *count > 0) {
@@ -137,7 +140,9 @@ impl KeyMover {
                     if interrupt.count() > 1 {
                         return Err(Error::Interrupted);
                     }
+                    let blessed = if has_blessed_keys { blessed(sides.source, &groups)? } else { Vec::new() };
                     self.run_round(&mut sides, &groups, observer)?;
+                    self.bless(&mut sides, &blessed, observer)?;
                     groups.iter().for_each(|(at, keys)| moved[*at] += keys.len() as u64);
                     observer(OperationEvent::KeysMoved(groups.iter().map(|(_, keys)| keys.len()).sum()));
                 }
@@ -204,6 +209,30 @@ impl KeyMover {
         Ok(())
     }
 
+    /// Protects moved keys from eviction again. MIGRATE carries that flag only between Balas nodes.
+    fn bless(
+        &mut self,
+        sides: &mut MigrationEndpoints<'_>,
+        keys: &[&[u8]],
+        observer: EventCallback<'_>,
+    ) -> Result<(), Error> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let commands =
+            keys.iter().flat_map(|&key| [vec![&b"ASKING"[..]], vec![b"BLESS", b"SET", key, b"NO-EVICT"]]);
+        let replies = sides.target.in_database(sides.db, |target| target.pipeline(commands))?;
+        let refusal = replies.iter().filter_map(Value::error).find(|text| text != "ERR no such key");
+        if let Some(text) = refusal.filter(|_| !self.has_warned) {
+            self.has_warned = true;
+            let target = &sides.target.node.address;
+            observer(OperationEvent::Notice(format!(
+                "Warning: keys that move to {target} lose their protection from eviction, because it refuses BLESS: {text}"
+            )));
+        }
+        Ok(())
+    }
+
     /// Sends one MIGRATE for each group of keys, and returns their error replies.
     fn migrate(
         &self,
@@ -253,6 +282,14 @@ impl KeyMover {
         };
         error.map_or(Ok(()), |text| Err(sides.source.refusal(text)))
     }
+}
+
+/// Returns the keys that BLESS protects from eviction.
+fn blessed<'k>(source: &mut ConnectedNode, groups: &'k [MigrateBatch]) -> Result<Vec<&'k [u8]>, Error> {
+    let keys = groups.iter().flat_map(|(_, keys)| keys).map(Vec::as_slice);
+    let flags = source.pipeline(keys.clone().map(|key| [&b"BLESS"[..], b"GET", key]))?;
+    let is_blessed = |flags: &Value| flags.items().iter().any(|flag| flag.bytes() == Some(b"NO-EVICT"));
+    Ok(keys.zip(flags).filter(|(_, flags)| is_blessed(flags)).map(|(key, _)| key).collect())
 }
 
 /// Returns how many of the keys fit into a round.

@@ -86,6 +86,10 @@ impl SlotData {
 }
 
 impl SlotGuard<'_> {
+    pub fn first_blessed(&self) -> Option<Box<[u8]>> {
+        self.blessed_from(0).next().map(|(_, entry)| entry.key().into())
+    }
+
     /// Sets or clears the flag of a key. Does nothing if the key does not exist.
     pub fn set_blessed(&mut self, key: &[u8], is_blessed: bool) {
         let Some(found) = self.get_mut(key).filter(|found| found.is_blessed() != is_blessed) else { return };
