@@ -41,6 +41,9 @@ pub enum CommandTip {
     NondeterministicOutput,
     #[strum(serialize = "nondeterministic_output_order")]
     NondeterministicOrder,
+    /// A client-side cache must not store the reply.
+    #[strum(serialize = "dont_cache")]
+    DontCache,
     #[strum(serialize = "request_policy:all_nodes")]
     ToAllNodes,
     #[strum(serialize = "request_policy:all_shards")]

@@ -386,7 +386,8 @@ impl<'a> KeyspaceAccess<'a> {
     pub fn replaced(&mut self, db: usize, key: &[u8], old: Option<Type>, new: Type) {
         let Some(old) = old else { return };
         self.event_in(db, EventClasses::OVERWRITTEN, "overwritten", key);
-        if old != new {
+        // For Redis, the types of all modules are one.
+        if old != new && [old, new].iter().any(|of| of.data_type().info().module.is_none()) {
             self.event_in(db, EventClasses::TYPE_CHANGED, "type_changed", key);
         }
     }

@@ -271,6 +271,7 @@ const COMMANDS: &[CommandSpec] = &[
     row::count_min("cms.info", 2, flags!(READONLY), info)
         .acl(acl!(CMS | FAST))
         .keys(READS)
+        .tips(&[CommandTip::DontCache])
         .since("2.0.0")
         .summary("Returns the size and the total count of a Count-Min sketch.")
         .complexity("O(1)")

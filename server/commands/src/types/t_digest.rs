@@ -300,6 +300,7 @@ const COMMANDS: &[CommandSpec] = &[
     row::t_digest("tdigest.info", 2, flags!(READONLY), info)
         .acl(acl!(TDIGEST | FAST))
         .keys(READS)
+        .tips(&[CommandTip::DontCache])
         .since("2.4.0")
         .summary("Returns the size and the number of observations of a t-digest.")
         .complexity("O(1)")

@@ -56,6 +56,7 @@ fn loadchunk(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
 pub(super) const COMMANDS: &[CommandSpec] = &[
     row::bloom("bf.scandump", 3, flags!(READONLY | FAST), scandump)
         .keys(READS)
+        .tips(&[CommandTip::DontCache])
         .since("1.0.0")
         .summary("Returns the next chunk of a Bloom filter.")
         .complexity("O(B) for a chunk of B bytes.")
