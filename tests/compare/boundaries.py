@@ -30,8 +30,12 @@ WORK = pipeline(
 )
 # Lines that Balas refuses on purpose, with the reason.
 WRAPS = "stock servers accept it only because it wraps around to a negative number"
+NEGATIVE = "Valkey accepts it only because it wraps around to a huge number"
 DELIBERATE = {
     "maxclients 4294967295": "stock servers accept it only because their count of open files overflows",
+    "cluster-blacklist-ttl -1": NEGATIVE,
+    "cluster-blacklist-ttl -2147483648": NEGATIVE,
+    "cluster-blacklist-ttl -9223372036854775808": NEGATIVE,
     "maxmemory-clients 18446744073709551615": WRAPS,
     "maxmemory-scripts 18446744073709551615": WRAPS,
     "commandlog-request-larger-than 18446744073709551615": WRAPS,

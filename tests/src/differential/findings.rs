@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many earlier commands with the same keys an example shows.
 const SHOWN: usize = 12;
 /// Longer lines of an example are cut off.
-const LINE_CHARS_MAX: usize = 600;
+const LINE_CHARS_MAX: usize = 4000;
 
 pub(super) struct Findings {
     /// The parameters of the run.

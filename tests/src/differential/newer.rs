@@ -40,7 +40,7 @@ pub fn run(peer: Kind, followers: &[Kind], seed: u64, commands: usize, resp: u8)
     let mut done = 0;
     while done < commands {
         let before = done;
-        done += run.next();
+        done += run.next(done < commands / 2);
         if before / CHECK_EVERY != done / CHECK_EVERY {
             run.check_contents();
         }
@@ -82,8 +82,17 @@ impl Run {
     }
 
     /// Runs a random command or transaction on both sides. Returns the number of commands.
-    fn next(&mut self) -> usize {
+    fn next(&mut self, is_first_half: bool) -> usize {
         let mut steps = self.generator.newer_steps(self.peer.kind);
+        // Redis has one index of labels for all databases, so only the first half of a run queries it, with one database.
+        if self.peer.kind == Kind::Redis812 {
+            let omitted: &[&str] = if is_first_half {
+                &["select", "swapdb", "move", "copy"]
+            } else {
+                &["ts.querylabels", "ts.mrange", "ts.mrevrange"]
+            };
+            steps.retain(|step| !omitted.contains(&&*name(&step.argv)));
+        }
         // Each server would pop other members.
         steps.retain(|step| self.peer.has(&step.argv) && step.compare != Compare::Random(Choice::Pop));
         for Step { argv, .. } in steps.extract_if(.., |step| !self.peer.is_in_balas(&step.argv)) {

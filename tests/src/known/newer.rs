@@ -60,21 +60,11 @@ pub fn reason_for_replies(peer: Kind, step: &Step, stock: &Value, balas: &Value)
         b"xinfo" if stream_info(stock) == stream_info(balas) => {
             "XINFO STREAM has the fields of Redis 8 only for streams that use its features"
         }
-        b"xinfo"
-            if without_fields(&stream_info(stock), &["lag"])
-                == without_fields(&stream_info(balas), &["lag"]) =>
-        {
-            "the lag is 0 whenever a group has no entries left to read"
+        b"xinfo" if differ_in_counters(&stream_info(stock), &stream_info(balas)) => {
+            "the lag is 0 whenever a group has no entries left to read, and never negative"
         }
         b"hexpire" | b"hpexpire" | b"hpexpireat" if begins(stock, "-ERR Multiple condition") => {
             "the HEXPIRE family accepts Valkey's pairs of conditions under both identities"
-        }
-        b"ts.querylabels" | b"ts.mrange" | b"ts.mrevrange"
-            if !balas.is_error()
-                && balas.items().len() < stock.items().len()
-                && balas.items().iter().all(|item| stock.items().contains(item)) =>
-        {
-            "Redis' index of labels includes the series of other databases"
         }
         b"copy" if begins(stock, "-ERR not supported for this module key") => "COPY works for all types",
         b"geopos"
@@ -105,6 +95,18 @@ pub fn reason_for_replies(peer: Kind, step: &Step, stock: &Value, balas: &Value)
         }
         _ => return None,
     })
+}
+
+/// Whether two replies of XINFO are equal, apart from the counters of groups whose lag is 0 in Balas, or negative in stock.
+fn differ_in_counters(stock: &Value, balas: &Value) -> bool {
+    let (Value::List(_, x), Value::List(_, y)) = (stock, balas) else { return stock == balas };
+    let lag = |items: &[Value]| {
+        items.chunks_exact(2).find(|pair| pair[0].bytes() == Some(b"lag"))?[1].to_string().parse::<i64>().ok()
+    };
+    if lag(y) == Some(0) || lag(x).is_some_and(i64::is_negative) {
+        return without_fields(stock, &super::COUNTERS) == without_fields(balas, &super::COUNTERS);
+    }
+    x.len() == y.len() && x.iter().zip(y).all(|(x, y)| differ_in_counters(x, y))
 }
 
 /// Whether two replies are equal, apart from the last digits of numbers.
