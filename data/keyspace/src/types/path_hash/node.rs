@@ -69,7 +69,15 @@ impl Node {
     /// Returns the index of the child whose label starts with `byte`, or else the index at which it would be inserted.
     #[inline]
     pub(super) fn place(&self, byte: u8) -> Result<usize, usize> {
-        self.children().binary_search_by_key(&byte, |child| child.label.first_byte())
+        /// Up to this many children are all read. Their cache misses then overlap, whereas each step of a binary search
+        /// waits for the previous one.
+        const SCANNED_MAX: usize = 16;
+        let children = self.children();
+        if children.len() > SCANNED_MAX {
+            return children.binary_search_by_key(&byte, |child| child.label.first_byte());
+        }
+        let place = children.iter().filter(|child| child.label.first_byte() < byte).count();
+        children.get(place).filter(|child| child.label.first_byte() == byte).map(|_| place).ok_or(place)
     }
 
     #[inline]
