@@ -222,8 +222,7 @@ impl RequestProcessor {
                 |session: &Session| RequestLimits { bulk_max, unauthenticated: session.is_anonymous() };
             let parsed = match ahead.pop() {
                 None if buf[0] == b'*' && progress.is_fresh() && !limits(conn.session()).unauthenticated => {
-                    // In EVAL and FCALL, the first key follows the script and `numkeys`.
-                    let key_index = if runs_scripts(conn.session()) { 3 } else { 1 };
+                    let key_index = conn.session().likely_key_index();
                     let db = guard.server.data.keyspace().db(conn.session().db());
                     ahead.fill(buf, &limits(conn.session()), db, key_index, &self.executor.stats);
                     ahead.pop()

@@ -28,6 +28,17 @@ impl Session {
         self.last_command.is_some_and(|last| last.has(flag))
     }
 
+    /// Guesses which argument of the next command is a key, from the last command.
+    #[inline]
+    pub fn likely_key_index(&self) -> usize {
+        match self.last_command {
+            // In EVAL and FCALL, the first key follows the script and `numkeys`.
+            Some(last) if last.has(Flags::RUNS_SCRIPT) => 3,
+            Some(last) if last.container.is_some() && !last.spec.keys.is_empty() => 2,
+            _ => 1,
+        }
+    }
+
     #[inline]
     pub fn count_command(&mut self) {
         self.totals.commands += 1;
