@@ -273,8 +273,10 @@ impl<'a> Run<'a> {
 
 /// Whether an error says that the server is too old for a command or one of its options.
 pub fn is_unsupported(error: &str) -> bool {
-    // XADD takes an unknown option for the ID.
-    ["unknown command", "syntax error", "Invalid stream ID"].iter().any(|text| error.contains(text))
+    // XADD takes an unknown option for the ID, and EXEC has no options in Redis.
+    ["unknown command", "syntax error", "Invalid stream ID", "arguments for 'exec'"]
+        .iter()
+        .any(|text| error.contains(text))
 }
 
 /// Returns the CPU time of a server after it has finished its work in the background, such as freeing a large value.

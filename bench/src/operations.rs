@@ -141,12 +141,15 @@ pub const GROUPS: &[Group] = &[
         op("DELEX IFEQ", KEYS / 2, 16, words!(|s, n| "DELEX key:{0} IFEQ value:{0}", 2 * n)),
         op("DELIFEQ", KEYS / 2, 16, words!(|s, n| "DELIFEQ key:{0} value:{0}", 2 * n + 1)),
     ] },
-    Group { fill: &[(1, words!(|s, _| "HIMPORT PREPARE person name age city email role")), (1, words!(|s, _| "SETRANGE bits 0 {}", "a".repeat(1000)))], operations: &[
-        op("HIMPORT SET, hashes of 5", KEYS, 16, words!(|s, n| "HIMPORT SET h:{n} person ada {n} london ada@example.com admin")),
-        op("BLESS SET", KEYS, 16, words!(|s, n| "BLESS SET h:{n} NO-EVICT")),
-        op("BLESS GET", KEYS, 16, words!(|s, _| "BLESS GET h:{}", random(s, KEYS))),
+    Group { fill: &[(KEYS, words!(|s, n| "SET key:{n} value")), (1, words!(|s, _| "SETRANGE bits 0 {}", "a".repeat(1000)))], operations: &[
+        op("HIMPORT SET, hashes of 5", KEYS, 16, |s, n| match n {
+            0 => s.words("HIMPORT PREPARE person name age city email role"),
+            _ => s.words(&format!("HIMPORT SET h:{n} person ada {n} london ada@example.com admin")),
+        }),
+        op("BLESS SET", KEYS, 16, words!(|s, n| "BLESS SET key:{n} NO-EVICT")),
+        op("BLESS GET", KEYS, 16, words!(|s, _| "BLESS GET key:{}", random(s, KEYS))),
         op("BLESS SCAN of 1 k", 1000, 1, words!(|s, _| "BLESS SCAN 0 NO-EVICT")),
-        op("BLESS CLEAR", KEYS, 16, words!(|s, n| "BLESS CLEAR h:{n} NO-EVICT")),
+        op("BLESS CLEAR", KEYS, 16, words!(|s, n| "BLESS CLEAR key:{n} NO-EVICT")),
         op("BITRANGEINTARRAY, 300 offsets", 20_000, 16, words!(|s, n| "BITRANGEINTARRAY bits {} {}", n % 900, n % 900 + 99)),
     ] },
     Group { fill: &[], operations: &[
