@@ -23,6 +23,7 @@ pub mod dataset;
 pub mod differential;
 pub mod dir;
 pub mod generate;
+pub mod group;
 pub mod haproxy;
 pub mod http;
 pub mod known;

@@ -211,7 +211,11 @@ impl Server {
     /// Creates the directory and redis.conf, but does not start the process. [`Server::restart`] does.
     pub fn new(kind: Kind, directives: &[&str]) -> Server {
         // The port stays reserved until the test ends, because the server's peers may keep connecting to it.
-        let port = free_port();
+        Server::on_port(kind, free_port(), directives)
+    }
+
+    /// As [`Server::new`], with a port that the caller has reserved.
+    pub fn on_port(kind: Kind, port: u16, directives: &[&str]) -> Server {
         let dir = TempDir::new();
         let mut lines = directives.to_vec();
         if !lines.iter().any(|line| line.starts_with("save ")) {
@@ -231,7 +235,12 @@ impl Server {
 
     /// Makes the cluster bus and replication use TLS from the next start. Tests keep connecting without it.
     pub fn use_tls(&mut self, authority: &Authority) {
-        let port = *self.tls_port.insert(free_port());
+        self.use_tls_on(free_port(), authority);
+    }
+
+    /// As [`Server::use_tls`], with a port that the caller has reserved.
+    pub fn use_tls_on(&mut self, port: u16, authority: &Authority) {
+        self.tls_port = Some(port);
         let (files, port) = (authority.directives().join("\n"), format!("tls-port {port}"));
         self.add_directives(&[&files, &port, "tls-cluster yes", "tls-replication yes"]);
     }

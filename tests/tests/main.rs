@@ -9,6 +9,7 @@ mod commands;
 mod connections;
 mod dashboard;
 mod dialects;
+mod group;
 mod memory;
 mod modules;
 mod persistence;

@@ -3,6 +3,7 @@
 //! * [`SentinelMachine`] is the state machine of one Sentinel. Start there: it turns each [`SentinelInput`] into [`SentinelAction`]s for the
 //!   caller to execute.
 //! * [`SentinelConf`] is the persistent state in sentinel.conf.
+//! * [`Group`] lists the members of a group, whose servers each run a Sentinel as their voter.
 //! * [`InfoReply`] and [`HelloMessage`] are the parsed INFO replies and hello messages from which a Sentinel discovers instances.
 //! * [`SentinelWatch`] is the state machine of a monitored server, which receives [`SentinelNotice`]s and replies with its
 //!   [`MonitoredServerStatus`].
@@ -17,6 +18,7 @@
 mod hosts;
 mod timing;
 mod settings;
+mod group;
 mod hello;
 mod notice;
 mod watch;
@@ -29,6 +31,7 @@ mod scripts;
 pub mod sim;
 
 pub use conf::{ConfError, ConfErrorKind, DirectiveDoc};
+pub use group::{Group, GroupError, Membership, VOTER_PORT_OFFSET, VoterState};
 pub use hello::HelloMessage;
 pub use hosts::HostCache;
 pub use info::{InfoReply, ReportedRole};

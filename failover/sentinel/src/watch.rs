@@ -18,11 +18,12 @@
 //! **Invariant:** any set of Sentinels that can confirm a master overlaps any set that can elect its successor.
 //!
 //! Every hold has a time limit, so a server whose Sentinels are gone works like one that never had any. The wait for
-//! the [`confirmation`] of a drop has none.
+//! the [`confirmation`] of a drop has none. Nor have the holds of a [group](Group)'s member, whose voters always exist.
 
 mod attendance;
 mod confirmation;
 
+use crate::group::Group;
 use crate::notice::{AssignedRole, MasterConfirmation, MonitoredServerStatus, SentinelNotice};
 use crate::settings::SentinelId;
 use attendance::Attendance;
@@ -98,34 +99,24 @@ struct WriteHold {
     candidates: Option<Vec<Address>>,
     /// Writes have been held continuously since startup.
     is_unbroken: bool,
+    /// No deadline ends the hold.
+    is_unlimited: bool,
 }
 
 impl WriteHold {
-    /// Starts a hold. Writes are held only if `rules` requires confirmations.
-    fn new(now_ms: i64, rules: Option<RestartRules>, is_unbroken: bool) -> WriteHold {
-        let rules = rules.filter(|rules| rules.confirmations > 0);
-        let with_replicas = rules.filter(|rules| rules.replicas > 0);
-        WriteHold {
-            since_ms: now_ms,
-            sentinels_until_ms: rules.map_or(0, |_| now_ms + HOLD_MS),
-            replicas_until_ms: with_replicas.map_or(0, |rules| now_ms + rules.down_after_ms + FAILOVER_MS),
-            start_until_ms: 0,
-            renewed_ms: now_ms,
-            hears_from_ms: now_ms,
-            expected_replicas: rules.map_or(0, |rules| rules.replicas),
-            followers: BTreeSet::new(),
-            candidates: None,
-            is_unbroken: is_unbroken && rules.is_some(),
-        }
-    }
-
     fn until_ms(&self) -> i64 {
+        if self.is_unlimited {
+            return i64::MAX;
+        }
         let start_ms = if self.misses_candidate() { self.start_until_ms } else { 0 };
         self.sentinels_until_ms.max(self.replicas_until_ms).max(start_ms)
     }
 
     /// Returns the deadline at which the role becomes settled even without confirmation from the Sentinels.
     fn limit_ms(&self) -> i64 {
+        if self.is_unlimited {
+            return i64::MAX;
+        }
         (self.renewed_ms + UNCONFIRMED_MS).max(self.replicas_until_ms.max(self.start_until_ms) + HOLD_MS)
     }
 
@@ -186,6 +177,8 @@ pub struct SentinelWatch {
     served_ms: Option<i64>,
     drops: DropConfirmations,
     attendance: Attendance,
+    /// The voters of this server's group, once it has joined one. No other Sentinel counts then.
+    voters: Option<BTreeSet<SentinelId>>,
 }
 
 impl SentinelWatch {
@@ -207,6 +200,47 @@ impl SentinelWatch {
             served_ms: None,
             drops: DropConfirmations::default(),
             attendance: Attendance::default(),
+            voters: None,
+        }
+    }
+
+    /// Records that this server's voter has its file. From now on, only the group decides on this server's role.
+    pub fn join(&mut self, group: &Group) {
+        let own = group.restart_rules();
+        let replicas = self.rules.map_or(own.replicas, |saved| saved.replicas.min(own.replicas));
+        let voters = BTreeSet::from_iter(group.members().iter().map(|member| group.id_of(member)));
+        self.rules = Some(RestartRules { replicas, ..own });
+        self.inherited_confirmations = own.confirmations;
+        self.notices.retain(|id, _| voters.contains(id));
+        self.drops.join(group, &voters);
+        self.voters = Some(voters);
+    }
+
+    pub fn is_member(&self) -> bool {
+        self.voters.is_some()
+    }
+
+    /// Returns whether this server is a member of a group to which the Sentinel does not belong.
+    fn is_outsider(&self, sentinel: &SentinelId) -> bool {
+        self.voters.as_ref().is_some_and(|voters| !voters.contains(sentinel))
+    }
+
+    /// Starts a hold. Writes are held only if `rules` requires confirmations.
+    fn new_hold(&self, now_ms: i64, rules: Option<RestartRules>, is_unbroken: bool) -> WriteHold {
+        let rules = rules.filter(|rules| rules.confirmations > 0);
+        let with_replicas = rules.filter(|rules| rules.replicas > 0);
+        WriteHold {
+            since_ms: now_ms,
+            sentinels_until_ms: rules.map_or(0, |_| now_ms + HOLD_MS),
+            replicas_until_ms: with_replicas.map_or(0, |rules| now_ms + rules.down_after_ms + FAILOVER_MS),
+            start_until_ms: 0,
+            renewed_ms: now_ms,
+            hears_from_ms: now_ms,
+            expected_replicas: rules.map_or(0, |rules| rules.replicas),
+            followers: BTreeSet::new(),
+            candidates: None,
+            is_unbroken: is_unbroken && rules.is_some(),
+            is_unlimited: rules.is_some() && self.is_member(),
         }
     }
 
@@ -227,7 +261,7 @@ impl SentinelWatch {
         let hold = WriteHold {
             start_until_ms: if may_have_successor { now_ms + PLANNED_START_MS } else { 0 },
             candidates,
-            ..WriteHold::new(now_ms, rules, true)
+            ..self.new_hold(now_ms, rules, true)
         };
         self.began_with_hold = hold.is_unbroken;
         self.phase = ConfirmationPhase::Unconfirmed(hold);
@@ -284,11 +318,11 @@ impl SentinelWatch {
         self.began_with_hold || self.phase == ConfirmationPhase::Settled
     }
 
-    /// Returns whether this server is monitored, but has recently heard from fewer Sentinels than an election needs.
+    /// Returns whether separate Sentinels monitor this server, but it has recently heard from fewer Sentinels than an election needs.
     pub fn has_lost_sentinels(&self, now_ms: i64) -> bool {
         let recent = self.notices.values().filter(|heard| now_ms - heard.at_ms <= 2 * NOTICE_PERIOD_MS);
         let needed = self.notices().map(|notice| notice.votes_needed).max().unwrap_or(1);
-        self.rules.is_some() && recent.count() < needed
+        self.rules.is_some() && !self.is_member() && recent.count() < needed
     }
 
     /// Returns whether a Sentinel is connected.
@@ -319,7 +353,7 @@ impl SentinelWatch {
         if self.has_new_evidence && is_replaceable && self.supporters(now_ms) < self.confirmations() {
             let is_unbroken =
                 matches!(&self.phase, ConfirmationPhase::Unconfirmed(hold) if hold.has_held_all(now_ms));
-            self.phase = ConfirmationPhase::Unconfirmed(WriteHold::new(now_ms, self.rules, is_unbroken));
+            self.phase = ConfirmationPhase::Unconfirmed(self.new_hold(now_ms, self.rules, is_unbroken));
             self.has_new_evidence = false;
         }
     }
@@ -360,6 +394,9 @@ impl SentinelWatch {
         notice: SentinelNotice,
         command_link: Option<EndpointsDigest>,
     ) -> Option<EndpointsDigest> {
+        if self.is_outsider(&notice.sentinel) {
+            return None;
+        }
         self.drops.notice(now_ms, &notice, command_link, self.has_been_silent(now_ms));
         self.notices.retain(|_, heard| now_ms - heard.at_ms <= NOTICE_MS);
         let last = self.notices.get(&notice.sentinel);
@@ -373,7 +410,7 @@ impl SentinelWatch {
             return None;
         }
         if self.phase == ConfirmationPhase::Unmonitored {
-            self.phase = ConfirmationPhase::Unconfirmed(WriteHold::new(now_ms, None, false));
+            self.phase = ConfirmationPhase::Unconfirmed(self.new_hold(now_ms, None, false));
         }
         let votes_needed = notice.votes_needed;
         let verdict = notice.verdict;
@@ -453,7 +490,7 @@ impl SentinelWatch {
             self.notices.clear();
             self.drops.request();
             self.rules_ms = now_ms;
-            let hold = WriteHold::new(now_ms, self.rules, false);
+            let hold = self.new_hold(now_ms, self.rules, false);
             self.phase = ConfirmationPhase::Unconfirmed(WriteHold {
                 hears_from_ms: now_ms + STALE_NOTICES_MS,
                 ..hold
@@ -493,7 +530,8 @@ impl SentinelWatch {
             _ => {}
         }
         self.hold_if_suspected(now_ms);
-        if self.phase == ConfirmationPhase::Settled && now_ms - self.rules_ms > FORGET_MS {
+        if self.phase == ConfirmationPhase::Settled && now_ms - self.rules_ms > FORGET_MS && !self.is_member()
+        {
             self.rules = None;
         }
     }
@@ -527,9 +565,9 @@ impl SentinelWatch {
     }
 
     /// Returns whether this replica must sync from a master that has lost data, because the wait for a failover has
-    /// timed out.
+    /// timed out. A group's member never must.
     pub fn must_accept_master(&self, now_ms: i64) -> bool {
-        self.lost_data_since_ms.is_some_and(|since_ms| now_ms - since_ms > KEEP_DATA_MS)
+        !self.is_member() && self.lost_data_since_ms.is_some_and(|since_ms| now_ms - since_ms > KEEP_DATA_MS)
     }
 
     /// Returns the status to report to Sentinels, with defaults for the replication fields. `saved` contains the

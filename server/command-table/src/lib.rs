@@ -35,5 +35,6 @@ pub use spec::{
     KeySpec,
 };
 pub use table::{
-    Command, CommandTable, ProcessMode, SHORT_NAME_MAX, check_renames, is_command, prepare, register, table,
+    Command, CommandTable, ProcessMode, SHORT_NAME_MAX, check_renames, is_command, prepare, register,
+    sentinel_table, table,
 };

@@ -278,6 +278,12 @@ pub fn table() -> &'static CommandTable {
     })
 }
 
+/// Returns the table of a Sentinel that shares its process with a server, and so cannot use [`table`].
+pub fn sentinel_table() -> &'static CommandTable {
+    static TABLE: OnceLock<CommandTable> = OnceLock::new();
+    TABLE.get_or_init(|| CommandTable::new(ProcessMode::Sentinel, &[]))
+}
+
 /// Sets the mode and the renames that the command table will be built with.
 ///
 /// Requires: [`check_renames`] has accepted the names. Called once, before [`table`].

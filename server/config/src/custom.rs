@@ -286,6 +286,10 @@ pub(crate) fn seeds(words: &[String], _old: &str) -> ParseResult {
     Ok(words.join(" "))
 }
 
+pub(crate) fn words(words: &[String], _old: &str) -> ParseResult {
+    Ok(split(words).join(" "))
+}
+
 pub(crate) fn percentiles(words: &[String], _old: &str) -> ParseResult {
     const INVALID: &str = "Invalid latency-tracking-info-percentiles parameters";
     if is_blank(words) {

@@ -80,6 +80,8 @@ pub struct ParamValues {
     pub arguments: CommandLineDirectives,
     /// Whether a `loadmodule` line refers to valkey-json.
     pub loads_valkey_json: bool,
+    /// This server's entry in `group-members`.
+    pub member_address: Option<(String, u16)>,
     /// Whether the configuration names `appendfilename`.
     names_aof: bool,
     implied: ImpliedValues,
@@ -141,6 +143,7 @@ impl Default for ParamValues {
             included: IncludedDirectives::default(),
             arguments: CommandLineDirectives::default(),
             loads_valkey_json: false,
+            member_address: None,
             names_aof: false,
             implied: ImpliedValues::default(),
         }
@@ -176,6 +179,12 @@ impl ParamValues {
     /// Turns the journal off, as CONFIG SET of `appendonly` does.
     pub fn end_journal(&mut self) {
         self.implied.persistence = Some(PersistenceChoice::Named);
+    }
+
+    /// Sets `replicaof`. Keeps the old value if the host name would be invalid in a configuration file.
+    pub fn set_master(&mut self, master: Option<(&str, u16)>) {
+        let text = master.map_or_else(String::new, |(host, port)| format!("{host} {port}"));
+        let _ = self.set(row_of("replicaof").expect("in the table"), &[text]);
     }
 
     pub fn set_aof_name(&mut self, name: &str) {
@@ -404,13 +413,9 @@ impl Config {
 
     /// Sets `replicaof` to the current master, for CONFIG GET and CONFIG REWRITE.
     pub fn note_master(&self, proof: ExclusiveProof<'_>, master: Option<(&str, u16)>) {
-        let text = master.map_or_else(String::new, |(host, port)| format!("{host} {port}"));
         let mut values = self.values();
-        let row = row_of("replicaof").expect("in the table");
-        // Keep the old value if the host name would be invalid in a config file.
-        if values.set(row, &[text]).is_ok() {
-            self.replace(proof, values);
-        }
+        values.set_master(master);
+        self.replace(proof, values);
     }
 
     /// Updates `dir` for CONFIG GET and CONFIG REWRITE, because the working directory may have been renamed.

@@ -99,7 +99,9 @@ pub enum JournalState {
 
 impl Settings {
     pub fn from_values(values: &ParamValues) -> Settings {
-        Settings::from_rows(&values.rows).completed(values.implied)
+        let settings =
+            Settings { member_address: values.member_address.clone(), ..Settings::from_rows(&values.rows) };
+        settings.completed(values.implied)
     }
 
     /// Computes the fields that have no row.
@@ -182,6 +184,16 @@ impl Settings {
     /// Returns the port that identifies this server on its host: `port`, or `tls-port` if `port` is 0.
     pub fn own_port(&self) -> u16 {
         if self.port == 0 { self.tls.port } else { self.port }
+    }
+
+    /// Returns the port on which other servers and Sentinels connect to this process.
+    pub fn peer_port(&self) -> u16 {
+        if self.tls.replication && self.tls.port != 0 { self.tls.port } else { self.port }
+    }
+
+    /// Returns the port that this server announces to its master.
+    pub fn announced_port(&self) -> u16 {
+        if self.replica_announce_port == 0 { self.peer_port() } else { self.replica_announce_port }
     }
 
     /// Whether commands are counted for CLUSTER SLOT-STATS.

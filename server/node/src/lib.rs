@@ -9,7 +9,9 @@ mod stall;
 mod sentinel;
 mod server;
 mod in_sync;
+mod group;
 
+pub use group::{GroupMember, voter_values};
 pub use in_sync::{InSyncReport, run as run_in_sync};
 pub use sentinel::{ConfigSaveError, Sentinel, run as run_sentinel};
 pub use server::Server;

@@ -4,6 +4,7 @@ use crate::sentinel::Sentinel;
 use crate::stall::StallDetector;
 use acl::Acl;
 use cluster::Cluster;
+use command_table::{CommandTable, table};
 use config::{Config, Settings};
 use disk::Disk;
 use indexing::SearchService;
@@ -24,6 +25,8 @@ use threads::MAX_IO_THREADS;
 /// The components of a server. Each depends only on the fields declared before it.
 pub struct Server {
     pub config: Arc<Config>,
+    /// The commands that clients may send.
+    pub commands: &'static CommandTable,
     pub stats: Arc<Stats>,
     pub tls: Arc<ReloadableTlsContext>,
     pub gate: Arc<IoThreadGate>,
@@ -43,8 +46,12 @@ pub struct Server {
     pub migrations: Option<Arc<MigrationService>>,
     pub searches: Arc<SearchService>,
     pub stalls: StallDetector,
-    /// `None` unless the process is a Sentinel.
+    /// `None` unless this is a Sentinel, or the voter of a group.
     pub sentinel: Option<Arc<Sentinel>>,
+    /// Set in a member of a group, and in its voter.
+    pub membership: Option<sentinel::Membership>,
+    /// The voter that runs beside this member of a group.
+    pub voter: Option<Arc<Server>>,
     pub shutdown: ShutdownCoordinator,
     /// A random ID of 40 hex digits, generated at each startup.
     pub run_id: String,
@@ -91,7 +98,7 @@ impl Server {
         }
         if let Some(conf) = sentinel_conf {
             server.sentinel =
-                Some(Arc::new(Sentinel::open(&shared, conf, data.clone(), acl.clone(), tls.clone())?));
+                Some(Arc::new(Sentinel::open(&shared, conf, data.clone(), acl.clone(), tls.clone())));
         }
         Ok(server)
     }
@@ -108,7 +115,7 @@ impl Server {
     }
 
     /// Creates a server that is neither a cluster node nor a Sentinel.
-    fn standalone(
+    pub(crate) fn standalone(
         shared: &SharedHandles,
         tls: Arc<ReloadableTlsContext>,
         acl: Arc<Acl>,
@@ -145,6 +152,9 @@ impl Server {
             cluster: None,
             migrations: None,
             sentinel: None,
+            membership: None,
+            voter: None,
+            commands: table(),
             shutdown: Default::default(),
             run_id,
             started_ms,
@@ -167,7 +177,7 @@ impl Server {
     }
 }
 
-fn new_shared(config: Arc<Config>, max_threads: usize) -> SharedHandles {
+pub(crate) fn new_shared(config: Arc<Config>, max_threads: usize) -> SharedHandles {
     let gate = Arc::new(IoThreadGate::with_room(1, max_threads));
     SharedHandles { config, gate, stats: Arc::default(), mailboxes: Arc::default() }
 }

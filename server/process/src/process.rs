@@ -7,6 +7,7 @@ mod banner;
 mod check;
 pub mod cli;
 mod daemon;
+mod group;
 pub mod huge_pages;
 mod redact;
 pub mod memory_test;
@@ -84,6 +85,7 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     test_clock::start(server.clone()).map_err(failed("Can't start the test clock"))?;
     test_faults::start(server.clone()).map_err(failed("Can't apply the faults of a test"))?;
     let pool = IoPool::start(&server)?;
+    group::start_voter(&server)?;
     server.stats.startup_memory_bytes.store(memory::used_bytes(), Ordering::Relaxed);
     web::start_if_needed(&server)?;
     // Look at the files before the bus starts. Once it answers, only the loader may wait for the disk.
@@ -94,6 +96,8 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
         // A Sentinel has no dataset to load.
         server.data.loading().end(server.gate.enter_exclusive().proof());
         start_sentinel(sentinel.clone())?;
+        supervised::notify("STATUS=Ready to accept connections\n");
+        supervised::notify("READY=1\n");
     } else {
         log::notice("Server initialized");
         load::take_role(&server, &settings);
@@ -135,10 +139,7 @@ fn start_sentinel(sentinel: Arc<Sentinel>) -> io::Result<()> {
         if let Err(error) = node::run_sentinel(&sentinel) {
             panic!("the Sentinel cannot go on: {error}");
         }
-    })?;
-    supervised::notify("STATUS=Ready to accept connections\n");
-    supervised::notify("READY=1\n");
-    Ok(())
+    })
 }
 
 /// Applies `unixsocketgroup` and `unixsocketperm` to the Unix socket, if they are set.

@@ -55,7 +55,13 @@ impl Replication {
         loop {
             let pause = target.pause_after_failure();
             // Keep waiting while the host is empty: in a cluster, the master's address may not be known yet.
-            match target.master.clone().filter(|master| self.is_link(0) && !master.host.is_empty()) {
+            // A member of a group follows its own address until it learns the master's.
+            let own = &self.settings().member_address;
+            let is_known = |master: &MasterEndpoint| {
+                !master.host.is_empty()
+                    && own.as_ref().is_none_or(|(host, port)| (host, *port) != (&master.host, master.port))
+            };
+            match target.master.clone().filter(|master| self.is_link(0) && is_known(master)) {
                 Some(master) if pause.is_zero() => return (target.generation, master),
                 Some(_) => target.wait_for(&self.target_changed, pause),
                 None => target.wait(&self.target_changed),
@@ -108,18 +114,14 @@ enum PsyncReply {
 
 /// Tells a master the address at which this node can be reached.
 pub(crate) fn announce_address(wire: &mut PeerConnection<'_>, settings: &Settings) -> io::Result<()> {
-    let port = match settings.replica_announce_port {
-        0 if settings.tls.replication && settings.tls.port != 0 => settings.tls.port,
-        0 => settings.port,
-        port => port,
-    };
-    let port = port.to_string();
+    let port = settings.announced_port().to_string();
     let answer = wire.ask(&[b"REPLCONF", b"listening-port", port.as_bytes()])?;
     if answer.starts_with('-') {
         log::notice(&format!("(Non critical) Master does not understand REPLCONF listening-port: {answer}"));
     }
-    if !settings.replica_announce_ip.is_empty() {
-        wire.ask(&[b"REPLCONF", b"ip-address", settings.replica_announce_ip.as_bytes()])?;
+    let host = settings.member_address.as_ref().map_or(&settings.replica_announce_ip, |(host, _)| host);
+    if !host.is_empty() {
+        wire.ask(&[b"REPLCONF", b"ip-address", host.as_bytes()])?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use protocol::link::CloseKind;
 use recovery::{Address, DropConfirmation, Event, RestartRules, RestartWaitReason};
 use sentinel::{
-    HelloMessage, MonitoredServerStatus, SentinelCapability, SentinelNotice, SentinelWatch, StartRole,
+    Group, HelloMessage, MonitoredServerStatus, SentinelCapability, SentinelNotice, SentinelWatch, StartRole,
 };
 use session::{ClientMode, Conn, PauseOwner, Session, SessionFlags};
 use std::sync::Arc;
@@ -65,7 +65,17 @@ impl Replication {
     pub(crate) fn logs_in_with_own_password(&self, settings: &Settings) -> bool {
         settings.masterauth.is_empty()
             && !settings.requirepass.is_empty()
-            && self.recovery().shares_password()
+            && (self.recovery().shares_password() || self.follows_member(settings))
+    }
+
+    /// Whether this server is in a group, and replicates no server outside it. All members have the same password.
+    fn follows_member(&self, settings: &Settings) -> bool {
+        let members = settings.group_members.to_ascii_lowercase();
+        let mut members = members.split(' ').filter_map(Address::parse);
+        settings.member_address.is_some()
+            && self
+                .master()
+                .is_none_or(|(host, port)| members.any(|member| (&member.host, member.port) == (&host, port)))
     }
 }
 
@@ -112,6 +122,13 @@ impl SentinelWatchHandle<'_> {
     pub fn note_login(&self, session: &Session) {
         let is_shared = session.is(SessionFlags::SENTINEL) && session.user_name() == b"default";
         self.replication.step(Event::SharesPassword(is_shared));
+    }
+
+    /// Records that this server's voter belongs to `group`.
+    pub fn join(&self, group: &Group) {
+        if !self.watch.lock().is_member() {
+            self.change(|watch| watch.join(group));
+        }
     }
 
     /// Handles REPLICAOF NO ONE, which confirms this server as a master regardless of the Sentinels.

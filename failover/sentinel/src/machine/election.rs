@@ -282,7 +282,11 @@ impl MonitoredMaster {
         let has_stopped =
             |id: &SentinelId| shared.peers.get(id).is_some_and(|peer| !peer.link.is_connected());
         if self.next_election_ms.is_none() || self.vote.leader.as_ref().is_some_and(has_stopped) {
-            let earlier = self.connected_sentinels(shared).filter(|id| **id < shared.my_id).count();
+            // The voter that is about to exit with the master goes last.
+            let leaving = self.own_voter(shared);
+            let rank = |id| (Some(id) == leaving.as_ref(), id);
+            let earlier =
+                self.connected_sentinels(shared).filter(|id| rank(id) < rank(&shared.my_id)).count();
             let turn_ms = cx.steady_ms + earlier as i64 * PRECEDENCE_MS;
             self.next_election_ms = Some(self.next_election_ms.map_or(turn_ms, |at_ms| at_ms.min(turn_ms)));
         }

@@ -61,6 +61,17 @@ pub enum InstanceReply {
     Null,
 }
 
+impl InstanceReply {
+    /// Looks up a value in a list of names and values.
+    pub(super) fn field(&self, name: &str) -> Option<&str> {
+        let InstanceReply::Array(items) = self else { return None };
+        items.as_chunks().0.iter().find_map(|pair| match pair {
+            [InstanceReply::Text(key), InstanceReply::Text(value)] if key == name => Some(value.as_str()),
+            _ => None,
+        })
+    }
+}
+
 /// The log levels of Redis.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogLevel {

@@ -269,10 +269,10 @@ impl MonitoredMaster {
             return;
         }
         let kind = failover.kind;
-        let Some(address) = self.successor(cx, kind).cloned() else {
+        let Some(address) = self.successor(cx, shared, kind).cloned() else {
             if !may_wait || kind == FailoverKind::Early {
                 self.lacks_replica = true;
-                self.explain_lack_of_replica(cx);
+                self.explain_lack_of_replica(cx, shared);
                 self.restore_master(cx);
                 self.abort_failover(cx, "-failover-abort-no-good-slave");
             }
@@ -289,7 +289,7 @@ impl MonitoredMaster {
 
     /// Returns the server to promote. This is the configured master itself if it is running as a replica but has the
     /// newest data.
-    fn successor(&self, cx: &Cx<'_>, kind: FailoverKind) -> Option<&Address> {
+    fn successor(&self, cx: &Cx<'_>, shared: &SentinelGlobals, kind: FailoverKind) -> Option<&Address> {
         let early = || self.early_successor(cx).map(|(_, address)| address);
         if kind == FailoverKind::Early || kind == FailoverKind::Automatic && self.awaits_start_of_master(cx) {
             return early();
@@ -303,7 +303,8 @@ impl MonitoredMaster {
             .or_else(|| self.unannounced_master(cx))
             .or_else(|| self.best_replica(cx, |replica| self.has_synchronized(cx, replica)));
         // Only an operator may promote an unsynced replica, because that discards the data of the master that is down.
-        let is_given_up = kind == FailoverKind::Forced && self.server.down.is_down;
+        // In a group, the operator must name it.
+        let is_given_up = kind == FailoverKind::Forced && self.server.down.is_down && shared.voter.is_none();
         synchronized.or_else(|| self.best_replica(cx, |_| is_given_up))
     }
 
@@ -328,12 +329,16 @@ impl MonitoredMaster {
         })
     }
 
-    fn explain_lack_of_replica(&self, cx: &mut Cx<'_>) {
+    fn explain_lack_of_replica(&self, cx: &mut Cx<'_>, shared: &SentinelGlobals) {
         if let Some(address) = self.best_replica(cx, |replica| !self.has_synchronized(cx, replica)) {
             let name = &self.profile.name;
+            let remedy = match shared.voter {
+                Some(_) => "'balas sentinel recover'".to_owned(),
+                None => format!("SENTINEL FAILOVER {name}"),
+            };
             let text = format!(
                 "The replica {address} has not synchronized with {name}, so it is not promoted. If the master is \
-                 permanently lost, SENTINEL FAILOVER {name} promotes a replica without the master's data"
+                 permanently lost, {remedy} promotes a replica without the master's data"
             );
             cx.out.push(SentinelAction::Log { level: LogLevel::Warning, text });
         }
@@ -668,7 +673,8 @@ impl MonitoredServer {
         let mut send = |(name, arguments): &OutgoingCommand<'_>, expected| {
             let mut words = Vec::from_iter(name.split(' ').chain(arguments.iter().copied()));
             words[0] = profile.options.command(words[0]);
-            self.link.send(cx, expected, &words)
+            // A disabled command would abort the transaction.
+            words[0].is_empty() || self.link.send(cx, expected, &words)
         };
         [("MULTI", &[][..])]
             .iter()

@@ -26,8 +26,12 @@ pub(super) enum HelloRoute {
 
 impl SentinelMachine {
     pub(super) fn process_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage, route: HelloRoute) {
-        if !self.masters.contains_key(&hello.master_name) {
+        let is_foreign = self.shared.voter.as_ref().is_some_and(|voter| !voter.accepts(hello, route));
+        if is_foreign || !self.masters.contains_key(&hello.master_name) {
             return;
+        }
+        if self.shared.voter.is_some() {
+            return self.adopt_hello(cx, hello, route);
         }
         if hello.id == self.shared.my_id {
             // This is our own hello, so it shows our announced address. A peer with that address may be an earlier
@@ -46,10 +50,16 @@ impl SentinelMachine {
             return;
         }
         self.discard_postponed(hello, route);
+        self.adopt_hello(cx, hello, route);
+    }
+
+    /// Adopts the epochs and the master in the hello message of a known Sentinel, if they are newer.
+    fn adopt_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage, route: HelloRoute) {
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return };
         if let Some(watcher) = master.sentinels.get_mut(&hello.id) {
             watcher.hello_ms = cx.steady_ms;
         }
+        let is_news = master.config_epoch < hello.config_epoch;
         // A new master is sent the servers' password. If it is genuine, the sender also announces it directly.
         if is_news && route == HelloRoute::Relayed && !master.knows_server(cx, &hello.master) {
             let text = format!(
@@ -59,7 +69,7 @@ impl SentinelMachine {
             return cx.out.push(SentinelAction::Log { level: LogLevel::Verbose, text });
         }
         self.shared.adopt_epoch(cx, &master.profile, hello.current_epoch.max(hello.config_epoch));
-        if hello.config_epoch > master.config_epoch {
+        if is_news {
             master.config_epoch = hello.config_epoch;
             self.shared.save = true;
             if !cx.hosts.are_same(&hello.master, master.current_address()) {

@@ -332,8 +332,13 @@ impl MonitoredMaster {
 
     /// Makes the next tick send hello messages to all instances.
     pub(super) fn announce_soon(&mut self) {
-        self.server.published_ms = None;
-        self.replicas.values_mut().for_each(|replica| replica.server.published_ms = None);
-        self.sentinels.values_mut().for_each(|watcher| watcher.published_ms = None);
+        self.set_published(None);
+    }
+
+    /// Sets when all instances were last sent a hello message.
+    pub(super) fn set_published(&mut self, at_ms: Option<i64>) {
+        self.server.published_ms = at_ms;
+        self.replicas.values_mut().for_each(|replica| replica.server.published_ms = at_ms);
+        self.sentinels.values_mut().for_each(|watcher| watcher.published_ms = at_ms);
     }
 }

@@ -43,6 +43,10 @@ pub(super) enum ExpectedReply {
         master: String,
         asked_ms: i64,
     },
+    /// Another voter's reply to SENTINEL MASTER.
+    Voter {
+        asked_ms: i64,
+    },
 }
 
 impl ExpectedReply {
@@ -58,6 +62,7 @@ impl ExpectedReply {
             ExpectedReply::Abort => "FAILOVER ABORT",
             ExpectedReply::Opinion { .. } => "SENTINEL IS-MASTER-DOWN-BY-ADDR",
             ExpectedReply::Peers { .. } => "SENTINEL SENTINELS",
+            ExpectedReply::Voter { .. } => "SENTINEL MASTER",
         }
     }
 }

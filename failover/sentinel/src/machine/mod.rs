@@ -27,6 +27,7 @@ mod election;
 mod empty_servers;
 mod event;
 mod failover;
+mod formation;
 mod global;
 mod gossip;
 mod instance;
@@ -45,6 +46,7 @@ mod silent_peers;
 mod tests;
 mod summary;
 mod views;
+mod voter;
 
 pub use event::{Cx, InstanceReply, LinkId, LinkPurpose, LogLevel, SentinelAction, SentinelInput};
 pub use global::{SimulatedFailures, UnresolvedMasterError};
@@ -52,6 +54,7 @@ pub use operator::{CommandError, MasterDownReply};
 pub use set::SentinelSetError;
 pub use summary::{FailoverStats, LastFailover, MasterSummary, SentinelSummary};
 pub use views::{CachedInfo, InstanceFields, QuorumCheck};
+pub use voter::VoterSettings;
 
 use crate::hello::HelloMessage;
 use crate::notice::MonitoredServerStatus;
@@ -86,6 +89,8 @@ struct SentinelGlobals {
     unresolved_hellos: Vec<(HelloMessage, HelloRoute)>,
     tilt: TiltState,
     simulated: SimulatedFailures,
+    /// `None` in a separate Sentinel.
+    voter: Option<voter::Voter>,
     /// The current call must return [`SentinelAction::SaveConfig`].
     save: bool,
 }
@@ -147,6 +152,7 @@ impl SentinelMachine {
             unresolved_hellos: Vec::new(),
             tilt: TiltState::default(),
             simulated: SimulatedFailures::default(),
+            voter: None,
             save,
         };
         let mut machine = SentinelMachine { masters: BTreeMap::new(), shared };

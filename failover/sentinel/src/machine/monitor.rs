@@ -24,12 +24,19 @@ const URGENT_INFO_MS: i64 = 1000;
 /// * a server awaiting confirmation of its role;
 /// * the replicas of a master that has just exited, has just started, or may be about to be replaced.
 const QUICK_INFO_MS: i64 = 50;
+/// How often a joining voter requests INFO, from which it may choose the first master.
+const JOINING_INFO_MS: i64 = 100;
 
 impl SentinelMachine {
     pub(super) fn tick(&mut self, cx: &mut Cx<'_>) {
         self.shared.check_clock(cx);
+        self.tick_voter(cx);
         let mut has_forgotten = false;
         for master in self.masters.values_mut() {
+            if self.shared.is_joining() {
+                master.observe(cx, &mut self.shared);
+                continue;
+            }
             master.contact_instances(cx, &mut self.shared);
             master.send_notices(cx, &self.shared);
             if !self.shared.is_tilted() {
@@ -165,12 +172,20 @@ impl SentinelGlobals {
 }
 
 impl MonitoredMaster {
+    /// Keeps the connections and INFO replies current, but announces and decides nothing.
+    fn observe(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
+        self.set_published(Some(cx.steady_ms));
+        self.contact_instances(cx, shared);
+        self.close_silent_links(cx, shared);
+    }
+
     /// Connects to the master, its replicas and the other Sentinels, and sends any periodic commands that are due.
     pub(super) fn contact_instances(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         let is_selecting =
             self.failover.as_ref().is_some_and(|failover| failover.stage == FailoverStage::SelectReplica);
         let has_voted = self.voted_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < VOTE_BINDS_MS);
         let is_alert = is_selecting || has_voted || self.server.is_leaving() || self.is_alert(cx.steady_ms);
+        let info_ms = if shared.is_joining() { JOINING_INFO_MS } else { cx.timing.info_ms };
         let MonitoredMaster { profile, server, replicas, sentinels, failover, config_epoch, .. } = self;
         let SentinelGlobals { links, peers, options, port, my_id, current_epoch, .. } = shared;
         let promoted = failover.as_ref().and_then(FailoverAttempt::new_master);
@@ -187,7 +202,6 @@ impl MonitoredMaster {
 
         let owner = || LinkOwner::Master(profile.name.clone());
         server.link.reconnect(cx, &profile.address, || links.open(owner()));
-        let info_ms = cx.timing.info_ms;
         let has_wrong_role = server.role == Some(ReportedRole::Replica);
         if failover.as_ref().is_some_and(FailoverAttempt::pauses_master) {
             // Postpone hellos. Redis and Valkey pause PUBLISH, and with it the commands that end the pause.
@@ -208,7 +222,7 @@ impl MonitoredMaster {
             let info_ms = if selected == Some(address) || is_alert {
                 QUICK_INFO_MS
             } else if urgent || replica.master_link_down_ms != 0 || !replica.master_link_up {
-                URGENT_INFO_MS
+                URGENT_INFO_MS.min(info_ms)
             } else {
                 info_ms
             };

@@ -16,6 +16,8 @@ pub enum CommandError {
     InvalidQuorum,
     FailoverInProgress,
     NoGoodReplica,
+    NotMember,
+    Joining,
 }
 
 impl fmt::Display for CommandError {
@@ -26,6 +28,8 @@ impl fmt::Display for CommandError {
             CommandError::InvalidQuorum => "ERR Quorum must be 1 or greater.",
             CommandError::FailoverInProgress => "INPROG Failover already in progress",
             CommandError::NoGoodReplica => "NOGOODSLAVE No suitable replica to promote",
+            CommandError::NotMember => "ERR That address is not a server in group-members",
+            CommandError::Joining => "ERR This member has not joined its group yet",
         })
     }
 }
@@ -50,6 +54,10 @@ impl SentinelMachine {
         candidate: Option<&str>,
     ) -> MasterDownReply {
         let start = cx.out.len();
+        let is_member = |id| self.shared.voter.as_ref().is_none_or(|voter| voter.is_peer(id));
+        if self.shared.is_joining() || !candidate.is_none_or(is_member) {
+            return MasterDownReply::default();
+        }
         let Some(master) =
             self.masters.values_mut().find(|master| cx.hosts.are_same(master.current_address(), address))
         else {
@@ -79,6 +87,9 @@ impl SentinelMachine {
     ) -> Result<(), CommandError> {
         let start = cx.out.len();
         let master = self.masters.get_mut(name).ok_or(CommandError::UnknownMaster)?;
+        if self.shared.is_joining() {
+            return Err(CommandError::Joining);
+        }
         if master.failover.is_some() {
             return Err(CommandError::FailoverInProgress);
         }
@@ -104,6 +115,12 @@ impl SentinelMachine {
         let is_same = |known: &&Address| cx.hosts.are_same(known, address);
         let new =
             master.replicas.keys().chain([&master.profile.address]).find(is_same).unwrap_or(address).clone();
+        if let Some(voter) = &mut self.shared.voter {
+            if !voter.membership.group.has_server(&new) {
+                return Err(CommandError::NotMember);
+            }
+            voter.is_joining = false;
+        }
         let text = format!("Executing user requested FAILOVER of '{name}' to {new}");
         cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text });
         // Use at least the Unix time as the epoch. Offline Sentinels may have higher epochs than this Sentinel has
@@ -169,7 +186,7 @@ impl SentinelMachine {
         Ok(())
     }
 
-    /// SENTINEL GET-MASTER-ADDR-BY-NAME.
+    /// Returns the master on record. Clients get it only if this Sentinel is not [in doubt](Self::is_in_doubt).
     pub fn master_address(&self, name: &str) -> Option<&Address> {
         self.masters.get(name).map(|master| master.current_address())
     }

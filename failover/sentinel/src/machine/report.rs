@@ -83,6 +83,11 @@ impl SentinelMachine {
                     master.peers_reported(cx, id, asked_ms, &reply);
                 }
             }
+            ExpectedReply::Voter { asked_ms } => {
+                if let LinkOwner::Sentinel(id) = &owner {
+                    self.voter_reported(cx, id, asked_ms, &reply);
+                }
+            }
             ExpectedReply::Opinion { master: name, asked_ms } => {
                 let LinkOwner::Sentinel(id) = &owner else { return };
                 let Some(master) = self.masters.get_mut(&name) else { return };
@@ -169,8 +174,11 @@ impl MonitoredMaster {
         self.add_replicas(cx, shared);
     }
 
-    /// Adds the replicas that the master has reported.
+    /// Adds the replicas that the master has reported. A group has no servers but its members.
     pub(super) fn add_replicas(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
+        if shared.voter.is_some() {
+            return;
+        }
         let InfoReply { replicas, waiting_replicas, .. } = &self.server.info;
         for address in replicas.iter().chain(waiting_replicas) {
             let hosts = cx.hosts;
@@ -224,7 +232,7 @@ impl MonitoredMaster {
         }
         let is_master_itself = replica.server.is_same_process(&self.server);
         self.note_history_of(cx, address);
-        if shared.is_tilted() || is_master_itself {
+        if shared.is_tilted() || shared.is_joining() || is_master_itself {
             return;
         }
         match info.role {
@@ -233,7 +241,7 @@ impl MonitoredMaster {
             }
             Some(ReportedRole::Master) => self.correct_role(cx, address),
             Some(ReportedRole::Replica) => {
-                self.correct_master(cx, address);
+                self.correct_master(cx, shared, address);
                 self.follow_reconfiguration(cx, address);
             }
             None => {}
@@ -281,10 +289,12 @@ impl MonitoredMaster {
     }
 
     /// Reconfigures a replica that follows the wrong master.
-    fn correct_master(&mut self, cx: &mut Cx<'_>, address: &Address) {
+    fn correct_master(&mut self, cx: &mut Cx<'_>, shared: &SentinelGlobals, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
-        let is_urgent = self.is_appointed(now_ms) || self.is_left_with_old_master(cx, address);
+        let is_urgent = self.is_appointed(now_ms)
+            || self.is_left_with_old_master(cx, address)
+            || self.is_stray_member(shared, address);
         let wait_ms = if is_urgent { -1 } else { self.profile.options.failover_timeout_ms };
         let Some(replica) = self.replicas.get_mut(address) else { return };
         let wrong = !replica.follows(cx, &self.profile.address);

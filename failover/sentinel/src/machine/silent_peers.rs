@@ -59,7 +59,7 @@ impl MonitoredMaster {
     /// Asks the remaining Sentinels about the silent ones, and forgets those once all agree. Returns whether it has.
     pub(super) fn forget_silent_peers(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) -> bool {
         let silent = self.forgettable_peers(cx);
-        if silent.is_empty() {
+        if silent.is_empty() || shared.voter.is_some() {
             return false;
         }
         let (now_ms, ask_ms) = (cx.steady_ms, cx.timing.ask_ms);
@@ -111,17 +111,9 @@ fn heard_within(reply: &InstanceReply, limit_ms: i64) -> Option<BTreeSet<Sentine
     let InstanceReply::Array(entries) = reply else { return None };
     let mut heard = BTreeSet::new();
     for entry in entries {
-        if field(entry, "last-hello-message")?.parse::<i64>().ok()? <= limit_ms {
-            heard.insert(field(entry, "runid")?.to_owned());
+        if entry.field("last-hello-message")?.parse::<i64>().ok()? <= limit_ms {
+            heard.insert(entry.field("runid")?.to_owned());
         }
     }
     Some(heard)
-}
-
-fn field<'a>(entry: &'a InstanceReply, name: &str) -> Option<&'a str> {
-    let InstanceReply::Array(items) = entry else { return None };
-    items.as_chunks().0.iter().find_map(|pair| match pair {
-        [InstanceReply::Text(key), InstanceReply::Text(value)] if key == name => Some(value.as_str()),
-        _ => None,
-    })
 }

@@ -2,7 +2,7 @@
 
 use super::event::Cx;
 use super::instance::MonitoredMaster;
-use super::{QuorumCheck, SentinelMachine, SimulatedFailures};
+use super::{QuorumCheck, SentinelGlobals, SentinelMachine, SimulatedFailures};
 use crate::settings::Epoch;
 
 pub struct SentinelSummary {
@@ -65,20 +65,20 @@ impl SentinelMachine {
             tilts: self.shared.tilt.count,
             tilt_ms: self.shared.tilt.since_ms.map(|since_ms| cx.steady_ms - since_ms),
             simulated: self.shared.simulated,
-            masters: self.masters.values().map(|master| master.summary(cx)).collect(),
+            masters: self.masters.values().map(|master| master.summary(cx, &self.shared)).collect(),
         }
     }
 }
 
 impl MonitoredMaster {
-    fn summary(&self, cx: &Cx<'_>) -> MasterSummary {
+    fn summary(&self, cx: &Cx<'_>, shared: &SentinelGlobals) -> MasterSummary {
         let address = &self.profile.address;
         let options = &self.profile.options;
         let usable =
             self.replicas.values().filter(|replica| replica.announced && !replica.server.down.is_down);
         MasterSummary {
             name: self.profile.name.clone(),
-            status: self.status(),
+            status: self.status(cx, shared),
             address: format!("{}:{}", cx.hosts.shown(&address.host), address.port),
             silent_ms: cx.steady_ms - self.server.link.available_ms,
             replicas: self.replicas.len(),
@@ -94,10 +94,10 @@ impl MonitoredMaster {
         }
     }
 
-    fn status(&self) -> &'static str {
+    fn status(&self, cx: &Cx<'_>, shared: &SentinelGlobals) -> &'static str {
         if self.objectively_down.is_down {
             "odown"
-        } else if self.server.down.is_down {
+        } else if self.server.down.is_down || self.is_in_doubt(cx, shared) {
             "sdown"
         } else {
             "ok"

@@ -6,7 +6,7 @@ use super::instance::{
     DownState, MonitoredMaster, MonitoredReplica, MonitoredServer, PeerMasterView, ReconfigState,
 };
 use super::link::InstanceLink;
-use super::{CommandError, PeerSentinel, SentinelMachine};
+use super::{CommandError, PeerSentinel, SentinelGlobals, SentinelMachine};
 use crate::info::ReportedRole;
 use recovery::Address;
 use std::collections::BTreeSet;
@@ -59,12 +59,12 @@ impl fmt::Display for QuorumCheck {
 impl SentinelMachine {
     /// SENTINEL MASTERS.
     pub fn masters_view(&self, cx: &Cx<'_>) -> Vec<InstanceFields> {
-        self.masters.values().map(|master| master.view(cx)).collect()
+        self.masters.values().map(|master| master.view(cx, &self.shared)).collect()
     }
 
     /// SENTINEL MASTER.
     pub fn master_view(&self, cx: &Cx<'_>, name: &str) -> Result<InstanceFields, CommandError> {
-        self.masters.get(name).map(|master| master.view(cx)).ok_or(CommandError::UnknownMaster)
+        self.masters.get(name).map(|master| master.view(cx, &self.shared)).ok_or(CommandError::UnknownMaster)
     }
 
     /// SENTINEL REPLICAS. Replicas with `replica-announced no` are not listed.
@@ -110,6 +110,7 @@ impl SentinelMachine {
     pub fn renamed_commands(&self) -> BTreeSet<String> {
         self.masters
             .values()
+            .filter(|_| self.shared.voter.is_none())
             .flat_map(|master| master.profile.options.renamed_commands.keys().cloned())
             .collect()
     }
@@ -196,14 +197,15 @@ impl MonitoredMaster {
         }
     }
 
-    fn view(&self, cx: &Cx<'_>) -> InstanceFields {
+    fn view(&self, cx: &Cx<'_>, shared: &SentinelGlobals) -> InstanceFields {
+        let is_in_doubt = self.is_in_doubt(cx, shared);
         let MonitoredMaster { profile, failover, .. } = self;
         let options = &profile.options;
         let server = self.current_server();
         let is_replaced = self.current_address() != &profile.address;
         let objectively_down = if is_replaced { DownState::default() } else { self.objectively_down };
         let flags = [
-            (server.down.is_down, "s_down"),
+            (server.down.is_down || is_in_doubt, "s_down"),
             (objectively_down.is_down, "o_down"),
             (true, "master"),
             (!server.link.is_connected(), "disconnected"),
@@ -234,6 +236,9 @@ impl MonitoredMaster {
         }
         if let Some(path) = &options.client_reconfig_script {
             view.add("client-reconfig-script", path);
+        }
+        if let Some(voter) = &shared.voter {
+            view.fields.extend(voter.fields(is_in_doubt, shared.current_epoch));
         }
         view.fields
     }

@@ -14,6 +14,7 @@
 mod check;
 mod data;
 mod drill;
+mod group;
 mod network;
 mod replaced_sentinels;
 mod replication;
@@ -24,6 +25,7 @@ mod single_failure;
 mod whole_restart;
 
 pub use check::{Checker, Violation};
+pub use group::{fail_members, wipe_all_but_one};
 pub use replaced_sentinels::{partition_sentinels, replace_sentinels};
 pub use scenario::{Outcome, Plan, run, run_many};
 pub use single_failure::fail_once;

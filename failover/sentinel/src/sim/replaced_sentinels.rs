@@ -11,26 +11,27 @@ const FORGET_MS: i64 = 3000;
 /// The time limit for writes to continue after the loss of a machine.
 const FAILOVER_MS: i64 = DOWN_AFTER_MS + 15_000;
 
+pub(super) fn reply_of(fields: InstanceFields) -> InstanceReply {
+    let texts = fields.into_iter().flat_map(|(name, value)| [name.to_owned(), value]);
+    InstanceReply::Array(texts.map(InstanceReply::Text).collect())
+}
+
 impl World {
     /// Runs SENTINEL SENTINELS.
     pub(super) fn list_sentinels(&mut self, host: Host) -> InstanceReply {
-        let entry = |fields: InstanceFields| {
-            let texts = fields.into_iter().flat_map(|(name, value)| [name.to_owned(), value]);
-            InstanceReply::Array(texts.map(InstanceReply::Text).collect())
-        };
         let peers = self.call(host, |machine, cx| machine.sentinels_view(cx, MASTER_NAME));
-        InstanceReply::Array(peers.expect("the only master").into_iter().map(entry).collect())
+        InstanceReply::Array(peers.expect("the only master").into_iter().map(reply_of).collect())
     }
 
     fn known_sentinels(&self, host: Host) -> usize {
         self.machine(host).map_or(0, |machine| machine.conf().masters[0].sentinels.len() + 1)
     }
 
-    fn violation<T>(&self, checker: &'static str, detail: String) -> Result<T, Violation> {
+    pub(super) fn violation<T>(&self, checker: &'static str, detail: String) -> Result<T, Violation> {
         Err(Violation { checker, at_ms: self.now_ms, detail })
     }
 
-    fn check_acknowledged_writes(&self) -> Result<(), Violation> {
+    pub(super) fn check_acknowledged_writes(&self) -> Result<(), Violation> {
         let data = self.server(self.master()).data;
         match self.clients.acknowledged.iter().find(|(write, _)| !self.writes.contains(data, *write)) {
             Some((write, _)) => self.violation(

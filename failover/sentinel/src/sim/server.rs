@@ -3,7 +3,7 @@
 use super::data::{Data, Writes};
 use super::single_failure::Roster;
 use super::world::Host;
-use crate::{Address, MonitoredServerStatus, SentinelWatch, StartRole};
+use crate::{Address, Group, MonitoredServerStatus, SentinelWatch, StartRole};
 use recovery::sim::{SimulatedServer, StartAs};
 use recovery::{Event, Facts, FileFacts, Run, Startup, StartupFiles};
 
@@ -43,6 +43,8 @@ pub(super) struct Server {
     pub data: Data,
     pub process: SimulatedServer,
     pub watch: SentinelWatch,
+    /// The group that the next process belongs to from its start.
+    pub group: Option<Group>,
     pub waits_for_replicas: bool,
     pub roster: Roster,
     /// When this replica's master shut down cleanly.
@@ -67,6 +69,7 @@ impl Server {
                 Facts { has_aof: true, ..Facts::default() },
             ),
             watch: SentinelWatch::new(None),
+            group: None,
             waits_for_replicas: false,
             roster: Roster::default(),
             master_stopped_ms: None,
@@ -102,6 +105,7 @@ impl Server {
         process.facts.offset = offset;
         process.facts.run = Run::of(&run_id).expect("a run ID");
         self.watch = SentinelWatch::new(process.facts.rules);
+        self.group.iter().for_each(|group| self.watch.join(group));
         self.watch.set_waits_for_replicas(self.waits_for_replicas);
         self.roster = Roster::default();
         self.watch.loaded(now_ms, StartRole::of(&process.recovery));

@@ -3,11 +3,13 @@
 use super::check::{Checker, Violation};
 use super::data::{Data, Writes};
 use super::network::{Network, Proxy};
+use super::replaced_sentinels::reply_of;
 use super::replication::Clients;
 use super::server::{Dir, Server};
 use crate::{
-    Address, Cx, HelloMessage, HostCache, InstanceReply, LinkId, LinkPurpose, MasterConf, MasterOptions,
-    SentinelAction, SentinelConf, SentinelInput, SentinelMachine, SentinelMessage, TimingConfig,
+    Address, Cx, Group, HelloMessage, HostCache, InstanceReply, LinkId, LinkPurpose, MasterConf,
+    MasterOptions, Membership, SentinelAction, SentinelConf, SentinelInput, SentinelMachine, SentinelMessage,
+    TimingConfig,
 };
 use protocol::link::{CloseKind, EndpointsDigest};
 use recovery::sim::SimulatedServer;
@@ -120,6 +122,8 @@ pub struct World {
     pub(super) clients: Clients,
     /// Each server's dataset at the time it last disconnected its replicas.
     pub(super) last_sent: Vec<Data>,
+    /// The members, if this is a group. Their voters are the Sentinels, in the same order.
+    pub(super) members: Vec<Membership>,
     nodes: Vec<Node>,
     addresses: Vec<Address>,
     /// The initial sentinel.conf of every Sentinel.
@@ -152,6 +156,7 @@ impl World {
             writes: Writes::new(),
             clients: Clients::default(),
             last_sent: vec![Data::EMPTY; servers],
+            members: Vec::new(),
             nodes: Vec::new(),
             addresses: (0..servers + sentinels).map(address).collect(),
             first_conf: conf.clone(),
@@ -190,6 +195,22 @@ impl World {
         world.push(0, SimEvent::Replicate);
         world.push(0, SimEvent::ClientWrites);
         world
+    }
+
+    /// Turns the Sentinels into voters. Requires: no process is running.
+    pub(super) fn become_group(&mut self, members: Vec<Membership>) {
+        for (voter, member) in self.sentinels().zip(&members) {
+            self.addresses[voter] = Group::voter_of(&member.address);
+        }
+        self.members = members;
+    }
+
+    /// Returns all saved versions of a Sentinel's file.
+    pub(super) fn files_mut(&mut self, host: Host) -> &mut Vec<String> {
+        let Process::Sentinel(sentinel) = &mut self.nodes[host].process else {
+            panic!("host {host} is not a Sentinel");
+        };
+        &mut sentinel.files
     }
 
     pub(super) fn wait_for_replicas(&mut self) {
@@ -330,7 +351,8 @@ impl World {
         let Process::Sentinel(sentinel) = &mut self.nodes[host].process else {
             panic!("host {host} is not a Sentinel");
         };
-        let (timing, hosts) = (TimingConfig::default(), HostCache::default());
+        let timing = self.members.first().map(|member| member.group.timing()).unwrap_or_default();
+        let hosts = HostCache::default();
         let mut out = Vec::new();
         let unix_ms = self.now_ms + sentinel.clock_error_ms;
         let (steady_ms, rng) = (self.now_ms, &mut sentinel.rng);
@@ -348,6 +370,7 @@ impl World {
 
     fn perform(&mut self, host: Host, action: SentinelAction) {
         match action {
+            SentinelAction::SaveConfig if !self.members.is_empty() => self.save_voter(host),
             SentinelAction::SaveConfig => {
                 let Process::Sentinel(sentinel) = &mut self.nodes[host].process else { return };
                 let old = sentinel.files.last().map_or("", String::as_str);
@@ -389,7 +412,17 @@ impl World {
                 }
             }
             SentinelAction::Emit { channel, text, .. } => self.trace(host, &format!("{channel} {text}")),
+            SentinelAction::Log { text, .. } => self.trace(host, &text),
             _ => {}
+        }
+    }
+
+    fn save_voter(&mut self, host: Host) {
+        let Some(state) = self.machine(host).and_then(SentinelMachine::voter_state) else { return };
+        let (server, member) = (host - self.servers, self.members[host - self.servers].clone());
+        self.files_mut(host).push(member.file_text(&state));
+        if !member.is_witness() && !self.server(server).watch.is_member() {
+            self.server_mut(server).watch.join(&member.group);
         }
     }
 
@@ -548,6 +581,9 @@ impl World {
                 ok()
             }
             ["SENTINEL", "SENTINELS", _] => self.list_sentinels(host),
+            ["SENTINEL", "MASTER", name] => reply_of(
+                self.call(host, |machine, cx| machine.master_view(cx, name)).expect("the only master"),
+            ),
             ["SENTINEL", "is-master-down-by-addr", ip, port, epoch, candidate] => {
                 let address = Address::new(ip, port.parse().expect("a port"));
                 let epoch = epoch.parse().expect("an epoch");
@@ -641,7 +677,6 @@ impl World {
 
     /// Starts a process with its latest configuration file or, if `old_file` is set, a random earlier version.
     fn restart(&mut self, host: Host, old_file: bool) {
-        let started = self.nodes[host].started;
         let chosen = self.rng.usize(..);
         match &mut self.nodes[host].process {
             Process::Server(server) => {
@@ -657,11 +692,16 @@ impl World {
                 let text = sentinel.files[file].clone();
                 let conf = SentinelConf::parse(&text, |_| true).expect("a file that a Sentinel has written");
                 sentinel.files.push(text);
-                self.nodes[host].state = HostState::Running;
-                self.call(host, |machine, cx| *machine = SentinelMachine::new(cx, conf, SENTINEL_PORT, None));
-                self.push(0, SimEvent::Tick { host, started });
+                self.start_sentinel(host, |cx| SentinelMachine::new(cx, conf, SENTINEL_PORT, None));
             }
         }
+    }
+
+    /// Starts a Sentinel that has crashed.
+    pub(super) fn start_sentinel(&mut self, host: Host, new: impl FnOnce(&mut Cx<'_>) -> SentinelMachine) {
+        self.nodes[host].state = HostState::Running;
+        self.call(host, |machine, cx| *machine = new(cx));
+        self.push(0, SimEvent::Tick { host, started: self.started(host) });
     }
 
     /// Starts a server that has crashed.

@@ -37,6 +37,9 @@ pub(super) struct Attendance {
 impl SentinelWatch {
     /// Records that a Sentinel has published a hello message.
     pub fn note_attendance(&mut self, now_ms: i64, sentinel: SentinelId) {
+        if self.is_outsider(&sentinel) {
+            return;
+        }
         let Attendance { heard_ms, since_ms } = &mut self.attendance;
         heard_ms.retain(|id, at_ms| now_ms - *at_ms < REMEMBERED_MS || *id == sentinel);
         if heard_ms.is_empty() {

@@ -14,6 +14,7 @@
 //! **Invariant:** silence never makes confirmation unnecessary, because a partitioned master hears nothing either.
 
 use super::{NOTICE_MS, NOTICE_PERIOD_MS, NOTICES_MAX, SentinelWatch};
+use crate::group::Group;
 use crate::notice::{AssignedRole, SentinelCapability, SentinelNotice};
 use crate::settings::SentinelId;
 use crate::timing::TimingConfig;
@@ -57,6 +58,8 @@ pub(super) struct DropConfirmations {
     is_confirmed: bool,
     /// The Sentinels that must confirm drops, or `None` if no confirmation is needed.
     electorate: Option<Electorate>,
+    /// The voters of this server's group. They take the place of `electorate`, and nothing makes them unnecessary.
+    group: Option<Electorate>,
     capable: BTreeMap<SentinelId, CapableSentinel>,
     /// The Sentinels that are shown to be unable to confirm.
     incapable: BTreeSet<SentinelId>,
@@ -69,6 +72,17 @@ impl DropConfirmations {
     /// Returns the counter to report, or `None` if this server does not wait for replicas.
     pub(super) fn counter(&self) -> Option<u64> {
         self.waits_for_replicas.then_some(self.counter)
+    }
+
+    pub(super) fn join(&mut self, group: &Group, voters: &BTreeSet<SentinelId>) {
+        self.group = Some(Electorate { sentinels: voters.len(), votes_needed: group.majority() });
+        self.capable.retain(|id, _| voters.contains(id));
+        self.down_after_ms = Some(group.timeout_ms());
+    }
+
+    /// Returns the Sentinels that must confirm drops, if any.
+    fn needed(&self) -> Option<Electorate> {
+        self.group.filter(|_| self.waits_for_replicas).or(self.electorate)
     }
 
     /// Invalidates all echoes, including those in transit.
@@ -134,8 +148,7 @@ impl DropConfirmations {
         let echoes = self.capable.values().filter(|sentinel| {
             sentinel.echo == Some(self.counter) && now_ms - sentinel.heard_ms <= NOTICE_PERIOD_MS
         });
-        self.is_confirmed |=
-            self.electorate.is_some_and(|electorate| echoes.count() >= electorate.blocking());
+        self.is_confirmed |= self.needed().is_some_and(|electorate| echoes.count() >= electorate.blocking());
     }
 }
 
@@ -154,7 +167,7 @@ impl SentinelWatch {
 
     /// Returns the answer to the latest request.
     pub fn drop_confirmation(&self) -> DropConfirmation {
-        match self.drops.electorate {
+        match self.drops.needed() {
             None => DropConfirmation::NotNeeded,
             Some(_) if self.drops.is_confirmed => DropConfirmation::Confirmed,
             Some(_) => DropConfirmation::Pending,

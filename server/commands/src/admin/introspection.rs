@@ -18,37 +18,40 @@ const HIDDEN: Flags = Flags::MAY_REPLICATE
     .union(Flags::TOUCHES_ARBITRARY_KEYS);
 
 fn command(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    reply_all(&mut cx.reply);
+    reply_all(cx);
     Ok(())
 }
 
 /// Replies with all commands. The reply is cached, because it never changes and many cluster clients request it at
 /// startup.
-fn reply_all(reply: &mut ReplyWriter<'_>) {
-    static BY_VERSION: [OnceLock<Box<[u8]>>; 2] = [const { OnceLock::new() }; 2];
-    let bytes = BY_VERSION[usize::from(reply.resp == RespVersion::V3)].get_or_init(|| {
-        let mut bytes = Vec::new();
-        let mut all = ReplyWriter::new(&mut bytes, reply.resp);
-        all.array(table().iter().count());
-        table().iter().for_each(|command| reply_info(&mut all, command));
-        bytes.into()
-    });
+fn reply_all(cx: &mut Cx<'_>) {
+    /// Indexed by whether the server is a voter, and whether the client speaks RESP3.
+    static REPLIES: [[OnceLock<Box<[u8]>>; 2]; 2] = [const { [const { OnceLock::new() }; 2] }; 2];
+    let reply = &mut cx.reply;
+    let bytes = REPLIES[usize::from(cx.server.is_voter())][usize::from(reply.resp == RespVersion::V3)]
+        .get_or_init(|| {
+            let mut bytes = Vec::new();
+            let mut all = ReplyWriter::new(&mut bytes, reply.resp);
+            all.array(cx.server.commands.iter().count());
+            cx.server.commands.iter().for_each(|command| reply_info(&mut all, command));
+            bytes.into()
+        });
     reply.raw(bytes);
 }
 
 fn command_count(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
-    cx.reply.integer(table().iter().count() as i64);
+    cx.reply.integer(cx.server.commands.iter().count() as i64);
     Ok(())
 }
 
 fn command_info(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if args.is_empty() {
-        reply_all(&mut cx.reply);
+        reply_all(cx);
         return Ok(());
     }
     cx.reply.array(args.left());
     while let Some(name) = args.next_opt().filter(|_| cx.reply.overflow.is_none()) {
-        match table().find_full(name) {
+        match cx.server.commands.find_full(name) {
             Some(command) => reply_info(&mut cx.reply, command),
             None => cx.reply.null(),
         }
@@ -224,7 +227,8 @@ fn command_list(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
             return Err(ReplyError::SYNTAX);
         };
     }
-    let names: Vec<&str> = table().each().filter(|command| fits(command)).map(|c| &*c.full_name).collect();
+    let names: Vec<&str> =
+        cx.server.commands.each().filter(|command| fits(command)).map(|c| &*c.full_name).collect();
     cx.reply.array(names.len());
     names.iter().for_each(|name| cx.reply.text(name));
     Ok(())
@@ -241,7 +245,7 @@ fn command_getkeysandflags(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResul
 fn reply_keys(cx: &mut Cx<'_>, args: &mut Args<'_>, with_flags: bool) -> HandlerResult {
     let line: ArgVec = args.argv().tail(args.position()).iter().collect();
     let argv = line.as_argv();
-    let Some(command) = table().resolve(argv) else {
+    let Some(command) = cx.server.commands.resolve(argv) else {
         return Err(ReplyError::fixed("ERR Invalid command specified"));
     };
     if command.spec.keys.iter().all(|spec| spec.flags.contains(KeyFlags::NOT_KEY)) {
@@ -273,9 +277,13 @@ fn reply_keys(cx: &mut Cx<'_>, args: &mut Args<'_>, with_flags: bool) -> Handler
 
 fn command_docs(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let commands: Vec<&Command> = if args.is_empty() {
-        table().iter().collect()
+        cx.server.commands.iter().collect()
     } else {
-        args.argv().tail(args.position()).iter().filter_map(|name| table().find_full(name)).collect()
+        args.argv()
+            .tail(args.position())
+            .iter()
+            .filter_map(|name| cx.server.commands.find_full(name))
+            .collect()
     };
     reply_docs(&mut cx.reply, &commands);
     Ok(())

@@ -126,6 +126,16 @@ fn hello(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
              HELLO <proto> AUTH <user> <pass>",
         ));
     }
+    // Some clients ask only the first Sentinel that completes this handshake.
+    let is_in_doubt = |sentinel: &node::Sentinel| sentinel.call(|machine, cx| machine.is_in_doubt(cx));
+    if resp == RespVersion::V3
+        && cx.server.is_voter()
+        && cx.server.sentinel.as_deref().is_some_and(is_in_doubt)
+    {
+        return Err(ReplyError::fixed(
+            "LOADING This voter does not hear a majority of its group. Ask another one",
+        ));
+    }
     if let Some(name) = name {
         set_name(cx, name);
     }

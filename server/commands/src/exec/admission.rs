@@ -78,7 +78,7 @@ pub(super) fn admit(
     let server = &*executor.server;
     let argv = invocation.argv;
     let out = &mut replies.bytes;
-    let command = match find(session, argv) {
+    let command = match find(server, session, argv) {
         Ok(command) => command,
         Err((None, _)) if is_http(argv.name()) => return Break(close_http(batch, session)),
         Err((known, error)) => {
@@ -214,11 +214,11 @@ type CommandLookupError = (Option<&'static Command>, ReplyError);
 
 /// Finds a command and checks its number of arguments.
 #[inline]
-fn find(session: &Session, argv: Argv<'_>) -> Result<&'static Command, CommandLookupError> {
+fn find(server: &Server, session: &Session, argv: Argv<'_>) -> Result<&'static Command, CommandLookupError> {
     let name = argv.name();
     let command = match session.last_command() {
         Some(last) if last.is_called(name) => last,
-        _ => table()
+        _ => (server.commands)
             .find(name)
             .or_else(|| session.must_obey().then(|| table().find_logged(argv))?)
             .ok_or_else(|| (None, ReplyError::unknown_command(name, argv.tail(1).iter())))?,

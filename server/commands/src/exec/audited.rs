@@ -2,14 +2,13 @@
 
 use super::handlers::{HandlerResult, unaudited_handler_of};
 use super::{Cx, needs_exclusive};
-use command_table::table;
 use protocol::Args;
 use std::sync::Arc;
 
 /// Wraps the handler of every administrative command to add audit logging.
 pub(super) fn run(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let argv = args.argv();
-    let command = table().resolve(argv).unwrap_or(cx.command);
+    let command = cx.server.commands.resolve(argv).unwrap_or(cx.command);
     let handler = unaudited_handler_of(command);
     let before = cx.server.audit.file();
     let user = cx.session.user().cloned();

@@ -34,6 +34,8 @@ bitflags::bitflags! {
         const HOLDS_SLOTS = 1 << 8;
         /// This replica has not received its master's dataset.
         const NO_DATASET = 1 << 9;
+        /// This is the voter of a group.
+        const VOTER = 1 << 10;
     }
 }
 
@@ -85,6 +87,7 @@ impl BatchContext {
         let loading = server.data.loading().get();
         let mut conditions = ServerConditions::empty();
         conditions.set(ServerConditions::CLUSTER, server.cluster.is_some());
+        conditions.set(ServerConditions::VOTER, server.is_voter());
         conditions.set(
             ServerConditions::MEMORY_LIMIT,
             settings.maxmemory_bytes > 0 || server.data.limits().ceiling_bytes().is_some(),

@@ -108,7 +108,7 @@ checks! {
 checks! {
     fn check_before_routing, const BEFORE_ROUTING;
     allowed_in_multi if command_has(Flags::NO_MULTI.union(Flags::NO_MULTI_IN_VALKEY));
-    permitted if session_differs_in(SessionFlags::RESTRICTED);
+    permitted if session_differs_in(SessionFlags::RESTRICTED).or(server_is(ServerConditions::VOTER));
 }
 
 checks! {
@@ -231,6 +231,9 @@ pub(crate) fn not_in_transaction(identity: Identity, command: &Command) -> Reply
 
 #[inline]
 fn permitted(c: &CheckContext<'_>) -> Result<(), ReplyError> {
+    if c.batch.is(ServerConditions::VOTER) {
+        return super::voter::permitted_on_voter(c);
+    }
     let context = if c.session.multi().is_some() { AclLogContext::Multi } else { AclLogContext::Toplevel };
     permissions::check_permission(c.server, c.session, c.command, c.argv, context)
         .map_err(|(_, text)| acl::no_perm(&text))

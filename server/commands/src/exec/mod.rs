@@ -29,6 +29,7 @@ pub(crate) mod permissions;
 mod serve;
 pub(crate) mod timer;
 pub(crate) mod usage;
+mod voter;
 pub(crate) mod wait;
 pub(crate) mod writes;
 

@@ -21,6 +21,11 @@ metrics! {
         /// Such as `75%`, or empty. CONFIG GET shows only the bytes.
         maxmemory_percentage: String = config.maxmemory_percent().map(|n| format!("{n}%")).unwrap_or_default();
         index_digests: String = index_digests(&source.server.data.indexes().current().catalog);
+        /// On a member of a group and on its voter, `group-name`.
+        group_name: Option<String> = source.server.membership.as_ref().map(|own| own.group.name().to_owned());
+        /// On a member of a group and on its voter, the port on which the other members reach the voter.
+        group_voter_port: Option<u64> =
+            source.server.membership.as_ref().map(|own| sentinel::Group::voter_of(&own.address).port.into());
         /// On a Sentinel, the original names of the commands in `sentinel rename-command`.
         sentinel_renamed_commands: Option<String> = source.server.sentinel.as_ref().map(|sentinel| {
             let names = sentinel.call(|machine, _| machine.renamed_commands());

@@ -66,6 +66,8 @@ table! {
         appendonly: bool,
         /// Protected mode is off only by the preset of the container image, so it still refuses public addresses.
         admits_only_private: bool,
+        /// This server's entry in `group-members`.
+        member_address: Option<(String, u16)>,
         tls: TlsSettings,
         limits: keyspace::types::EncodingLimits,
         /// The memory that all clients together may use; 0 for no limit.

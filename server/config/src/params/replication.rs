@@ -106,6 +106,15 @@ macro_rules! rows {
             .alias("slaveof")
             .layout(RewriteFormat::Master) =>
             replicaof: Option<(String, u16)>;
+        /// The name of this server's [group](../tasks/group.md), by which clients ask for the master.
+        Param::text("group-name", "").immutable().hidden().only_in_balas() => group_name: String;
+        /// The three or five members of the group, each as `HOST:PORT`.
+        Param::custom("group-members", "", custom::words).immutable().multi().hidden().only_in_balas() =>
+            group_members: String;
+        /// How many milliseconds a master may be unreachable before the group replaces it. A crash is noticed sooner.
+        Param::int("group-timeout", 5000, 500..=I32_MAX).immutable().hidden().only_in_balas() => group_timeout_ms: i64;
+        /// The member that only votes, and stores no data.
+        Param::text("group-witness", "").immutable().hidden().only_in_balas() => group_witness: String;
     } };
 }
 pub(super) use rows;

@@ -19,14 +19,15 @@ mod scripts;
 pub use links::run;
 
 use ::sentinel::{
-    Address, Cx, HostCache, LogLevel, SentinelAction, SentinelConf, SentinelInput, SentinelMachine,
-    TimingConfig,
+    Address, Cx, HostCache, LogLevel, Membership, SentinelAction, SentinelConf, SentinelInput,
+    SentinelMachine, TimingConfig,
 };
 use acl::Acl;
-use config::{Config, Settings, bytes_of, replace_file, rewritten_file, strerror};
+use config::{Config, bytes_of, replace_file, rewritten_file, strerror};
 use links::{InboxMessage, InboxSender};
 use os::{ReloadableTlsContext, clock, log, random};
 use parking_lot::{Condvar, Mutex};
+use replication::Replication;
 use scripts::ScriptRunner;
 use session::SharedHandles;
 use std::fs::File;
@@ -49,12 +50,20 @@ pub struct Sentinel {
     config: Arc<Config>,
     acl: Arc<Acl>,
     tls: Arc<ReloadableTlsContext>,
-    file: PathBuf,
+    file: StateFile,
     core: Mutex<SentinelState>,
     lookup_ended: Condvar,
     inbox: InboxSender,
     /// The receiving end of the inbox. The `sentinel` thread takes it at startup.
     thread_end: Mutex<Option<Receiver<InboxMessage>>>,
+}
+
+/// Where a Sentinel saves its state.
+pub(crate) enum StateFile {
+    /// sentinel.conf.
+    Conf(PathBuf),
+    /// The file of a voter. Its server, unless it is a witness, belongs to the group once there is such a state.
+    Voter(Membership, Option<Arc<Replication>>),
 }
 
 struct SentinelState {
@@ -83,19 +92,38 @@ impl Sentinel {
         data: Arc<Dataset>,
         acl: Arc<Acl>,
         tls: Arc<ReloadableTlsContext>,
-    ) -> io::Result<Sentinel> {
+    ) -> Sentinel {
         let settings = shared.config.settings_shared();
-        let file = shared.config.file.clone().expect("checked at startup");
-        let timing = TimingConfig::default();
+        let file = StateFile::Conf(shared.config.file.clone().expect("checked at startup"));
+        let own_pass = Some(settings.requirepass.clone()).filter(|pass| !pass.is_empty());
+        let port = Some(settings.peer_port()).filter(|port| *port != 0).unwrap_or(settings.tls.port);
+        Sentinel::new(shared, data, acl, tls, file, TimingConfig::default(), |cx| {
+            SentinelMachine::new(cx, conf, port, own_pass)
+        })
+    }
+
+    pub(crate) fn new(
+        shared: &SharedHandles,
+        data: Arc<Dataset>,
+        acl: Arc<Acl>,
+        tls: Arc<ReloadableTlsContext>,
+        file: StateFile,
+        timing: TimingConfig,
+        start: impl FnOnce(&mut Cx<'_>) -> SentinelMachine,
+    ) -> Sentinel {
         let mut hosts = HostCache::default();
-        hosts.show_names(conf.options.announce_hostnames);
         let mut rng = fastrand::Rng::with_seed(random::seed());
         let mut out = Vec::new();
-        let own_pass = settings.requirepass.clone();
         let (steady_ms, unix_ms) = (clock::steady_ms(), clock::now_ms());
-        let mut cx = Cx { steady_ms, unix_ms, timing: &timing, hosts: &hosts, rng: &mut rng, out: &mut out };
-        let own_pass = Some(own_pass).filter(|pass| !pass.is_empty());
-        let machine = SentinelMachine::new(&mut cx, conf, port(&settings), own_pass);
+        let machine = start(&mut Cx {
+            steady_ms,
+            unix_ms,
+            timing: &timing,
+            hosts: &hosts,
+            rng: &mut rng,
+            out: &mut out,
+        });
+        hosts.show_names(machine.options().announce_hostnames);
         let (inputs, thread_end) = channel();
         let core = SentinelState {
             start: out,
@@ -111,7 +139,7 @@ impl Sentinel {
         let core = Mutex::new(core);
         let inbox = InboxSender { inputs, waker: Default::default() };
         let config = shared.config.clone();
-        Ok(Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end })
+        Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end }
     }
 
     /// Performs the initial actions, except for socket actions, which it returns.
@@ -247,16 +275,27 @@ impl Sentinel {
         }
     }
 
-    /// Writes the Sentinel state and the server's settings to sentinel.conf.
     fn write_file(&self, machine: &SentinelMachine) -> io::Result<()> {
+        let (membership, server) = match &self.file {
+            StateFile::Conf(path) => return self.write_conf(path, machine),
+            StateFile::Voter(membership, server) => (membership, server),
+        };
+        let Some(state) = machine.voter_state() else { return Ok(()) };
+        server.as_ref().and_then(Replication::watched).inspect(|watched| watched.join(&membership.group));
+        let path = self.config.settings().dir.join(membership.file_name());
+        replace_file(&path, membership.file_text(&state).as_bytes())
+    }
+
+    /// Writes the Sentinel state and the server's settings to sentinel.conf.
+    fn write_conf(&self, path: &Path, machine: &SentinelMachine) -> io::Result<()> {
         self.acl.rewrite_conf(&self.config, |values, users| {
-            let with_settings = rewritten_file(&self.file, values, users)?;
+            let with_settings = rewritten_file(path, values, users)?;
             let text = machine.conf().rewrite(&with_settings);
-            match replace_file(&self.file, &bytes_of(&text)) {
+            match replace_file(path, &bytes_of(&text)) {
                 // Fall back to overwriting in place: a bind-mounted file, common in containers, cannot be replaced by a
                 // rename.
                 Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
-                    overwrite(&self.file, &bytes_of(&text))
+                    overwrite(path, &bytes_of(&text))
                 }
                 result => result,
             }
@@ -270,11 +309,6 @@ fn overwrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let _ = file.set_permissions(config::permissions_for(path, bytes));
     file.write_all(bytes)?;
     file.sync_all()
-}
-
-/// Returns the port announced to other Sentinels.
-fn port(settings: &Settings) -> u16 {
-    if settings.tls.replication && settings.tls.port != 0 { settings.tls.port } else { settings.own_port() }
 }
 
 /// Logs `text` as a single line, even if a master's name contains line breaks.

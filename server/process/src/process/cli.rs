@@ -26,6 +26,8 @@ pub struct StartupOptions {
     pub loaded: ParsedConfig,
     /// The `sentinel` lines. `None` unless the process runs as a Sentinel.
     pub sentinel: Option<sentinel::SentinelConf>,
+    /// `None` unless the server is a member of a group.
+    pub membership: Option<sentinel::Membership>,
     pub file: Option<PathBuf>,
     /// Whether any command-line arguments were passed.
     pub configured: bool,
@@ -87,6 +89,7 @@ pub(super) fn parse_for(
     start.loaded.warn_of_ignored();
     start.loaded.settle(purpose)?;
     start.sentinel = start.loaded.sentinel_conf()?;
+    start.membership = start.loaded.membership()?;
     Ok(CliAction::Serve(Box::new(start)))
 }
 

@@ -160,6 +160,18 @@ impl ParsedConfig {
         })
     }
 
+    /// Finds this server in `group-members`. Returns `None` if it has no group.
+    pub fn membership(&self) -> Result<Option<sentinel::Membership>, ConfigError> {
+        let settings = Settings::from_values(&self.values);
+        let found = match self.mode {
+            ProcessMode::Sentinel if !settings.group_members.is_empty() => {
+                Err("A member of a group runs its own Sentinel, so start it as a server".to_owned())
+            }
+            _ => super::group::membership(&settings),
+        };
+        found.map_err(|reason| ConfigError { place: ErrorLocation::Whole, reason })
+    }
+
     /// Reads a configuration file, expanding each `include` directive in place.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         Ok(self.read_path(path, DirectiveOrigin::File)?)

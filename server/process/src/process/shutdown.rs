@@ -257,9 +257,8 @@ impl ShutdownAttempt<'_> {
             let _ = std::fs::remove_file(&settings.unixsocket);
         }
         // Stop listening before clients are disconnected.
-        if let Some(listeners) = self.server.listeners.get() {
-            listeners.close();
-        }
+        let servers = std::iter::once(self.server).chain(self.server.voter.as_deref());
+        servers.filter_map(|server| server.listeners.get()).for_each(os::ClientListeners::close);
         self.server.http_listeners.close();
         self.server.audit.stopped();
         let name = if self.server.sentinel.is_some() { "Sentinel" } else { settings.identity.title() };

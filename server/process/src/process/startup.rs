@@ -4,9 +4,9 @@
 
 use super::cli::StartupOptions;
 use super::config_file::ConfigPurpose;
-use super::{daemon, failed, huge_pages};
+use super::{daemon, failed, group, huge_pages};
 use config::{Config, PARAMS, ParamValues, Settings, path_of, row_of, strerror, text_of};
-use node::Server;
+use node::{GroupMember, Server};
 use os::{crash, identity, limits, log, random, supervised, title};
 use std::io;
 use std::path::Path;
@@ -16,6 +16,7 @@ use std::sync::Arc;
 pub struct StartupConfig {
     pub(super) config: Config,
     sentinel: Option<sentinel::SentinelConf>,
+    member: Option<GroupMember>,
     /// The words of the `user` and `role` lines.
     users: Vec<Vec<String>>,
 }
@@ -28,8 +29,10 @@ pub fn prepare(start: StartupOptions) -> io::Result<StartupConfig> {
     let hidden = title::hide_args(&start.secret_args);
     let dir = enter_dir(start.loaded.values.text("dir"))?;
     identity::set(settings.identity, settings.extended_redis_compatibility);
+    let is_witness = start.membership.as_ref().is_some_and(sentinel::Membership::is_witness);
+    let is_sentinel = start.sentinel.is_some() || is_witness;
     match start.purpose {
-        ConfigPurpose::Start => open_log(&settings, start.sentinel.is_some())?,
+        ConfigPurpose::Start => open_log(&settings, is_sentinel)?,
         ConfigPurpose::Check => log::configure_for_check(&settings),
     }
     if start.sentinel.is_some() {
@@ -44,7 +47,7 @@ pub fn prepare(start: StartupOptions) -> io::Result<StartupConfig> {
         announce(start.configured);
         supervised::begin();
     }
-    let StartupOptions { purpose, loaded, sentinel, file, .. } = start;
+    let StartupOptions { purpose, loaded, sentinel, membership, file, .. } = start;
     let mut values = loaded.values;
     set(&mut values, "dir", &dir);
     limit_databases_in_cluster(&settings, &mut values);
@@ -58,17 +61,22 @@ pub fn prepare(start: StartupOptions) -> io::Result<StartupConfig> {
     let possible = limits::open_files_at_start(settings.maxclients).map_err(io::Error::other)?;
     set(&mut values, "maxclients", &possible.to_string());
     values.normalise();
+    let member = membership.map(|membership| group::prepare(membership, &mut values)).transpose()?;
     let mut config = Config::new(values, file);
-    config.is_sentinel = sentinel.is_some();
+    config.is_sentinel = is_sentinel;
     config.is_check = purpose == ConfigPurpose::Check;
-    Ok(StartupConfig { config, sentinel, users: loaded.users })
+    Ok(StartupConfig { config, sentinel, member, users: loaded.users })
 }
 
 impl StartupConfig {
     pub(super) fn into_server(self) -> io::Result<Arc<Server>> {
         let settings = self.config.settings_shared();
         seed_hash(&settings);
-        let server = Arc::new(Server::new(self.config, self.sentinel)?);
+        let mut server = Server::new(self.config, self.sentinel)?;
+        if let Some(member) = self.member {
+            server.join_group(member);
+        }
+        let server = Arc::new(server);
         server.acl.load_at_start(&settings, &self.users).map_err(io::Error::other)?;
         Ok(server)
     }
