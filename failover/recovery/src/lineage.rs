@@ -124,6 +124,13 @@ impl Lineage {
         }
     }
 
+    /// Returns whether this dataset is known to have every write of `other`, even those of provisional terms.
+    pub fn includes(&self, other: &Lineage) -> bool {
+        let Some((own, its)) = self.fork(other) else { return false };
+        let shared_end = other.terms[its].end;
+        self.terms[own].end >= shared_end && other.terms[its..].iter().all(|term| term.end == shared_end)
+    }
+
     /// Returns whether a replica with this dataset should replace its master instead of syncing from it.
     ///
     /// A master that restarts with older data has either lost writes or been deliberately restored from a backup.

@@ -210,7 +210,8 @@ impl Membership {
     pub fn read_file(&self, text: &str) -> Option<VoterState> {
         let conf = SentinelConf::parse(text, |_| false).ok()?;
         let state = VoterState::of(&conf).filter(|_| conf.my_id == Some(self.id()))?;
-        (self.group.has_server(&state.master) && self.file_text(&state) == text).then_some(state)
+        let is_complete = text.ends_with(&format!("sentinel current-epoch {}\n", state.current_epoch));
+        (is_complete && self.group.has_server(&state.master)).then_some(state)
     }
 
     /// Returns the server that this member replicates at startup, or `None` if it starts as the master. `configured` is
@@ -301,6 +302,12 @@ mod tests {
         ] {
             assert_eq!(other.read_file(&text), None, "{other:?}");
         }
+        let stored = "sentinel myid ID\nsentinel resolve-hostnames yes\nsentinel monitor jobs ::1 1 2\n\
+                      sentinel config-epoch jobs 17\nsentinel leader-epoch jobs 18\nsentinel current-epoch 19\n";
+        assert_eq!(
+            own.read_file(&stored.replace("ID", "03fe38f1575e6e19292ee36c77acee835080b836")),
+            own.read_file(&text)
+        );
         for length in 0..text.len() {
             assert_eq!(own.read_file(&text[..length]), None, "{length} bytes");
         }

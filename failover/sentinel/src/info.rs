@@ -1,7 +1,7 @@
 //! The fields of INFO that a Sentinel uses.
 
 use crate::notice::{MonitoredServerStatus, NameValueList};
-use recovery::Address;
+use recovery::{Address, Lineage};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReportedRole {
@@ -50,6 +50,8 @@ pub struct InfoReply {
     pub replica_announced: Option<bool>,
     /// `master_lost_data`: a Balas replica refuses to sync, because its master lost data in a restart.
     pub master_lost_data: bool,
+    /// `group_lineage`: the history of a member that has not joined its group.
+    pub lineage: Option<Lineage>,
     /// Additional monitoring state, which only Balas servers report.
     pub watch_state: Option<MonitoredServerStatus>,
 }
@@ -84,6 +86,7 @@ impl InfoReply {
                 }
                 "master_lost_data" => info.master_lost_data = value == "1",
                 MonitoredServerStatus::FIELD => info.watch_state = MonitoredServerStatus::parse(value),
+                "group_lineage" => info.lineage = Lineage::parse(value),
                 "waiting_replicas" => {
                     info.waiting_replicas = value.split(',').filter_map(Address::parse).collect()
                 }

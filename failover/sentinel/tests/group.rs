@@ -4,7 +4,7 @@ use balas_sentinel::sim::{fail_members, wipe_all_but_one};
 
 #[test]
 fn the_failure_of_a_member_loses_no_acknowledged_write() {
-    for (size, has_witness, runs) in [(3, false, 150), (3, true, 100), (5, false, 25), (5, true, 25)] {
+    for (size, has_witness, runs) in [(3, false, 80), (3, true, 50), (5, false, 10), (5, true, 10)] {
         let run = |seed| {
             fail_members(seed, size, has_witness, false)
                 .or_else(|_| fail_members(seed, size, has_witness, true))

@@ -57,6 +57,7 @@ impl Server {
         if member.membership.is_witness() {
             return self.become_voter(member, None);
         }
+        self.data.commits().make_silent();
         if member.state.is_some() {
             self.replication.watched().inspect(|watched| watched.join(&member.membership.group));
         }
@@ -71,6 +72,17 @@ impl Server {
 
     pub fn is_voter(&self) -> bool {
         self.membership.is_some() && self.sentinel.is_some()
+    }
+
+    /// Whether this is a master that refuses writes, because its group does not confirm its role.
+    pub fn is_unconfirmed_member(&self) -> bool {
+        self.voter.is_some() && self.data.commits().lacks_replicas()
+    }
+
+    /// Whether this is a master whose voter hears no majority. Never waits for the voter.
+    pub fn is_lone_master(&self) -> bool {
+        let sentinel = self.voter.as_ref().and_then(|voter| voter.sentinel.as_ref());
+        sentinel.is_some_and(|sentinel| sentinel.was_in_doubt()) && !self.data.is_replica()
     }
 
     /// Passes this server's current settings on to its voter. The voter's sockets stay as they are.
@@ -123,8 +135,8 @@ impl Server {
             .map(|command| (command.spec.name.to_ascii_uppercase(), command.name.to_string()))
             .collect();
         if let Some(sentinel) = &self.sentinel {
-            sentinel.call(|machine, _| {
-                machine.configure_voter(VoterSettings { user, password, renamed_commands })
+            sentinel.call(|machine, cx| {
+                machine.configure_voter(cx, VoterSettings { user, password, renamed_commands })
             });
         }
     }

@@ -107,8 +107,13 @@ pub fn run(prepared: StartupConfig) -> io::Result<i32> {
     spawn("cron", move || cron::run(&cron, pool))?;
     let acceptor = server.clone();
     spawn("acceptor", move || {
-        // The loader sends if it needs longer than expected, and closes the channel when the dataset has been loaded.
-        let _ = is_loaded.recv_timeout(if is_small { Duration::MAX } else { ACCEPT_DELAY_WHILE_LOADING });
+        match &acceptor.sentinel {
+            Some(sentinel) => sentinel.catch_up(),
+            // The loader sends if it needs longer than expected, and closes the channel when the dataset has been loaded.
+            None => {
+                _ = is_loaded.recv_timeout(if is_small { Duration::MAX } else { ACCEPT_DELAY_WHILE_LOADING })
+            }
+        }
         if let Err(error) = accept_forever(&acceptor, poll) {
             panic!("the acceptor cannot go on: {error}");
         }

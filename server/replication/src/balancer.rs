@@ -2,10 +2,11 @@
 //!
 //! A balancer learns of a failover only at its next health check. Clients disconnected by the failover reconnect
 //! sooner, and many cannot recover from a READONLY error. Their writes are therefore delayed, which gives the balancer
-//! time to close their connections.
+//! time to close their connections. The same holds for the moment between a handover and the Sentinel's CLIENT KILL.
 
 use crate::Replication;
 use os::clock;
+use session::PauseOwner;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The time allowed for a balancer's next health check.
@@ -17,8 +18,14 @@ impl Replication {
         self.balancer_due_ms.store(clock::steady_ms() + NEXT_CHECK_MS, Relaxed);
     }
 
-    /// Whether this server is a replica that a balancer may still consider the master.
-    pub fn awaits_balancer(&self) -> bool {
-        self.is_replica() && clock::steady_ms() < self.balancer_due_ms.load(Relaxed)
+    /// Whether this server is a replica whose writers a balancer or a Sentinel is about to disconnect.
+    pub fn awaits_disconnection(&self) -> bool {
+        let now_ms = clock::steady_ms();
+        let is_handing_over = || {
+            now_ms < self.demoted_ms() + NEXT_CHECK_MS
+                && self.data.holds().has(PauseOwner::ClientPause)
+                && self.is_monitored()
+        };
+        self.is_replica() && (now_ms < self.balancer_due_ms.load(Relaxed) || is_handing_over())
     }
 }

@@ -131,6 +131,13 @@ impl SentinelWatchHandle<'_> {
         }
     }
 
+    /// Returns the lineage of a member that has not joined its group, from which voters choose the first master.
+    pub fn lineage_to_join(&self) -> Option<String> {
+        let is_joining =
+            self.replication.settings().member_address.is_some() && !self.watch.lock().is_member();
+        is_joining.then(|| self.replication.ask(|recovery, facts| recovery.lineage(facts).to_string()))
+    }
+
     /// Handles REPLICAOF NO ONE, which confirms this server as a master regardless of the Sentinels.
     pub fn role_was_set(&self) {
         self.change(SentinelWatch::role_was_set);

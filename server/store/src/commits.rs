@@ -42,6 +42,8 @@ pub struct CommitProgress {
 pub struct CommitTracker {
     is_on: AtomicBool,
     holds_reads: AtomicBool,
+    /// A client whose write has an unknown outcome is disconnected without an error.
+    is_silent: AtomicBool,
     /// The number of the current *term*: one uninterrupted period as master. Incremented whenever this node stops being
     /// a master.
     term: AtomicU32,
@@ -71,6 +73,7 @@ impl Default for CommitTracker {
         CommitTracker {
             is_on: AtomicBool::new(false),
             holds_reads: AtomicBool::new(false),
+            is_silent: AtomicBool::new(false),
             term: AtomicU32::new(1),
             ended: Mutex::default(),
             committed: AtomicU64::new(EVERYTHING),
@@ -90,6 +93,12 @@ impl CommitTracker {
     session::reader!(atomic holds_reads: bool);
     session::reader!(atomic waiting_clients: i64);
     session::reader!(atomic errors: u64);
+    session::reader!(atomic is_silent: bool);
+
+    /// Stops sending UNCOMMITTED. Job queues treat an error as fatal, but ask for the master again if a connection closes.
+    pub fn make_silent(&self) {
+        self.is_silent.store(true, Relaxed);
+    }
 
     pub fn count_waiting(&self, change: i64) {
         self.waiting_clients.fetch_add(change, Relaxed);

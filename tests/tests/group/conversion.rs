@@ -28,6 +28,21 @@ fn a_running_server_becomes_a_group_and_takes_its_data_back() {
     }
 }
 
+#[test]
+fn servers_that_were_stopped_around_a_failover_form_a_group() {
+    let mut members = Members::start(&["appendonly yes"]);
+    members.server(0).ok(&["SET", "key", "old"]);
+    members.servers[0].terminate();
+    let master = members.wait_for_master();
+    members.server(master).ok(&["SET", "key", "new"]);
+    members.servers[1..].iter_mut().for_each(|server| _ = server.terminate());
+    for server in &mut members.servers {
+        fs::remove_file(server.dir.join(format!("group-{}.conf", server.port))).unwrap();
+        server.launch();
+    }
+    assert_eq!(members.server(members.wait_for_master()).ask(&["GET", "key"]), "new");
+}
+
 /// Restarts a server as a replica of `master`, with the `group-` lines if there are any.
 fn restart(server: &mut Server, kind: Kind, group_lines: &[&str], master: u16) {
     if server.is_running() {
@@ -35,7 +50,9 @@ fn restart(server: &mut Server, kind: Kind, group_lines: &[&str], master: u16) {
     }
     let path = server.dir.join("redis.conf");
     let conf = fs::read_to_string(&path).unwrap();
-    let kept = conf.lines().filter(|line| !line.starts_with("group-") && !line.starts_with("replicaof"));
+    let kept = conf.lines().filter(|line| {
+        !["group-", "replicaof", "replication-mode"].iter().any(|name| line.starts_with(name))
+    });
     fs::write(&path, Vec::from_iter(kept.chain(group_lines.iter().copied())).join("\n") + "\n").unwrap();
     if master != server.port {
         server.add_directives(&[&format!("replicaof 127.0.0.1 {master}")]);
@@ -50,6 +67,12 @@ fn start_sentinel(members: &Members, member: usize, kind: Kind, master: u16) -> 
     launch(&mut sentinel);
     sentinel.wait_until_ready();
     sentinel
+}
+
+fn wait_for_peers(members: &Members) {
+    wait_until("the first Sentinel knows the others", SOON, || {
+        members.field(0, "num-other-sentinels").as_deref() == Some("2")
+    });
 }
 
 /// Lets a Sentinel replace the master. Returns the new one.
@@ -75,20 +98,19 @@ fn a_sentinel_deployment_becomes_a_group_and_goes_back() {
         members.servers.iter_mut().for_each(|server| restart(server, kind, &[], first));
         members.servers[1..].iter().for_each(Server::wait_until_linked);
         let mut sentinels = [0, 1, 2].map(|member| start_sentinel(&members, member, kind, first));
-        wait_until("the Sentinels know each other", SOON, || {
-            members.field(0, "num-other-sentinels").as_deref() == Some("2")
-        });
+        wait_for_peers(&members);
         let mut writes = 0;
         let mut write = |members: &Members, master: usize| {
             writes += 1;
             assert_eq!(members.servers[master].ask_line("INCR writes"), writes.to_string());
         };
 
-        members.servers[0].call(&["CONFIG", "SET", "replication-mode", "async"]);
         for member in [1, 2] {
+            sentinels[member].ok(&["SENTINEL", "REMOVE", GROUP]);
             sentinels[member].terminate();
-            restart(&mut members.servers[member], Kind::Balas, &group_lines, first);
+            members.servers[member].terminate();
             write(&members, 0);
+            restart(&mut members.servers[member], Kind::Balas, &group_lines, first);
             members.servers[member].wait_until_in_sync(&members.servers[0]);
         }
         let second = fail_over(&members, 0, 0);
@@ -106,6 +128,7 @@ fn a_sentinel_deployment_becomes_a_group_and_goes_back() {
             members.servers[member].wait_until_in_sync(&members.servers[second]);
             sentinels[member] = start_sentinel(&members, member, kind, second_port);
         }
+        wait_for_peers(&members);
         let third = fail_over(&members, 0, second);
         let third_port = members.servers[third].port;
         restart(&mut members.servers[second], kind, &[], third_port);

@@ -1,7 +1,7 @@
 //! Servers restart under Balas Sentinels: with their data, without it, and without a way to become a replica.
 
 use balas_tests::sentinel::{Group, MASTER, launch};
-use balas_tests::server::{Kind, Server};
+use balas_tests::server::{Kind, Server, both};
 use balas_tests::wait::{SOON, wait_until};
 
 /// Only a fast failover can end a test in time.
@@ -282,5 +282,21 @@ fn a_sentinel_starts_again_with_any_bytes_in_its_settings() {
         sentinel.wait_until_ready();
         assert_eq!(state(&sentinel), before);
         sentinel.ok(&[&b"SENTINEL"[..], b"SET", text, b"quorum", b"2"]);
+    }
+}
+
+#[test]
+fn a_restarted_sentinel_names_the_master_that_was_elected_meanwhile() {
+    for kind in both() {
+        let mut group = Group::start(&[Kind::Balas; 2], &[Kind::Balas, kind, kind], &[]);
+        let (old, absent) = (group.servers[0].port, group.sentinels[0].port);
+        group.sentinels[0].terminate();
+        wait_until("the failover begins", SOON, || {
+            group.sentinels[1].ask(&["SENTINEL", "FAILOVER", MASTER]) == "OK"
+        });
+        let new = group.wait_for_master_after(old);
+        wait_until("the failover has ended", SOON, || group.sentinels[1].log().contains("+failover-end"));
+        group.start_again(absent);
+        assert_eq!(Group::named_port(&group.sentinels[0]), group.servers[new].port);
     }
 }

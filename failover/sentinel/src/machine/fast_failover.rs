@@ -83,7 +83,7 @@ impl MonitoredMaster {
     /// they match this Sentinel's view, since a mismatch reveals a proxy. The master omits them if it does not allow a
     /// fast failover.
     pub(super) fn note_link(&mut self, cx: &mut Cx<'_>, endpoints: Option<EndpointsDigest>) {
-        self.server.link.set_peers_endpoints(endpoints);
+        self.server.link.set_peers_endpoints(cx, endpoints);
         if std::mem::replace(&mut self.allows_fast_failover, endpoints.is_some()) != endpoints.is_some() {
             let can = if endpoints.is_some() { "can" } else { "cannot" };
             let text = format!("If the master {} crashes, it {can} be replaced early", self.profile.name);

@@ -54,7 +54,7 @@ impl SentinelMachine {
     }
 
     /// Adopts the epochs and the master in the hello message of a known Sentinel, if they are newer.
-    fn adopt_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage, route: HelloRoute) {
+    pub(super) fn adopt_hello(&mut self, cx: &mut Cx<'_>, hello: &HelloMessage, route: HelloRoute) {
         let Some(master) = self.masters.get_mut(&hello.master_name) else { return };
         if let Some(watcher) = master.sentinels.get_mut(&hello.id) {
             watcher.hello_ms = cx.steady_ms;

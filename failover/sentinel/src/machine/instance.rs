@@ -39,6 +39,10 @@ pub(super) struct MonitoredServer {
     /// The role that the server last reported. Before the first INFO, this is the expected role.
     pub role: Option<ReportedRole>,
     pub role_since_ms: i64,
+    /// Whether the server has been seen as this master, or as its replica, since that master was chosen.
+    pub has_had_role: bool,
+    /// INFO has been requested after a correction of the role.
+    pub is_refreshed: bool,
     /// When the server's current process was first seen, or was last seen loading its data.
     pub new_run_ms: Option<i64>,
     pub info_ms: Option<i64>,
@@ -66,6 +70,8 @@ impl MonitoredServer {
             run_id: None,
             role: Some(role),
             role_since_ms: now_ms,
+            has_had_role: false,
+            is_refreshed: false,
             new_run_ms: None,
             info_ms: None,
             info: InfoReply::default(),
@@ -321,11 +327,12 @@ impl MonitoredMaster {
             && self.server.info_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < 2 * cx.timing.info_ms)
     }
 
-    /// Returns whether an operator has just chosen this master with SENTINEL FAILOVER … TO, and no election has begun
-    /// since.
-    pub(super) fn is_appointed(&self, now_ms: i64) -> bool {
+    /// Returns whether an operator has just chosen this master with SENTINEL FAILOVER … TO, and `server` has yet to take its
+    /// role accordingly. Once it has, only a later election can be the reason for another role.
+    pub(super) fn is_appointment_open(&self, now_ms: i64, server: &MonitoredServer) -> bool {
         const APPOINTED_MS: i64 = 10_000;
-        self.failover.is_none()
+        !server.has_had_role
+            && self.failover.is_none()
             && self.vote.epoch <= self.config_epoch
             && self.appointed_ms.is_some_and(|at_ms| now_ms - at_ms < APPOINTED_MS)
     }

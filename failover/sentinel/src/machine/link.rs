@@ -43,6 +43,8 @@ pub(super) enum ExpectedReply {
         master: String,
         asked_ms: i64,
     },
+    /// The reply to SENTINEL MASTER after this Sentinel's start. It is optional, so an error is not logged.
+    CatchUp,
     /// Another voter's reply to SENTINEL MASTER.
     Voter {
         asked_ms: i64,
@@ -62,7 +64,7 @@ impl ExpectedReply {
             ExpectedReply::Abort => "FAILOVER ABORT",
             ExpectedReply::Opinion { .. } => "SENTINEL IS-MASTER-DOWN-BY-ADDR",
             ExpectedReply::Peers { .. } => "SENTINEL SENTINELS",
-            ExpectedReply::Voter { .. } => "SENTINEL MASTER",
+            ExpectedReply::CatchUp | ExpectedReply::Voter { .. } => "SENTINEL MASTER",
         }
     }
 }
@@ -160,6 +162,11 @@ impl InstanceLink {
     pub(super) fn is_connected(&self) -> bool {
         let is_up = |connection: &Option<LinkConnection>| connection.as_ref().is_some_and(|c| c.is_up);
         is_up(&self.commands) && (!self.subscribes || is_up(&self.subscription))
+    }
+
+    /// Returns whether the last attempt to connect has failed, or its connection has ended.
+    pub(super) fn has_failed(&self) -> bool {
+        self.attempted_ms.is_some() && self.commands.is_none()
     }
 
     /// Returns how long the instance has been unresponsive.
@@ -292,10 +299,12 @@ impl InstanceLink {
         self.subscription.as_ref().filter(|connection| connection.expected.is_empty())?.endpoints
     }
 
-    /// Records the server's view of the Pub/Sub connection's endpoints.
-    pub(super) fn set_peers_endpoints(&mut self, endpoints: Option<EndpointsDigest>) {
-        if let Some(connection) = &mut self.subscription {
-            connection.peers_endpoints = endpoints;
+    /// Records the server's view of the Pub/Sub connection's endpoints. If the server stops reporting them, it may have lost
+    /// the connection, which this idle end would not notice for seconds. So the connection is replaced.
+    pub(super) fn set_peers_endpoints(&mut self, cx: &mut Cx<'_>, endpoints: Option<EndpointsDigest>) {
+        let Some(connection) = &mut self.subscription else { return };
+        if std::mem::replace(&mut connection.peers_endpoints, endpoints).is_some() && endpoints.is_none() {
+            self.close_subscription(cx);
         }
     }
 

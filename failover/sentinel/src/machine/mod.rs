@@ -22,6 +22,7 @@
 
 mod newest_data;
 mod fast_failover;
+mod catch_up;
 mod confirmation;
 mod election;
 mod empty_servers;
@@ -89,6 +90,8 @@ struct SentinelGlobals {
     unresolved_hellos: Vec<(HelloMessage, HelloRoute)>,
     tilt: TiltState,
     simulated: SimulatedFailures,
+    /// Set from the start until a peer has reported its masters.
+    catch_up_until_ms: Option<i64>,
     /// `None` in a separate Sentinel.
     voter: Option<voter::Voter>,
     /// The current call must return [`SentinelAction::SaveConfig`].
@@ -152,6 +155,7 @@ impl SentinelMachine {
             unresolved_hellos: Vec::new(),
             tilt: TiltState::default(),
             simulated: SimulatedFailures::default(),
+            catch_up_until_ms: Some(cx.steady_ms + catch_up::CATCH_UP_MS),
             voter: None,
             save,
         };

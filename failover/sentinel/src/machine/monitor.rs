@@ -91,6 +91,8 @@ impl SentinelMachine {
                 link.ping(cx, &ping);
                 if let Some(server) = self.server_mut(&owner) {
                     server.connected(cx, &info);
+                } else if let LinkOwner::Sentinel(id) = &owner {
+                    self.ask_for_masters(cx, id);
                 }
             }
             LinkPurpose::Subscription => {
@@ -175,6 +177,9 @@ impl MonitoredMaster {
     /// Keeps the connections and INFO replies current, but announces and decides nothing.
     fn observe(&mut self, cx: &mut Cx<'_>, shared: &mut SentinelGlobals) {
         self.set_published(Some(cx.steady_ms));
+        // Without hello messages, the subscriptions would be closed as silent.
+        let servers = self.replicas.values_mut().map(|replica| &mut replica.server).chain([&mut self.server]);
+        servers.for_each(|server| server.link.message_arrived(cx.steady_ms));
         self.contact_instances(cx, shared);
         self.close_silent_links(cx, shared);
     }
@@ -421,6 +426,13 @@ impl MonitoredServer {
     pub(super) fn request_info(&mut self, cx: &mut Cx<'_>, info: &str) {
         if self.link.send(cx, ExpectedReply::Info, &[info]) {
             self.info_requested_ms = Some(cx.steady_ms);
+        }
+    }
+
+    /// Requests INFO to see the effect of SLAVEOF. It does so only once, because the server may refuse that command.
+    pub(super) fn refresh(&mut self, cx: &mut Cx<'_>, profile: &MasterProfile) {
+        if !std::mem::replace(&mut self.is_refreshed, true) {
+            self.request_info(cx, profile.options.command("INFO"));
         }
     }
 

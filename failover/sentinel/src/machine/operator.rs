@@ -186,7 +186,7 @@ impl SentinelMachine {
         Ok(())
     }
 
-    /// Returns the master on record. Clients get it only if this Sentinel is not [in doubt](Self::is_in_doubt).
+    /// Returns the master on record. A voter may [withhold](Self::named_master) it from clients.
     pub fn master_address(&self, name: &str) -> Option<&Address> {
         self.masters.get(name).map(|master| master.current_address())
     }

@@ -20,7 +20,7 @@ impl SentinelMachine {
             return;
         }
         let Some(owner) = self.shared.links.owners.get(&id).cloned() else { return };
-        if is_refused && expected != ExpectedReply::Abort {
+        if is_refused && !matches!(expected, ExpectedReply::Abort | ExpectedReply::CatchUp) {
             let instance = self.describe(&owner);
             self.link_mut(id)
                 .into_iter()
@@ -81,6 +81,11 @@ impl SentinelMachine {
             ExpectedReply::Peers { master: name, asked_ms } => {
                 if let (LinkOwner::Sentinel(id), Some(master)) = (&owner, self.masters.get_mut(&name)) {
                     master.peers_reported(cx, id, asked_ms, &reply);
+                }
+            }
+            ExpectedReply::CatchUp => {
+                if let LinkOwner::Sentinel(id) = &owner {
+                    self.master_reported_by(cx, id, &reply);
                 }
             }
             ExpectedReply::Voter { asked_ms } => {
@@ -164,11 +169,15 @@ impl MonitoredMaster {
         self.server.info_text = Some(text);
         let restarted =
             self.server.update(cx, &self.profile, EventSubject::Master, ReportedRole::Master, info);
+        // An appointment applies only to the process that the operator has seen.
+        self.appointed_ms.take_if(|_| restarted);
         if restarted && self.profile.options.reboot_down_after_ms > 0 {
             self.restarted_ms = Some(cx.steady_ms);
         }
-        if info.role == Some(ReportedRole::Replica) && self.is_appointed(cx.steady_ms) {
+        self.server.has_had_role |= info.role == Some(ReportedRole::Master);
+        if self.is_appointment_open(cx.steady_ms, &self.server) && !info.is_loading {
             self.server.send_replicaof(cx, &self.profile, None);
+            self.server.refresh(cx, &self.profile);
         }
         self.note_run(cx);
         self.add_replicas(cx, shared);
@@ -225,6 +234,7 @@ impl MonitoredMaster {
             replica.priority = info.replica_priority.unwrap_or(replica.priority);
             replica.offset = info.replica_offset.unwrap_or(replica.offset);
             replica.announced = info.replica_announced.unwrap_or(replica.announced);
+            replica.server.has_had_role |= replica.follows(cx, &master);
             if info.master_link_up && replica.follows(cx, &master) {
                 replica.synced_ms = Some(now_ms);
                 replica.served_ms = None;
@@ -235,16 +245,19 @@ impl MonitoredMaster {
         if shared.is_tilted() || shared.is_joining() || is_master_itself {
             return;
         }
+        let may_correct = self.may_correct(cx, shared, address);
         match info.role {
             Some(ReportedRole::Master) if self.awaits_promotion_of(address) => {
                 self.promoted(cx, shared, address)
             }
-            Some(ReportedRole::Master) => self.correct_role(cx, address),
+            Some(ReportedRole::Master) if may_correct => self.correct_role(cx, address),
             Some(ReportedRole::Replica) => {
-                self.correct_master(cx, shared, address);
+                if may_correct {
+                    self.correct_master(cx, shared, address);
+                }
                 self.follow_reconfiguration(cx, address);
             }
-            None => {}
+            Some(ReportedRole::Master) | None => {}
         }
     }
 
@@ -253,13 +266,17 @@ impl MonitoredMaster {
         matches!(stage, Some(FailoverStage::WaitPromotion(promoted)) if promoted == address)
     }
 
+    pub(super) fn awaits_appointed_master(&self, now_ms: i64, address: &Address) -> bool {
+        self.replicas.get(address).is_some_and(|replica| self.is_appointment_open(now_ms, &replica.server))
+    }
+
     /// Turns a replica that has become a master back into a replica.
     fn correct_role(&mut self, cx: &mut Cx<'_>, address: &Address) {
         let now_ms = cx.steady_ms;
         // Allow time for a hello message to report that another Sentinel promoted this replica.
         let wrong_role_ms = 4 * cx.timing.hello_ms;
         let sane = self.looks_sane(cx);
-        let is_appointed = self.is_appointed(now_ms);
+        let is_appointed = self.awaits_appointed_master(now_ms, address);
         let is_promoted = self.failover.as_ref().and_then(FailoverAttempt::promoted) == Some(address);
         let source =
             self.restarted_source(cx).filter(|source| *source != address && self.failover.is_none()).cloned();
@@ -284,6 +301,7 @@ impl MonitoredMaster {
             server.info.watch_state.is_some_and(|state| state.role == MasterConfirmation::Replaced);
         let is_due = !is_promoted && (long_enough || is_replaced || is_appointed);
         if to.is_some_and(|to| is_due && server.send_replicaof(cx, &self.profile, Some(&to))) {
+            server.refresh(cx, &self.profile);
             self.profile.notice(cx, "+convert-to-slave", EventSubject::Replica(address));
         }
     }
@@ -292,7 +310,7 @@ impl MonitoredMaster {
     fn correct_master(&mut self, cx: &mut Cx<'_>, shared: &SentinelGlobals, address: &Address) {
         let now_ms = cx.steady_ms;
         let sane = self.looks_sane(cx);
-        let is_urgent = self.is_appointed(now_ms)
+        let is_urgent = self.awaits_appointed_master(now_ms, address)
             || self.is_left_with_old_master(cx, address)
             || self.is_stray_member(shared, address);
         let wait_ms = if is_urgent { -1 } else { self.profile.options.failover_timeout_ms };
@@ -302,6 +320,7 @@ impl MonitoredMaster {
         if wrong && sane && long_enough && replica.server.down.was_up_for(now_ms, wait_ms) {
             let to = self.profile.address.clone();
             if replica.server.send_replicaof(cx, &self.profile, Some(&to)) {
+                replica.server.refresh(cx, &self.profile);
                 self.profile.notice(cx, "+fix-slave-config", EventSubject::Replica(address));
             }
         }

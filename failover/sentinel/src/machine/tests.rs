@@ -189,6 +189,7 @@ impl Bench {
             "SENTINEL" if command[1] == "SENTINELS" => {
                 self.peer_lists.get(&host).cloned().unwrap_or(InstanceReply::Array(Vec::new()))
             }
+            "SENTINEL" if command[1] == "MASTER" => InstanceReply::Error("NOPERM".to_owned()),
             "SENTINEL" => {
                 let leader = match self.votes {
                     _ if command[5] == "*" => "*",

@@ -198,14 +198,13 @@ impl MonitoredMaster {
     }
 
     fn view(&self, cx: &Cx<'_>, shared: &SentinelGlobals) -> InstanceFields {
-        let is_in_doubt = self.is_in_doubt(cx, shared);
         let MonitoredMaster { profile, failover, .. } = self;
         let options = &profile.options;
         let server = self.current_server();
         let is_replaced = self.current_address() != &profile.address;
         let objectively_down = if is_replaced { DownState::default() } else { self.objectively_down };
         let flags = [
-            (server.down.is_down || is_in_doubt, "s_down"),
+            (server.down.is_down || self.is_withheld(cx, shared), "s_down"),
             (objectively_down.is_down, "o_down"),
             (true, "master"),
             (!server.link.is_connected(), "disconnected"),
@@ -238,7 +237,7 @@ impl MonitoredMaster {
             view.add("client-reconfig-script", path);
         }
         if let Some(voter) = &shared.voter {
-            view.fields.extend(voter.fields(is_in_doubt, shared.current_epoch));
+            view.fields.extend(voter.fields(self.is_in_doubt(cx, shared), shared.current_epoch));
         }
         view.fields
     }

@@ -233,17 +233,31 @@ impl SentinelMachine {
         let started_ms = cx.steady_ms;
         machine.shared.voter =
             Some(Voter { membership, is_joining, started_ms, polled_ms: None, peers, problem: None });
-        machine.configure_voter(VoterSettings::default());
+        machine.shared.catch_up_until_ms = None;
+        machine.configure_voter(cx, VoterSettings::default());
         machine
     }
 
     /// Applies the settings of the voter's server. Open connections stay, so that passwords can change member by member.
-    pub fn configure_voter(&mut self, settings: VoterSettings) {
+    /// They try the new login, and keep the old one if it is refused.
+    pub fn configure_voter(&mut self, cx: &mut Cx<'_>, settings: VoterSettings) {
         let VoterSettings { user, password, mut renamed_commands } = settings;
         // A member takes its role from the voter's file, so its configuration is never rewritten.
         renamed_commands.insert("CONFIG".to_owned(), String::new());
         for master in self.masters.values_mut() {
             let options = &mut master.profile.options;
+            if password.is_some() && (&options.auth_user, &options.auth_pass) != (&user, &password) {
+                let words = [Some(options.command("AUTH")), user.as_deref(), password.as_deref()];
+                let login = Vec::from_iter(words.into_iter().flatten());
+                for server in master
+                    .replicas
+                    .values_mut()
+                    .map(|replica| &mut replica.server)
+                    .chain([&mut master.server])
+                {
+                    server.link.send(cx, ExpectedReply::Logged("AUTH"), &login);
+                }
+            }
             (options.auth_user, options.auth_pass) = (user.clone(), password.clone());
             options.renamed_commands.clone_from(&renamed_commands);
         }
@@ -256,7 +270,13 @@ impl SentinelMachine {
         VoterState::of(&self.conf()).filter(|_| !self.shared.is_joining())
     }
 
-    /// Returns whether this is a voter that names no master to clients.
+    /// Returns the master to name to clients.
+    pub fn named_master(&self, cx: &Cx<'_>, name: &str) -> Option<&Address> {
+        let master = self.masters.get(name)?;
+        (!master.is_withheld(cx, &self.shared)).then(|| master.current_address())
+    }
+
+    /// Returns whether this is a voter that hears no majority.
     pub fn is_in_doubt(&self, cx: &Cx<'_>) -> bool {
         self.masters.values().any(|master| master.is_in_doubt(cx, &self.shared))
     }
@@ -296,6 +316,8 @@ impl SentinelMachine {
         let did = if is_founder { "Formed" } else { "Joined" };
         let text = format!("{did} the group {name}, whose master is {}", state.master);
         cx.out.push(SentinelAction::Log { level: LogLevel::Notice, text });
+        let chosen = old.replicas.get(&state.master).map_or(&old.server, |replica| &replica.server);
+        let run_id = chosen.run_id.clone();
         old.reset(cx);
         let mut conf = voter.membership.sentinel_conf(state).masters.remove(0);
         conf.options = old.profile.options;
@@ -303,7 +325,7 @@ impl SentinelMachine {
         self.shared.save = true;
         self.add_master(cx, conf);
         if let Some(master) = self.masters.get_mut(&name).filter(|_| is_founder) {
-            master.appointed_ms = Some(cx.steady_ms);
+            (master.appointed_ms, master.server.run_id) = (Some(cx.steady_ms), run_id);
         }
     }
 
@@ -335,12 +357,33 @@ impl MonitoredMaster {
         shared.voter.as_ref().is_some_and(|voter| voter.is_in_doubt(cx.steady_ms, self.config_epoch))
     }
 
+    /// Returns whether this is a voter that names no master. After a vote for another, it awaits the result, because the
+    /// winner disconnects the old master's clients as it announces the new one.
+    pub(super) fn is_withheld(&self, cx: &Cx<'_>, shared: &SentinelGlobals) -> bool {
+        let awaits_result = self.vote.epoch > self.config_epoch
+            && self.vote.leader.as_ref().is_some_and(|leader| *leader != shared.my_id)
+            && self.voted_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < VOTE_BINDS_MS);
+        shared.voter.is_some() && awaits_result || self.is_in_doubt(cx, shared)
+    }
+
+    /// Returns whether a member has no master yet, which it shows by following its own address.
+    fn is_waiting(&self, address: &Address) -> bool {
+        self.replicas.get(address).is_some_and(|replica| replica.reported_master.as_ref() == Some(address))
+    }
+
+    /// Returns whether this Sentinel may point a server to the master on record. A voter in doubt could undo a failover.
+    pub(super) fn may_correct(&self, cx: &Cx<'_>, shared: &SentinelGlobals, address: &Address) -> bool {
+        !self.is_in_doubt(cx, shared)
+            || self.awaits_appointed_master(cx.steady_ms, address)
+            || self.is_waiting(address)
+    }
+
     /// Returns whether a member follows the wrong server, and no failover that this voter has missed can be the reason.
     pub(super) fn is_stray_member(&self, shared: &SentinelGlobals, address: &Address) -> bool {
         let (Some(voter), Some(replica)) = (&shared.voter, self.replicas.get(address)) else { return false };
-        let is_waiting = replica.reported_master.as_ref() == Some(address);
         self.failover.is_none()
-            && (is_waiting || voter.is_agreed_since(replica.reported_master_since_ms, self.config_epoch))
+            && (self.is_waiting(address)
+                || voter.is_agreed_since(replica.reported_master_since_ms, self.config_epoch))
     }
 
     /// Returns the ID of the voter that shares its process with the master, if this is a group.

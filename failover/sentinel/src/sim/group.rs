@@ -113,7 +113,8 @@ impl World {
             self.pass(delay_ms)?;
             self.start_member(member, MemberDir::With(Dir::Intact));
         }
-        self.recover()
+        settle(self)?;
+        self.pass(500)
     }
 
     /// Lets one member fail for a while.
@@ -172,6 +173,7 @@ pub fn wipe_all_but_one(seed: u64, verbose: bool) -> Result<(), Violation> {
     let mut world = World::group(seed, 3, false);
     world.verbose = verbose;
     world.form()?;
+    world.recover()?;
     let survivor = world.rng.usize(..3);
     (0..3).for_each(|member| world.crash_member(member));
     let written = world.clients.accepted.len();

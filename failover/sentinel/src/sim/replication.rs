@@ -39,9 +39,8 @@ impl World {
         let sentinels = self.sentinels();
         let asked = self.rng.usize(sentinels);
         if self.state(asked) == HostState::Running {
-            self.clients.master = self.call(asked, |machine, cx| {
-                machine.master_address(MASTER_NAME).filter(|_| !machine.is_in_doubt(cx)).cloned()
-            });
+            self.clients.master =
+                self.call(asked, |machine, cx| machine.named_master(cx, MASTER_NAME).cloned());
         }
     }
 

@@ -189,6 +189,7 @@ impl Server {
             format!("master_replid:{}\nmaster_repl_offset:{offset}", ids.replid),
             format!("master_replid2:{}\nsecond_repl_offset:{}", ids.replid2, ids.second_offset),
             format!("{}:{}", MonitoredServerStatus::FIELD, self.watch_state(now_ms).for_sentinel(None)),
+            format!("group_lineage:{}", self.process.recovery.lineage(&self.facts(now_ms))),
             format!("db0:keys={offset}"),
             format!("waiting_replicas:{}", Address::list(self.watch.waiting(now_ms)).unwrap_or_default()),
         ];

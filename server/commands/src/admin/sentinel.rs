@@ -82,7 +82,7 @@ fn myid(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
 fn master_address(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let name = text_of(args.bytes()?);
     let address = sentinel(cx).call(|machine, cx| {
-        let address = machine.master_address(&name).filter(|_| !machine.is_in_doubt(cx))?;
+        let address = machine.named_master(cx, &name)?;
         Some((cx.hosts.shown(&address.host).to_owned(), address.port))
     });
     let Some((host, port)) = address else {

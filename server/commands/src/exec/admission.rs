@@ -128,6 +128,10 @@ pub(super) fn admit(
             Err(error) if error.kind() == ErrorKind::SlotHeld => return Break(ExecutionOutcome::SlotHeld),
             Err(error) => {
                 replies.show_keys |= found.shows_keys();
+                if error.code() == b"READONLY" && server.is_unconfirmed_member() {
+                    // Some clients ask for the master only when they reconnect.
+                    session.close_after_reply();
+                }
                 if matches!(error.code(), b"ASK" | b"TRYAGAIN") {
                     session.await_commit(server.data.commits().ticket_for_all(server.data.log()));
                 }
@@ -317,7 +321,7 @@ fn is_stalled(batch: &BatchContext, session: &Session, found: &ResolvedCommand) 
         && !is_for_operators
 }
 
-/// Whether this write may have reached a replica only because a load balancer still considers it the master, and the
+/// Whether this write may have reached a replica only because it was the master a moment ago, and the
 /// client cannot be redirected. Such a write is stalled rather than rejected with READONLY.
 #[inline]
 fn is_misdirected(server: &Server, batch: &BatchContext, session: &Session, found: &ResolvedCommand) -> bool {
@@ -326,7 +330,7 @@ fn is_misdirected(server: &Server, batch: &BatchContext, session: &Session, foun
         && session.is(SessionFlags::AUTHENTICATED)
         && !session.is(SessionFlags::FOLLOWS_REDIRECTS)
         && !batch.is(ServerConditions::CLUSTER)
-        && server.replication.awaits_balancer()
+        && server.replication.awaits_disconnection()
 }
 
 /// Whether a command should wait instead of failing with LOADING, because this process is taking over the files of its

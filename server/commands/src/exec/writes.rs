@@ -29,6 +29,10 @@ impl WriteRefusal {
     pub fn error(self, server: &Server, batch: &BatchContext) -> ReplyError {
         match self {
             WriteRefusal::DiskFailed => server.disk.saves().write_refusal(&batch.settings),
+            // Clients with Sentinel support take this code as a reason to ask for the master.
+            WriteRefusal::TooFewReplicas if server.is_unconfirmed_member() => ReplyError::fixed(
+                "READONLY This master cannot reach a majority of its group, and may have been replaced",
+            ),
             WriteRefusal::TooFewReplicas => ReplyError::NO_REPLICAS,
             WriteRefusal::ReadOnly => ReplyError::READ_ONLY,
         }

@@ -57,6 +57,8 @@ metrics! {
             => gauge("redis_repl_backlog_history_bytes");
         sentinel_watch: Option<String> = replication.watched().filter(is_shown).map(watch_state)
             => plain().named(::sentinel::MonitoredServerStatus::FIELD);
+        group_lineage: Option<String> =
+            replication.watched().filter(|_| source.reader == RequesterKind::Sentinel).and_then(|watched| watched.lineage_to_join());
         sentinel_quorum_missing: Option<String> = replication.watched().and_then(|watched| watched.missing_quorum());
         waiting_replicas: Option<String> = replication.watched().filter(is_shown).and_then(|watched| watched.waiting_replicas());
         types_missing_on_replicas: Option<String> = Some(replication.refused_types().join(" ")).filter(|names| !names.is_empty());

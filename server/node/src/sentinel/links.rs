@@ -26,6 +26,7 @@ use sentinel::{
 use std::collections::HashMap;
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -150,7 +151,11 @@ impl LinkEventLoop<'_> {
 
     /// Does the periodic work, and returns the time of the next tick.
     fn tick(&mut self, rng: &mut fastrand::Rng) -> Instant {
-        self.call(|machine, cx| machine.step(cx, SentinelInput::Tick));
+        let was_in_doubt = &self.sentinel.was_in_doubt;
+        self.call(|machine, cx| {
+            machine.step(cx, SentinelInput::Tick);
+            was_in_doubt.store(machine.is_in_doubt(cx), Relaxed);
+        });
         self.lookups.refresh_if_due(self.sentinel);
         self.sentinel.retry_save();
         self.sentinel.run_scripts();

@@ -35,6 +35,7 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use store::Dataset;
@@ -44,6 +45,7 @@ const SAVE_AGAIN_MS: i64 = 1000;
 /// How long a query from another Sentinel may wait for a DNS lookup. Kept short, because the wait also blocks other
 /// clients.
 const LOOKUP_WAIT: Duration = Duration::from_millis(100);
+const CATCH_UP_POLL: Duration = Duration::from_millis(5);
 
 pub struct Sentinel {
     data: Arc<Dataset>,
@@ -52,6 +54,8 @@ pub struct Sentinel {
     tls: Arc<ReloadableTlsContext>,
     file: StateFile,
     core: Mutex<SentinelState>,
+    /// Whether this is a voter that was in doubt at the last tick.
+    was_in_doubt: AtomicBool,
     lookup_ended: Condvar,
     inbox: InboxSender,
     /// The receiving end of the inbox. The `sentinel` thread takes it at startup.
@@ -139,7 +143,18 @@ impl Sentinel {
         let core = Mutex::new(core);
         let inbox = InboxSender { inputs, waker: Default::default() };
         let config = shared.config.clone();
-        Sentinel { data, config, acl, tls, file, core, lookup_ended: Condvar::new(), inbox, thread_end }
+        Sentinel {
+            data,
+            config,
+            acl,
+            tls,
+            file,
+            core,
+            was_in_doubt: AtomicBool::new(false),
+            lookup_ended: Condvar::new(),
+            inbox,
+            thread_end,
+        }
     }
 
     /// Performs the initial actions, except for socket actions, which it returns.
@@ -214,6 +229,17 @@ impl Sentinel {
         let resolves =
             || lookups::resolve(&address.host).is_ok_and(|ips| self.resolved(&address.host, ips).is_some());
         !address.has_name() || is_allowed && resolves()
+    }
+
+    pub fn was_in_doubt(&self) -> bool {
+        self.was_in_doubt.load(Relaxed)
+    }
+
+    /// Waits briefly after the start, until a peer has reported the current masters.
+    pub fn catch_up(&self) {
+        while self.call(|machine, cx| machine.is_catching_up(cx)) {
+            std::thread::sleep(CATCH_UP_POLL);
+        }
     }
 
     /// Gives SENTINEL DEBUG access to the timing parameters.

@@ -244,14 +244,14 @@ impl IoThread {
     }
 
     /// Disconnects clients that have been idle or over their soft output limit for too long. Also disconnects waiting
-    /// clients if this node has [stopped serving](ServiceLevel::Gone) after an AOF failure. Updates the memory
-    /// accounting for the remaining clients.
+    /// clients if this node has [stopped serving](ServiceLevel::Gone) after an AOF failure, or has lost its group. Updates
+    /// the memory accounting for the remaining clients.
     fn sweep(&mut self, guard: &mut BatchGuard<'_>) {
         let server = guard.server;
         let now_ms = guard.batch.real_ms;
         let is_full = server.stats.connected.load(Relaxed) >= guard.batch.settings.maxclients as i64;
         self.processor.meter.report_usage();
-        let is_gone = guard.batch.service == ServiceLevel::Gone;
+        let is_gone = guard.batch.service == ServiceLevel::Gone || server.is_lone_master();
         let must_leave = |conn: &Conn| is_gone && is_waiting_on_node(conn);
         let is_down = guard.batch.routing.as_ref().is_some_and(|routing| !routing.state_ok);
         // Unless reads wait, the cluster state alone is no reason to give up: the replicas may be about to answer.

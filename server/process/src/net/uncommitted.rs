@@ -4,6 +4,7 @@
 //! be committed before some output may be sent. An invalidation message's *receipts* are dropped to confirm that the
 //! message was sent.
 
+use protocol::ReplyError;
 use session::{CommitTicket, Conn, InvalidationReceipts};
 use std::collections::{BTreeSet, VecDeque};
 use std::mem;
@@ -113,9 +114,9 @@ impl CommitWaiters {
     }
 }
 
-/// Replaces the held output with a single error, and closes the connection.
+/// Replaces the held output with at most one error, and closes the connection.
 #[cold]
 pub(super) fn give_up(commits: &CommitTracker, conn: &mut Conn) {
-    conn.give_up_commits();
+    conn.give_up_commits((!commits.is_silent()).then_some(&ReplyError::UNCOMMITTED));
     commits.count_error();
 }

@@ -236,7 +236,7 @@ impl<'s> WaitConditionChecker<'s> {
             WaitCondition::Stalled => {
                 server.stalls.service() == ServiceLevel::Normal
                     && server.data.paused() != PauseScope::Keys
-                    && !server.replication.awaits_balancer()
+                    && !server.replication.awaits_disconnection()
             }
             WaitCondition::Keys
             | WaitCondition::Exclusive

@@ -76,23 +76,23 @@ impl Conn {
         self.uncommitted.release_first();
     }
 
-    /// Replaces all uncommitted output with a single error. The connection closes after that reply, because the number
+    /// Replaces all uncommitted output with at most one error. The connection closes after that reply, because the number
     /// of discarded replies is unknown, so the client could not match later replies to its commands.
-    pub fn give_up_commits(&mut self) {
-        self.end_with_error(self.uncommitted.free_bytes(), &ReplyError::UNCOMMITTED);
+    pub fn give_up_commits(&mut self, error: Option<&ReplyError>) {
+        self.end_with_error(self.uncommitted.free_bytes(), error);
     }
 
     /// Like [`Conn::give_up_commits`], for the output that waits for the AOF.
     pub fn give_up_disk(&mut self, error: &ReplyError) {
         self.held_until = 0;
-        self.end_with_error(self.bytes_before_hold.min(self.uncommitted.free_bytes()), error);
+        self.end_with_error(self.bytes_before_hold.min(self.uncommitted.free_bytes()), Some(error));
     }
 
-    fn end_with_error(&mut self, kept_bytes: usize, error: &ReplyError) {
+    fn end_with_error(&mut self, kept_bytes: usize, error: Option<&ReplyError>) {
         let mut kept = Vec::new();
         // Writing to a `Vec` cannot fail.
         let _ = self.output.write_to(&mut kept, kept_bytes);
-        ReplyWriter::new(&mut kept, self.session.resp).error(error);
+        error.inspect(|error| ReplyWriter::new(&mut kept, self.session.resp).error(error));
         (self.output, self.uncommitted) = (OutputBuffer::from((kept, 0)), UncommittedOutput::default());
         self.session.close_after_reply();
     }

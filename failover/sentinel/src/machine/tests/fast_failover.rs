@@ -346,6 +346,41 @@ fn an_appointment_does_not_undo_a_later_election() {
 }
 
 #[test]
+fn an_appointed_master_that_has_served_is_not_promoted_again() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    bench.call(|machine, cx| {
+        let name = machine.masters.keys().next().unwrap().clone();
+        machine.appoint(cx, &name, &address(MASTER)).unwrap();
+    });
+    bench.pass(500);
+    bench.infos.insert(MASTER.to_owned(), "role:slave\n".to_owned());
+    bench.call(|machine, cx| {
+        machine.masters.values_mut().for_each(|master| master.server.request_info(cx, "INFO"))
+    });
+    bench.pass(500);
+    assert!(bench.events.iter().any(|event| event.starts_with("-role-change")), "{:#?}", bench.events);
+    assert!(!bench.commands.iter().any(|line| line.contains("SLAVEOF NO ONE")), "{:#?}", bench.commands);
+}
+
+#[test]
+fn a_replica_that_has_followed_an_appointed_master_is_not_demoted_early() {
+    let mut bench = Bench::with_balas_master("early_failover=1");
+    bench.call(|machine, cx| {
+        let name = machine.masters.keys().next().unwrap().clone();
+        machine.appoint(cx, &name, &address(MASTER)).unwrap();
+    });
+    bench.pass(500);
+    bench.infos.insert(NEW_REPLICA.to_owned(), "role:master\n".to_owned());
+    bench.call(|machine, cx| {
+        let replicas = machine.masters.values_mut().flat_map(|master| master.replicas.values_mut());
+        replicas.for_each(|replica| replica.server.request_info(cx, "INFO"));
+    });
+    bench.pass(1500);
+    assert!(bench.events.iter().any(|event| event.starts_with("-role-change")), "{:#?}", bench.events);
+    assert!(!bench.events.iter().any(|event| event.starts_with("+convert-to-slave")));
+}
+
+#[test]
 fn a_balas_server_gets_notices_before_it_is_made_a_replica_after_a_slow_load() {
     let mut bench = Bench::with_balas_master("early_failover=1");
     let is_converted =
