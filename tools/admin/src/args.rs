@@ -21,7 +21,8 @@ use std::path::PathBuf;
 pub(crate) use common::connection::{self, LoginArgs, SeedAddressArgs, SeedArgs, SentinelLoginArgs};
 pub(crate) use local::{DEFAULT_DIR, DownArgs, FailoverTestArgs, RunArgs, UpArgs};
 pub(crate) use sentinel::{
-    SentinelCommand, SentinelFailoverArgs, SentinelFailoverTestArgs, SentinelRecoverArgs, SentinelSeedArgs,
+    SentinelCommand, SentinelFailoverArgs, SentinelFailoverTestArgs, SentinelRecoverArgs,
+    SentinelRestartArgs, SentinelSeedArgs,
 };
 
 #[derive(Parser)]

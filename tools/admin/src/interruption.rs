@@ -98,6 +98,11 @@ fn of_sentinel(command: &SentinelCommand) -> Option<&'static str> {
         SentinelCommand::Failover(_) | SentinelCommand::FailoverTest(_) => {
             "The Sentinels complete or abort the failover on their own. 'balas sentinel status' shows the master."
         }
+        SentinelCommand::Restart(_) => {
+            "Only some nodes were restarted, and a replica may have replaced the master. Your command keeps \
+             running. When 'balas sentinel check' passes, run the same command again with the --only option shown \
+             above."
+        }
         SentinelCommand::Recover(_) => CHOSEN_DATA,
         SentinelCommand::Fault(command) => return of_fault(command),
         SentinelCommand::Status(_) | SentinelCommand::Check(_) => return None,

@@ -22,6 +22,8 @@ mod chosen_data;
 mod interruption;
 mod clients;
 mod local_nodes;
+mod waiting;
+mod restart;
 mod sentinel;
 mod cluster;
 mod change;

@@ -54,6 +54,9 @@ pub(crate) fn first_node(mut command: AdminCommand) -> Result<AdminCommand, Erro
         AdminCommand::Sentinel(SentinelCommand::Failover(args)) => {
             sentinel(&mut args.seed, CommandEffect::Writes)?
         }
+        AdminCommand::Sentinel(SentinelCommand::Restart(args)) => {
+            sentinel(&mut args.seed, CommandEffect::Writes)?
+        }
         AdminCommand::Sentinel(SentinelCommand::Recover(args)) => {
             sentinel(&mut args.seed, CommandEffect::Writes)?
         }

@@ -37,8 +37,9 @@ impl<C> ClusterMember<C> {
 
     /// Returns the value of a directive that requires replicas. It is 0 if the directive is unknown or has no effect.
     fn replica_limit(&self, name: &str) -> usize {
-        let value = self.planned.get(name).or_else(|| self.facts.config.get(name));
-        value.and_then(|value| value.parse().ok()).unwrap_or(0)
+        self.planned
+            .get(name)
+            .map_or_else(|| self.facts.replica_limit(name), |value| value.parse().unwrap_or(0))
     }
 
     /// Returns `min-replicas-to-write`, or 0 if it is disabled. If CONFIG GET is refused, this is a lower bound.
@@ -60,13 +61,7 @@ impl<C> ClusterMember<C> {
 
     /// Fails if the node needs replicas to accept writes, but does not report how many.
     pub fn require_known_limits(&self) -> Result<(), Error> {
-        match self.facts.replica_limits().into_iter().find(|name| !self.facts.config.contains_key(name)) {
-            Some(name) => Err(Error::refused(
-                &self.node.address,
-                format!("refuses CONFIG GET {name}, so it may need more replicas to accept writes"),
-            )),
-            None => Ok(()),
-        }
+        self.facts.require_known_limits(&self.node.address)
     }
 
     /// Returns the least number of replicas that this node needs to accept writes as a master.

@@ -26,7 +26,8 @@ const DASHBOARD_PAUSE_MS: u64 = 10_000;
 const SETUP_PERIOD_MS: u64 = 10_000;
 
 /// The server settings that affect a Sentinel failover.
-const FAILOVER_SETTINGS: [&str; 3] = ["requirepass", "masterauth", "min-replicas-to-write"];
+const FAILOVER_SETTINGS: [&str; 4] =
+    ["requirepass", "masterauth", "min-replicas-to-write", "min-sync-replicas"];
 
 /// Which nodes a survey queries, and what it collects. All scopes except `Live` poll once and trust the topology
 /// reported by the seed (the first node queried).

@@ -88,6 +88,22 @@ impl NodeSample {
         limits.into_iter().filter_map(|(name, applies)| applies.then_some(name)).collect()
     }
 
+    /// Returns the value of a directive that requires replicas, or 0 if it is unknown.
+    pub fn replica_limit(&self, name: &str) -> usize {
+        self.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+    }
+
+    /// Fails if the node at `address` needs replicas to accept writes, but does not report how many.
+    pub fn require_known_limits(&self, address: &Address) -> Result<(), Error> {
+        match self.replica_limits().into_iter().find(|name| !self.config.contains_key(name)) {
+            Some(name) => Err(Error::refused(
+                address,
+                format!("refuses CONFIG GET {name}, so it may need more replicas to accept writes"),
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the view of the cluster node at `address`, or an error if its facts are incomplete.
     pub fn complete_view(&self, address: &Address) -> Result<&TopologyView, Error> {
         let view = self.view.as_ref().ok_or_else(|| Error::invalid_view(address))?;

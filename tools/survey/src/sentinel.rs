@@ -65,8 +65,7 @@ pub fn is_down(entry: &InfoReply) -> bool {
 #[derive(Clone)]
 pub struct SentinelReplies {
     pub id: String,
-    /// Whether the Sentinel is in TILT mode, in which it temporarily takes no action after a clock jump.
-    pub is_in_tilt: bool,
+    pub info: InfoReply,
     /// One view for each master.
     pub views: Vec<MonitoredMasterView>,
     pub abilities: SentinelCapabilities,
@@ -115,9 +114,14 @@ impl SentinelReplies {
         Ok(SentinelReplies {
             views: masters.into_iter().map(|master| view(link, master)).collect::<Result<_, _>>()?,
             id: link.call(&["SENTINEL", "MYID"])?.text(),
-            is_in_tilt: info.text("sentinel_tilt") == "1",
+            info: info.clone(),
             abilities: SentinelCapabilities::default(),
         })
+    }
+
+    /// Whether the Sentinel is in TILT mode, in which it temporarily takes no action after a clock jump.
+    pub fn is_in_tilt(&self) -> bool {
+        self.info.text("sentinel_tilt") == "1"
     }
 
     pub fn view(&self, master: &str) -> Option<&MonitoredMasterView> {

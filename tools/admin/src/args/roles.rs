@@ -37,15 +37,24 @@ pub(crate) struct RecoverArgs {
     after_help = "The environment variables BALAS_HOST, BALAS_PORT, BALAS_HOSTNAME and BALAS_NODE_ID tell the command which node to restart."
 )]
 pub(crate) struct RestartArgs {
-    /// The shell command that restarts one node
-    #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub command: String,
+    #[command(flatten)]
+    pub options: RestartOptionArgs,
     /// Restart only these nodes (HOST:PORT or node ID prefix)
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub only: Vec<String>,
+    #[command(flatten)]
+    pub seed: SeedArgs,
+}
+
+// The options that `cluster restart` and `sentinel restart` share.
+#[derive(Args)]
+pub(crate) struct RestartOptionArgs {
+    /// The shell command that restarts one node
+    #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub command: String,
     /// How long to wait for the command, and then for the node to load its data and catch up
     #[arg(long, visible_alias = "wait", value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    pub timeout: u64,
+    timeout: u64,
     /// Restart a node even if its shard has too few replicas to stay available
     #[arg(long)]
     pub allow_outage: bool,
@@ -54,6 +63,10 @@ pub(crate) struct RestartArgs {
     pub allow_changes: bool,
     #[command(flatten)]
     pub consent: ConfirmArgs,
-    #[command(flatten)]
-    pub seed: SeedArgs,
+}
+
+impl RestartOptionArgs {
+    pub(crate) fn timeout_ms(&self) -> u64 {
+        self.timeout * 1000
+    }
 }

@@ -1,6 +1,7 @@
 //! The arguments of `balas sentinel …`.
 
 use super::local::{SentinelDownArgs, SentinelUpArgs};
+use super::roles::RestartOptionArgs;
 use super::{SeedAddressArgs, SentinelLoginArgs};
 use clap::{Args, Subcommand};
 use client::Address;
@@ -21,6 +22,8 @@ pub(crate) enum SentinelCommand {
     Failover(SentinelFailoverArgs),
     /// Fails over to a replica while clients are writing and measures the outage
     FailoverTest(SentinelFailoverTestArgs),
+    /// Performs a rolling restart or upgrade with your command, failing over the master first
+    Restart(SentinelRestartArgs),
     #[command(flatten)]
     Fault(super::faults::FaultCommand),
     /// Forces one server to become the master, replacing the data on the other servers
@@ -59,6 +62,23 @@ pub(crate) struct SentinelFailoverArgs {
     pub master: Option<String>,
     #[command(flatten)]
     pub consent: ConfirmArgs,
+    #[command(flatten)]
+    pub seed: SentinelSeedArgs,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "The environment variables BALAS_HOST, BALAS_PORT and BALAS_MODE (server or sentinel) tell the command which node to restart."
+)]
+pub(crate) struct SentinelRestartArgs {
+    #[command(flatten)]
+    pub options: RestartOptionArgs,
+    /// Restart only these nodes (HOST:PORT)
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',', value_parser = member_address)]
+    pub only: Vec<Address>,
+    /// The master name [default: the only one]
+    #[arg(long, value_name = "NAME")]
+    pub master: Option<String>,
     #[command(flatten)]
     pub seed: SentinelSeedArgs,
 }

@@ -1,4 +1,4 @@
-//! Keeps users and directives consistent across a cluster when a node joins or restarts.
+//! Keeps users and directives consistent across a cluster when a node joins.
 
 use backup::usable_bytes;
 use client::{Address, Value};
@@ -8,8 +8,7 @@ use operations::cluster::{ConnectedCluster, ConnectedNode};
 use survey::setup::alignment::{self, MissingSetting};
 use survey::setup::rules::Credentials;
 use survey::setup::{
-    CommandArgv, NodeSetup, SetupCategory, bytes_of, command, differences, include_warning, rules,
-    without_arguments,
+    CommandArgv, NodeSetup, SetupCategory, bytes_of, command, include_warning, rules, without_arguments,
 };
 
 fn setups(cluster: &mut ConnectedCluster) -> Result<Vec<(Address, NodeSetup)>, Error> {
@@ -195,48 +194,4 @@ fn protects_node(gap: &MissingSetting<'_>) -> bool {
         }
         _ => false,
     }
-}
-
-const ADVICE: &str =
-    "Run 'balas change save' first. If the files already contain the intended settings, pass --allow-changes";
-
-/// Fails if one of the nodes with these IDs reports changes that a restart would lose.
-pub(super) fn require_saved(cluster: &mut ConnectedCluster, ids: &[String]) -> Result<(), Error> {
-    let all = setups(cluster)?;
-    let chosen = ids.iter().filter_map(|id| cluster.find(id)).map(|member| (&all[member].0, &all[member].1));
-    let texts =
-        Vec::from_iter(differences::unsaved(&Vec::from_iter(chosen)).into_iter().map(|(text, _)| text));
-    if texts.is_empty() { Ok(()) } else { Err(Error::Usage(format!("{}. {ADVICE}", texts.join("; ")))) }
-}
-
-/// If a restarted member has lost settings that it had `before`, restores them and returns an error.
-pub(super) fn require_kept(member: &mut ConnectedNode, before: &NodeSetup) -> Result<(), Error> {
-    let address = member.node.address.clone();
-    let after = NodeSetup::of(&mut member.client)?;
-    let mut gaps = alignment::gaps(&after, &[(&address, before)]);
-    // If the node can report unsaved changes, `require_saved` confirmed before the restart that there were none. A
-    // directive that differs now was therefore edited in the config file on purpose, so do not revert it.
-    gaps.retain(|gap| gap.topic != SetupCategory::Directive || !before.tells_unsaved());
-    let mut repairs = Vec::from_iter(gaps.iter().map(|gap| (gap.describe(), gap.command())));
-    if !before.tells_unsaved() {
-        repairs.extend(alignment::extra_users(&after, &[(&address, before)]).into_iter().map(|name| {
-            (
-                format!("the deletion of {}", SetupCategory::User.naming(&[name])),
-                command(&[&"ACL", &"DELUSER", name]),
-            )
-        }));
-    }
-    if repairs.is_empty() {
-        return Ok(());
-    }
-    let (lost, commands): (Vec<_>, Vec<_>) = repairs.into_iter().unzip();
-    let lost = lost.join(", ");
-    let outcome = match member.request_all(commands) {
-        Ok(_) => "has had that restored until its next restart".to_owned(),
-        Err(error) => format!("that could not be restored ({})", without_arguments(&error)),
-    };
-    Err(Error::refused(
-        &address,
-        format!("lost or changed {lost} when it restarted, and {outcome}. {ADVICE}"),
-    ))
 }

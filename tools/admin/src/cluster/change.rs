@@ -4,10 +4,10 @@
 use super::progress::ReshardProgressBar;
 use crate::args::SeedArgs;
 use crate::args::resize::CommonResizeArgs;
+use crate::waiting::WaitReporter;
 use client::Address;
 use client::topology::{ClusterNode, SlotRange};
 use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, ConfirmArgs, DataLoss, PlanApproval};
-use common::clock::Stopwatch;
 use common::table::plural;
 use common::{Error, InterruptCounter, interrupt_message, print_line, prompt};
 use operations::cluster::{ConnectedCluster, Required, require_one_node};
@@ -23,12 +23,6 @@ use std::collections::BTreeMap;
 
 /// The maximum number of slot ranges shown per line of a plan.
 const RANGES_SHOWN: usize = 4;
-
-/// The delay before the first "Waiting" message.
-const QUIET_MS: u64 = 500;
-
-/// The minimum interval between "Waiting" messages.
-const REPEAT_MS: u64 = 5000;
 
 const EARLIER_RUN: &str = "an earlier, interrupted operation was completed, as shown above.";
 
@@ -144,16 +138,9 @@ impl<'a> ClusterOperation<'a> {
         timeout_ms: u64,
         mut obstacle: impl FnMut(&ConnectedCluster) -> Option<String>,
     ) -> Result<(), Error> {
-        let watch = Stopwatch::start();
-        let mut due_ms = QUIET_MS;
-        let mut printed = String::new();
+        let mut reporter = WaitReporter::start();
         steady::wait_until(&mut self.cluster, timeout_ms, self.interrupt, |cluster| {
-            obstacle(cluster).inspect(|text| {
-                if watch.elapsed_ms() >= due_ms && *text != printed {
-                    print_line!("Waiting: {text}");
-                    (due_ms, printed) = (watch.elapsed_ms() + REPEAT_MS, text.clone());
-                }
-            })
+            obstacle(cluster).inspect(|text| reporter.report(text))
         })
     }
 

@@ -67,6 +67,7 @@ const GROUPS: &[(&str, &[CommandExamples])] = &[
         ("sentinel status", &["", "10.0.0.1:26379 --json"]),
         ("sentinel check", &["10.0.0.1:26379"]),
         ("sentinel failover", &["10.0.0.1:26379 --master mymaster"]),
+        ("sentinel restart", &["10.0.0.1:26379 --command 'ssh $BALAS_HOST sudo systemctl restart balas@$BALAS_PORT'"]),
         ("sentinel recover", &["10.0.0.1:26379 --data-from 10.0.0.2:6379 --dry-run"]),
         ("sentinel down", &[""]),
     ]),

@@ -5,6 +5,7 @@ mod failover;
 mod handover;
 mod recover;
 mod report;
+mod restart;
 mod status;
 pub(crate) mod up;
 mod writer;
@@ -28,6 +29,7 @@ pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
         }
         SentinelCommand::Check(args) => check::run(&args.seed.sentinel, &args.seed.login.load()?, args.json),
         SentinelCommand::Failover(args) => failover::run(&args, &InterruptCounter::catch_signals()?),
+        SentinelCommand::Restart(args) => restart::run(&args, &InterruptCounter::catch_signals()?),
         SentinelCommand::Fault(command) => {
             crate::local_nodes::command::run(&command, DeploymentKind::Sentinel)
         }

@@ -40,6 +40,16 @@ impl SentinelGroup {
         [(&self.seed, &self.first)].into_iter().chain(others)
     }
 
+    /// Returns the entries of all Sentinels in the first Sentinel's `view`. Its own entry comes from a peer, because the
+    /// user may have named it by another address, such as localhost.
+    pub fn sentinel_entries<'a>(
+        &'a self,
+        view: &'a MonitoredMasterView,
+    ) -> impl Iterator<Item = &'a InfoReply> {
+        let own = self.answers().find_map(|(_, answer)| answer.view(view.name())?.sentinel(&self.first.id));
+        view.sentinels.iter().chain(own)
+    }
+
     pub fn info(&self, server: &Address) -> Option<&InfoReply> {
         Some(&self.servers.get(server)?.as_ref().ok()?.info)
     }

@@ -87,7 +87,7 @@ impl SentinelFindings {
                 Ok(_) => {}
             }
         }
-        for (address, _) in group.answers().filter(|(_, answer)| answer.is_in_tilt) {
+        for (address, _) in group.answers().filter(|(_, answer)| answer.is_in_tilt()) {
             self.problem(format!("Sentinel {address} is in TILT mode: its clock jumped, or it was stopped"));
         }
     }
@@ -334,13 +334,11 @@ fn recovery_advice(view: &MonitoredMasterView, group: &SentinelGroup) -> Option<
 
 fn placement<'a>(view: &'a MonitoredMasterView, group: &SentinelGroup) -> machines::GroupPlacement<'a> {
     let can_be_promoted = |replica: &&InfoReply| replica.number("slave-priority") != Some(0);
-    // The user may have named the first Sentinel by another address, such as localhost, so ask its peers.
-    let own = group.answers().find_map(|(_, answer)| answer.view(view.name())?.sentinel(&group.first.id));
     machines::GroupPlacement {
         name: view.name(),
         master: view.master_address(),
         replicas: view.replicas.iter().filter(can_be_promoted).map(address_of).collect(),
-        sentinels: view.sentinels.iter().chain(own).map(address_of).collect(),
+        sentinels: group.sentinel_entries(view).map(address_of).collect(),
         spare_sentinels: view
             .sentinel_count()
             .saturating_sub(view.quorum().max(view.sentinel_count() / 2 + 1)),
@@ -407,7 +405,7 @@ mod tests {
         };
         SentinelReplies {
             id: format!("id-{me}"),
-            is_in_tilt: false,
+            info: InfoReply::default(),
             views: vec![view],
             abilities: Default::default(),
         }
