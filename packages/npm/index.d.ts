@@ -42,10 +42,15 @@ export interface SentinelOptions extends Options {
   sentinelPort?: number;
 }
 
+export interface GroupOptions extends Options {
+  /** 2, the default, or 4. */
+  replicas?: number;
+}
+
 /** The number of a slot, or a key in it. */
 export type SlotOrKey = number | string | Uint8Array;
 
-/** A server or a Sentinel. Its address never changes, but its role can. */
+/** A server, a Sentinel or a member's voter. Its address never changes, but its role can. */
 export interface Node {
   readonly host: string;
   readonly port: number;
@@ -122,13 +127,22 @@ export class Cluster extends Deployment {
   moveSlot(slot: SlotOrKey, to?: Node): Promise<Node>;
 }
 
-/** A master with replicas and Sentinels. */
-export class SentinelGroup extends Deployment {
-  static start(options?: SentinelOptions): Promise<SentinelGroup>;
+/** A master with replicas, which clients find through `sentinels` and `masterName`. */
+export abstract class MonitoredDeployment extends Deployment {
   readonly sentinels: Node[];
   readonly masterName: string;
   /** Returns the running master. */
   master(): Promise<Node>;
   /** Lets the Sentinels replace the master. Returns the new one when all nodes know it. */
   failover(): Promise<Node>;
+}
+
+/** A master with replicas and Sentinels. */
+export class SentinelGroup extends MonitoredDeployment {
+  static start(options?: SentinelOptions): Promise<SentinelGroup>;
+}
+
+/** Three or five members. `sentinels` are their voters, which share their faults. */
+export class Group extends MonitoredDeployment {
+  static start(options?: GroupOptions): Promise<Group>;
 }

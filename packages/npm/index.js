@@ -1,4 +1,4 @@
-// The three kinds of deployment. Each method is one request to `balas cluster control`. index.d.ts describes them.
+// The kinds of deployment. Each method is one request to `balas cluster control`. index.d.ts describes them.
 "use strict";
 
 const { BalasError, Control, binaryPath } = require("./control.js");
@@ -18,7 +18,7 @@ const { BalasError, Control, binaryPath } = require("./control.js");
  */
 
 /**
- * @param {api.ClusterOptions & api.SentinelOptions & { standalone?: boolean }} options
+ * @param {api.ClusterOptions & api.SentinelOptions & { standalone?: boolean, group?: boolean }} options
  * @returns {Promise<[Control, Description]>}
  */
 async function start({ settings = {}, password, data = [], sentinelPort, startTime, ...options }) {
@@ -212,13 +212,8 @@ class Cluster extends Deployment {
   }
 }
 
-/** @implements {api.SentinelGroup} */
-class SentinelGroup extends Deployment {
-  /** @param {api.SentinelOptions} options */
-  static async start({ sentinels = 3, ...options } = {}) {
-    return new SentinelGroup(await start({ ...options, sentinels }));
-  }
-
+/** @implements {api.MonitoredDeployment} */
+class MonitoredDeployment extends Deployment {
   /** @param {[Control, Description]} started */
   constructor([control, facts]) {
     super([control, facts]);
@@ -235,4 +230,20 @@ class SentinelGroup extends Deployment {
   }
 }
 
-module.exports = { BalasError, Cluster, Deployment, SentinelGroup, Server, binaryPath };
+/** @implements {api.SentinelGroup} */
+class SentinelGroup extends MonitoredDeployment {
+  /** @param {api.SentinelOptions} options */
+  static async start({ sentinels = 3, ...options } = {}) {
+    return new SentinelGroup(await start({ ...options, sentinels }));
+  }
+}
+
+/** @implements {api.Group} */
+class Group extends MonitoredDeployment {
+  /** @param {api.GroupOptions} options */
+  static async start(options = {}) {
+    return new Group(await start({ ...options, group: true }));
+  }
+}
+
+module.exports = { BalasError, Cluster, Deployment, Group, MonitoredDeployment, SentinelGroup, Server, binaryPath };

@@ -1,6 +1,6 @@
-"""Starts a Redis-compatible server, cluster or Sentinel group for tests, on free ports."""
+"""Starts a Redis-compatible server, cluster, group or Sentinel deployment for tests, on free ports."""
 
 from ._control import BalasError, binary_path
-from ._deployments import Cluster, Deployment, Node, SentinelGroup, Server
+from ._deployments import Cluster, Deployment, Group, Node, SentinelGroup, Server
 
-__all__ = ["BalasError", "Cluster", "Deployment", "Node", "SentinelGroup", "Server", "binary_path"]
+__all__ = ["BalasError", "Cluster", "Deployment", "Group", "Node", "SentinelGroup", "Server", "binary_path"]

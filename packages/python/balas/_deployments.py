@@ -1,4 +1,4 @@
-"""The three kinds of deployment. Each method is one request to `balas cluster control`."""
+"""The kinds of deployment. Each method is one request to `balas cluster control`."""
 
 import json
 import math
@@ -40,7 +40,7 @@ def _unix_seconds(time: datetime | float | None) -> float | None:
 
 @dataclass(frozen=True)
 class Node:
-    """A server or a Sentinel. Its address never changes, but its role can."""
+    """A server, a Sentinel or a member's voter. Its address never changes, but its role can."""
 
     host: str
     port: int
@@ -99,16 +99,18 @@ class Deployment:
             if value is not False and value is not None:
                 arguments.append(f"--{name.replace('_', '-')}" + ("" if value is True else f"={value}"))
         self._control = Control(arguments)
-        facts = self._control.description
+        self._describe(self._control.description)
+        self._enter_at(self.nodes[0].port)
+        self._control.on_entry = self._enter_at
+        for note in self._control.description.get("notes", []):
+            warnings.warn(note, stacklevel=3)
+
+    def _describe(self, facts: Mapping[str, Any]) -> None:
         self.nodes = self._nodes_in(facts["nodes"])
         """The servers. The first one begins as a master."""
         self.password: str | None = facts["password"]
         self.ca_file: str | None = facts["ca_file"]
         self.directory = Path(facts["directory"])
-        self._enter_at(self.nodes[0].port)
-        self._control.on_entry = self._enter_at
-        for note in facts.get("notes", []):
-            warnings.warn(note, stacklevel=3)
 
     def _enter_at(self, port: int) -> None:
         node = self._node(port)
@@ -247,7 +249,24 @@ class Cluster(Deployment):
         return self._node(self._control.request("move_slot", slot=slot, port=to.port if to else None))
 
 
-class SentinelGroup(Deployment):
+class _Monitored(Deployment):
+    """A master with replicas, which clients find through `sentinels` and `master_name`."""
+
+    def _describe(self, facts: Mapping[str, Any]) -> None:
+        super()._describe(facts)
+        self.sentinels = self._nodes_in(facts["sentinels"])
+        self.master_name: str = facts["master_name"]
+
+    def master(self) -> Node:
+        """Returns the running master."""
+        return self._node(self._control.request("master_of", slot=0))
+
+    def failover(self) -> Node:
+        """Lets the Sentinels replace the master. Returns the new one when all nodes know it."""
+        return self._node(self._control.change("failover"))
+
+
+class SentinelGroup(_Monitored):
     """A master with replicas and Sentinels. Settings that begin with "sentinel " go to the Sentinels."""
 
     def __init__(
@@ -276,13 +295,31 @@ class SentinelGroup(Deployment):
             sentinels=sentinels,
             sentinel_port=sentinel_port,
         )
-        self.sentinels = self._nodes_in(self._control.description["sentinels"])
-        self.master_name: str = self._control.description["master_name"]
 
-    def master(self) -> Node:
-        """Returns the running master."""
-        return self._node(self._control.request("master_of", slot=0))
 
-    def failover(self) -> Node:
-        """Lets the Sentinels replace the master. Returns the new one when all nodes know it."""
-        return self._node(self._control.change("failover"))
+class Group(_Monitored):
+    """Three members, or five with `replicas=4`. `sentinels` are their voters, which share their faults."""
+
+    def __init__(
+        self,
+        *,
+        replicas: int = 2,
+        settings: Settings | None = None,
+        password: str | None = None,
+        tls: bool = False,
+        port: int | None = None,
+        config: File | None = None,
+        data: Data | None = None,
+        start_time: datetime | float | None = None,
+    ) -> None:
+        super().__init__(
+            settings,
+            password,
+            data,
+            tls=tls,
+            port=port,
+            config=config,
+            start_time=_unix_seconds(start_time),
+            replicas=replicas,
+            group=True,
+        )

@@ -1,4 +1,4 @@
-"""The fixtures `balas_server`, `balas_cluster` and `balas_sentinel`. Markers with the same names give their options."""
+"""The fixtures, such as `balas_server` and `balas_cluster`. Markers with the same names give their options."""
 
 from collections.abc import Generator, Iterator
 from contextlib import suppress
@@ -6,10 +6,10 @@ from typing import Any, TypeVar
 
 import pytest
 
-from . import BalasError, Cluster, Deployment, SentinelGroup, Server
+from . import BalasError, Cluster, Deployment, Group, SentinelGroup, Server
 
 Kind = TypeVar("Kind", bound=Deployment)
-_NAMES = {Server: "balas_server", Cluster: "balas_cluster", SentinelGroup: "balas_sentinel"}
+_NAMES = {Server: "balas_server", Cluster: "balas_cluster", Group: "balas_group", SentinelGroup: "balas_sentinel"}
 _IN_USE = pytest.StashKey[list[Deployment]]()
 
 
@@ -67,6 +67,12 @@ def balas_cluster(request: pytest.FixtureRequest, _balas_pool: _Pool) -> Cluster
 
 
 @pytest.fixture
+def balas_group(request: pytest.FixtureRequest, _balas_pool: _Pool) -> Group:
+    """An empty group of three members."""
+    return _balas_pool.lend(Group, request.node)
+
+
+@pytest.fixture
 def balas_sentinel(request: pytest.FixtureRequest, _balas_pool: _Pool) -> SentinelGroup:
     """An empty master with two replicas and three Sentinels."""
     return _balas_pool.lend(SentinelGroup, request.node)
@@ -83,6 +89,13 @@ def balas_session_server() -> Iterator[Server]:
 def balas_session_cluster() -> Iterator[Cluster]:
     """A cluster for the whole run, which is not reset between tests."""
     with Cluster() as deployment:
+        yield deployment
+
+
+@pytest.fixture(scope="session")
+def balas_session_group() -> Iterator[Group]:
+    """A group for the whole run, which is not reset between tests."""
+    with Group() as deployment:
         yield deployment
 
 

@@ -249,7 +249,7 @@ fn by_default(
     effect: CommandEffect,
 ) -> Result<Address, Error> {
     let dirs = running(dirs);
-    let is_at_port = |node: &NodeDir| node.port == port && process::pid_of(node).is_some();
+    let is_at_port = |node: &NodeDir| node.serves(port) && process::pid_of(node).is_some();
     if let Some((_, dir)) = dirs.iter().find(|(_, dir)| dir.nodes.iter().any(is_at_port)) {
         if effect != CommandEffect::Writes && ConnectionSettings::password_of_environment().is_none() {
             in_dir(dir, login)?;
@@ -310,7 +310,8 @@ fn in_dir(dir: &DeploymentDir, login: &mut LoginArgs) -> Result<Address, Error> 
     login.defaults.has_tls = Some(dir.has_tls());
     login.dir_tls = socket.tls;
     login.wants_internal_addresses = wants_internal_addresses;
-    Ok(first_in(dir).address())
+    let first = first_in(dir);
+    Ok(first.sentinel_address().unwrap_or_else(|| first.address()))
 }
 
 /// Picks the seed node of a local deployment. Prefers Sentinels to the servers they monitor, then reachable nodes, and then
@@ -322,7 +323,7 @@ fn first_in(dir: &DeploymentDir) -> &NodeDir {
     first.expect("a deployment has a node")
 }
 
-/// Returns the node that a client should send commands to. In a Sentinel group, this is the current master.
+/// Returns the node that a client should send commands to. With Sentinels or voters, this is the current master.
 pub(crate) fn server_in(dir: &DeploymentDir) -> Result<Address, Error> {
     let first = first_in(dir);
     // Fail if the node is not running, because another deployment may now be using its port.
@@ -330,11 +331,9 @@ pub(crate) fn server_in(dir: &DeploymentDir) -> Result<Address, Error> {
         let nodes = if first.role == LocalNodeRole::Sentinel { "Sentinel" } else { "node" };
         return Err(Error::Usage(format!("no {nodes} is running in {}", dir.path.display())));
     }
-    if first.role != LocalNodeRole::Sentinel {
-        return Ok(first.address());
-    }
+    let Some(sentinel) = first.sentinel_address() else { return Ok(first.address()) };
     let logins = DeploymentCredentials::same(&dir.auth()?);
-    let group = DeploymentSurvey::of_sentinels(&first.address(), &logins, PollScope::FirstSentinel)?;
+    let group = DeploymentSurvey::of_sentinels(&sentinel, &logins, PollScope::FirstSentinel)?;
     match &group.first.views[..] {
         [view] => Ok(view.master_address()),
         _ => Err(Error::refused(&group.seed, "does not monitor exactly one master: pass an address")),

@@ -1,10 +1,8 @@
 //! The built-in settings of local deployments.
 
+use crate::dir::MASTER_NAME;
 use crate::directives::DirectiveList;
 use crate::options::{DeploymentOptions, NodeCounts, StartCommand, TopologyKind};
-
-/// The name under which Sentinels monitor the master.
-pub const MASTER_NAME: &str = "mymaster";
 
 /// The default cluster settings. They match `configs/developers`, minus the per-node settings.
 const DEVELOPERS: &str = "\

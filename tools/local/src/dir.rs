@@ -1,4 +1,4 @@
-//! The directory of a local deployment: a cluster, or a master with replicas and Sentinels. Each node has a
+//! The directory of a local deployment: a cluster, a group, or a master with replicas and Sentinels. Each node has a
 //! subdirectory named after its port.
 //!
 //! ```text
@@ -25,7 +25,11 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use survey::group::{VOTER_PORT_OFFSET, voter_of};
 use transport::TlsOptions;
+
+/// The name under which Sentinels monitor the master, and the default `group-name`.
+pub(crate) const MASTER_NAME: &str = "mymaster";
 
 pub(crate) const ACL_FILE: &str = "users.acl";
 pub(crate) const LOG_FILE: &str = "node.log";
@@ -37,7 +41,7 @@ const RECORD_FILE: &str = "created-with";
 pub enum DeploymentKind {
     /// A cluster, or the single server of `cluster up --standalone`.
     Cluster,
-    /// A master with replicas and Sentinels.
+    /// A master with replicas and Sentinels, or a group.
     Sentinel,
 }
 
@@ -92,20 +96,28 @@ pub enum LocalNodeRole {
     Standalone,
     /// A master or a replica that Sentinels monitor.
     Server,
+    /// A server of a group. Its process also runs its voter.
+    Member,
     Sentinel,
 }
 
 impl LocalNodeRole {
     fn conf_name(self) -> &'static str {
+        if self == LocalNodeRole::Sentinel { "sentinel.conf" } else { "redis.conf" }
+    }
+
+    /// Returns the name of a node's second port and its distance from the client port, if there is one.
+    pub(crate) fn second_port(self) -> Option<(&'static str, u16)> {
         match self {
-            LocalNodeRole::ClusterNode | LocalNodeRole::Standalone | LocalNodeRole::Server => "redis.conf",
-            LocalNodeRole::Sentinel => "sentinel.conf",
+            LocalNodeRole::ClusterNode => Some(("cluster bus port", BUS_PORT_OFFSET)),
+            LocalNodeRole::Member => Some(("voter port", VOTER_PORT_OFFSET)),
+            LocalNodeRole::Standalone | LocalNodeRole::Server | LocalNodeRole::Sentinel => None,
         }
     }
 
     /// Returns all ports that a node listens on, given its client `port`.
     pub fn ports(self, port: u16) -> Vec<u16> {
-        if self == LocalNodeRole::ClusterNode { vec![port, port + BUS_PORT_OFFSET] } else { vec![port] }
+        [port].into_iter().chain(self.second_port().map(|(_, offset)| port + offset)).collect()
     }
 }
 
@@ -120,6 +132,20 @@ pub struct NodeDir {
 impl NodeDir {
     pub fn address(&self) -> Address {
         Address::local(self.port)
+    }
+
+    /// Returns the address at which the node answers SENTINEL commands, if it is a Sentinel or has a voter.
+    pub fn sentinel_address(&self) -> Option<Address> {
+        match self.role {
+            LocalNodeRole::Sentinel => Some(self.address()),
+            LocalNodeRole::Member => Some(voter_of(&self.address())),
+            LocalNodeRole::ClusterNode | LocalNodeRole::Standalone | LocalNodeRole::Server => None,
+        }
+    }
+
+    /// Whether clients reach the node or its voter on `port`.
+    pub fn serves(&self, port: u16) -> bool {
+        self.port == port || self.sentinel_address().is_some_and(|address| address.port == port)
     }
 
     pub fn conf_path(&self) -> PathBuf {
@@ -147,7 +173,7 @@ impl NodeDir {
         DirectiveList::of_node(&self.conf_path(), &self.path)
     }
 
-    /// Returns the client port and, for a cluster node, the bus port.
+    /// Returns the client port and any bus or voter port.
     pub fn ports(&self) -> Vec<u16> {
         let bus = self.directives().port("cluster-port").filter(|_| self.role == LocalNodeRole::ClusterNode);
         bus.map_or_else(|| self.role.ports(self.port), |bus| vec![self.port, bus])
@@ -247,24 +273,29 @@ impl DeploymentDir {
     }
 
     pub fn deployment(&self) -> DeploymentKind {
-        if self.with_role(LocalNodeRole::Sentinel).next().is_some() {
-            DeploymentKind::Sentinel
-        } else {
-            DeploymentKind::Cluster
-        }
+        if self.sentinels().next().is_some() { DeploymentKind::Sentinel } else { DeploymentKind::Cluster }
     }
 
     pub fn words(&self) -> DeploymentWording {
         let words = self.deployment().words();
-        if self.nodes[0].role != LocalNodeRole::Standalone {
-            return words;
-        }
-        DeploymentWording {
-            node: "server",
-            subject: "the server",
-            object: "this server",
-            content: "a server",
-            ..words
+        let singular = DeploymentWording { tool: words.tool, ..DeploymentKind::Cluster.words() };
+        match self.nodes[0].role {
+            LocalNodeRole::Standalone => DeploymentWording {
+                node: "server",
+                subject: "the server",
+                object: "this server",
+                content: "a server",
+                ..singular
+            },
+            LocalNodeRole::Member => DeploymentWording {
+                node: "member",
+                nodes: "members",
+                subject: "the group",
+                object: "this group",
+                content: "a group",
+                ..singular
+            },
+            LocalNodeRole::ClusterNode | LocalNodeRole::Server | LocalNodeRole::Sentinel => words,
         }
     }
 
@@ -378,6 +409,16 @@ impl DeploymentDir {
         self.nodes.iter().filter(move |node| node.role == role)
     }
 
+    /// Returns the addresses of the Sentinels or voters.
+    pub fn sentinels(&self) -> impl Iterator<Item = Address> {
+        self.nodes.iter().filter_map(NodeDir::sentinel_address)
+    }
+
+    /// Returns the name by which clients ask the Sentinels or voters for the master.
+    pub fn master_name(&self) -> String {
+        self.nodes[0].setting("group-name").unwrap_or_else(|| MASTER_NAME.to_owned())
+    }
+
     pub fn addresses(&self) -> Vec<Address> {
         self.nodes.iter().map(NodeDir::address).collect()
     }
@@ -396,16 +437,21 @@ impl DeploymentDir {
         tls.map(Some).map_err(|error| Error::Usage(error.to_string()))
     }
 
-    /// Returns a shell command that the user can run to connect to `node`.
+    /// Returns a shell command that the user can run to connect to the server `node`.
     pub fn cli_command(&self, node: &NodeDir, auth: &ConnectConfig) -> String {
-        if node.role != LocalNodeRole::Sentinel && (self.password().is_some() || self.has_mapped_ports()) {
+        if self.password().is_some() || self.has_mapped_ports() {
             return format!("{} cli --dir {}", program(), shell_word(&self.path.to_string_lossy()));
         }
         let cluster = if node.role == LocalNodeRole::ClusterNode { "-c " } else { "" };
-        let mut options = format!("{} cli {cluster}-p {}", program(), node.port);
+        self.cli_command_at(&format!("{cluster}-p {}", node.port), auth)
+    }
+
+    /// Returns a shell command that connects to the address that the options in `target` name.
+    pub fn cli_command_at(&self, target: &str, auth: &ConnectConfig) -> String {
+        let mut options = format!("{} cli {target}", program());
         if self.has_tls() {
             options.push_str(" --tls");
-            for (name, path) in node.files_for_clients() {
+            for (name, path) in self.nodes[0].files_for_clients() {
                 options.push_str(&format!(" --{name} {}", shell_word(&path)));
             }
         }
@@ -413,12 +459,12 @@ impl DeploymentDir {
     }
 
     /// Returns the URL of a node, with the password.
-    pub fn url(&self, node: &NodeDir) -> String {
+    pub fn url(&self, address: &Address) -> String {
         let scheme = if self.has_tls() { "rediss" } else { "redis" };
         let login = self
             .password()
             .map(|password| format!(":{}@", percent_encode(&bytes_of(&password), NON_ALPHANUMERIC)));
-        format!("{scheme}://{}{}", login.unwrap_or_default(), node.address())
+        format!("{scheme}://{}{address}", login.unwrap_or_default())
     }
 
     /// Returns the credentials and TLS settings for connecting as the `default` user.
@@ -455,7 +501,9 @@ fn node_in(path: PathBuf, deployment: DeploymentKind) -> Option<NodeDir> {
     };
     let role =
         [server, LocalNodeRole::Sentinel].into_iter().find(|role| path.join(role.conf_name()).is_file())?;
-    Some(NodeDir { role, port, path })
+    let node = NodeDir { role, port, path };
+    let is_member = node.setting("group-members").is_some();
+    Some(if is_member { NodeDir { role: LocalNodeRole::Member, ..node } } else { node })
 }
 
 /// Creates a file that only the user can read, because it can contain a password.

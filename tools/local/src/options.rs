@@ -19,7 +19,10 @@ pub enum TopologyKind {
     Server,
     #[default]
     Cluster,
+    /// A master and replicas, with separate Sentinels.
     SentinelGroup,
+    /// Servers that each run a voter.
+    Group,
 }
 
 impl TopologyKind {
@@ -28,6 +31,7 @@ impl TopologyKind {
             LocalNodeRole::Standalone => TopologyKind::Server,
             LocalNodeRole::ClusterNode => TopologyKind::Cluster,
             LocalNodeRole::Server | LocalNodeRole::Sentinel => TopologyKind::SentinelGroup,
+            LocalNodeRole::Member => TopologyKind::Group,
         }
     }
 
@@ -37,11 +41,15 @@ impl TopologyKind {
             TopologyKind::Server => LocalNodeRole::Standalone,
             TopologyKind::Cluster => LocalNodeRole::ClusterNode,
             TopologyKind::SentinelGroup => LocalNodeRole::Server,
+            TopologyKind::Group => LocalNodeRole::Member,
         }
     }
 
     pub fn deployment(self) -> DeploymentKind {
-        if self == TopologyKind::SentinelGroup { DeploymentKind::Sentinel } else { DeploymentKind::Cluster }
+        match self {
+            TopologyKind::Server | TopologyKind::Cluster => DeploymentKind::Cluster,
+            TopologyKind::SentinelGroup | TopologyKind::Group => DeploymentKind::Sentinel,
+        }
     }
 }
 
@@ -92,7 +100,8 @@ impl DeploymentOptions {
         match self.shape {
             TopologyKind::Server => Ok(NodeCounts { servers: 1, masters: 1, sentinels: 0 }),
             TopologyKind::Cluster => self.cluster_counts(self.nodes),
-            TopologyKind::SentinelGroup => self.group_counts(),
+            TopologyKind::SentinelGroup => self.sentinel_counts(),
+            TopologyKind::Group => self.group_counts(),
         }
     }
 
@@ -125,6 +134,13 @@ impl DeploymentOptions {
     }
 
     fn group_counts(&self) -> Result<NodeCounts, Error> {
+        match self.replicas.unwrap_or(DEFAULT_MONITORED_REPLICAS) {
+            replicas @ (2 | 4) => Ok(NodeCounts { servers: replicas + 1, masters: 1, sentinels: 0 }),
+            _ => Err(Error::Usage("a group has three or five members, so --replicas must be 2 or 4".into())),
+        }
+    }
+
+    fn sentinel_counts(&self) -> Result<NodeCounts, Error> {
         let replicas = self.replicas.unwrap_or(DEFAULT_MONITORED_REPLICAS);
         let sentinels = self.sentinels.unwrap_or(SENTINELS_MIN as u16);
         if replicas == 0 {
@@ -188,6 +204,9 @@ impl DeploymentOptions {
         let ((servers, port), (sentinels, sentinel_port)) =
             (ports(shape.role()), ports(LocalNodeRole::Sentinel));
         let has_layout = self.shards.is_some() || self.replicas.is_some();
+        let has_other_counts = differs(self.replicas, servers.saturating_sub(1))
+            || differs(self.sentinels, sentinels)
+            || differs(self.sentinel_port.filter(|&port| port != 0), sentinel_port);
         let (is_other, text) = match shape {
             TopologyKind::Server => (has_layout, format!("one server on port {port}")),
             TopologyKind::Cluster => {
@@ -200,10 +219,11 @@ impl DeploymentOptions {
                     format!("a cluster of {} starting at port {port}{shards}", plural(servers, "node")),
                 )
             }
+            TopologyKind::Group => {
+                (has_other_counts, format!("a group of {servers} members starting at port {port}"))
+            }
             TopologyKind::SentinelGroup => (
-                differs(self.replicas, servers.saturating_sub(1))
-                    || differs(self.sentinels, sentinels)
-                    || differs(self.sentinel_port.filter(|&port| port != 0), sentinel_port),
+                has_other_counts || self.shape == TopologyKind::Group,
                 format!(
                     "{servers} servers starting at port {port} and {sentinels} Sentinels starting at port {sentinel_port}"
                 ),

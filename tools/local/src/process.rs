@@ -92,7 +92,10 @@ impl NodeLauncher {
         let log_start = log_len(node);
         // Start with the HTTP port disabled, so that a port conflict cannot prevent startup. `up` enables it later.
         let closes_http_port = self.tie.is_none()
-            && matches!(node.role, LocalNodeRole::ClusterNode | LocalNodeRole::Sentinel)
+            && matches!(
+                node.role,
+                LocalNodeRole::ClusterNode | LocalNodeRole::Member | LocalNodeRole::Sentinel
+            )
             && node.http_port().is_some();
         let child = self
             .command()
@@ -353,13 +356,13 @@ pub fn log_len(node: &NodeDir) -> u64 {
     fs::metadata(node.log_path()).map_or(0, |log| log.len())
 }
 
-/// Fails if any of a node's ports is in use. `ports` holds the client port, followed by the bus port if there is one.
+/// Fails if any of a node's ports is in use. `ports` holds the client port, followed by any bus or voter port.
 pub(crate) fn check_ports_free(role: LocalNodeRole, ports: &[u16]) -> Result<(), Error> {
     let Some(&port) = ports.iter().find(|&&port| !is_port_free(port)) else { return Ok(()) };
     let option = if role == LocalNodeRole::Sentinel { "--sentinel-port" } else { "--port" };
     let mut advice = format!("Stop that process, or create the nodes with a different {option}");
-    if port != ports[0] {
-        advice = format!("Node {} needs it as its cluster bus port. {advice}", ports[0]);
+    if let Some((name, _)) = role.second_port().filter(|_| port != ports[0]) {
+        advice = format!("Node {} needs it as its {name}. {advice}", ports[0]);
     }
     Err(Error::PortTaken { port, advice })
 }

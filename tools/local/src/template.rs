@@ -11,7 +11,7 @@
 
 mod nodes;
 
-use crate::dir::{ACL_FILE, CreationRecord, LOG_FILE};
+use crate::dir::{ACL_FILE, CreationRecord, DeploymentKind, LOG_FILE, MASTER_NAME};
 use crate::directives::{Directive, DirectiveList, describe};
 use crate::options::{DeploymentOptions, NodeCounts, StartCommand, TopologyKind};
 use crate::{certificates, conf};
@@ -72,6 +72,7 @@ impl<'a> DeploymentTemplate<'a> {
         blueprint.find_input_files()?;
         blueprint.place_output_files()?;
         blueprint.choose_roles()?;
+        blueprint.choose_group()?;
         blueprint.choose_password()?;
         blueprint.choose_addresses()?;
         blueprint.choose_port()?;
@@ -183,12 +184,16 @@ impl<'a> DeploymentTemplate<'a> {
             self.reject("replicaof", "this command chooses the masters")?;
         }
         if shape != TopologyKind::SentinelGroup && !self.for_sentinels.is_empty() {
-            return Err(Error::Usage("a setting that starts with 'sentinel' requires Sentinels".into()));
+            let hint = if shape == TopologyKind::Group { ". A group has group-timeout instead" } else { "" };
+            return Err(Error::Usage(format!(
+                "a setting that starts with 'sentinel' requires Sentinels{hint}"
+            )));
         }
-        if shape == TopologyKind::SentinelGroup && self.servers.is("replica-priority", "0") {
+        let is_monitored = shape.deployment() == DeploymentKind::Sentinel;
+        if is_monitored && self.servers.is("replica-priority", "0") {
             self.reject("replica-priority", "with 0 on all replicas, failover is impossible")?;
         }
-        if shape == TopologyKind::SentinelGroup && self.servers.is("replica-announced", "no") {
+        if is_monitored && self.servers.is("replica-announced", "no") {
             self.reject("replica-announced", "the Sentinels must list the replicas")?;
         }
         if sync {
@@ -208,6 +213,21 @@ impl<'a> DeploymentTemplate<'a> {
         }
         // Start full syncs immediately. By default, a master waits five seconds for more replicas.
         self.servers.set_default("repl-diskless-sync-delay", "0");
+        Ok(())
+    }
+
+    /// Rejects the `group-` directives that do not fit. `group-members` is added when the ports are known.
+    fn choose_group(&mut self) -> Result<(), Error> {
+        if self.options.shape != TopologyKind::Group {
+            let names = ["group-name", "group-members", "group-witness", "group-timeout"];
+            return names
+                .iter()
+                .try_for_each(|name| self.reject(name, "this is not a group. Pass --group for one"));
+        }
+        self.servers.set_default("group-name", MASTER_NAME);
+        for name in ["group-members", "group-witness", "replica-announce-ip"] {
+            self.reject(name, "this command chooses the members")?;
+        }
         Ok(())
     }
 

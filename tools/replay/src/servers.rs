@@ -142,7 +142,8 @@ fn find_program(program: &Path) -> PathBuf {
 
 impl Launcher<'_> {
     fn start(&mut self, program: Option<&Path>, directives: &str) -> Result<Server, Error> {
-        let (role, port) = (LocalNodeRole::Standalone, self.ports.choose(1, &[])?[0]);
+        let role = LocalNodeRole::Standalone;
+        let port = self.ports.choose(role, 1, &[])?[0];
         let Launcher { password, databases, .. } = &self;
         let conf = format!(
             "port {port}\nbind 127.0.0.1\nsave \"\"\nappendonly no\ndatabases {databases}\n{directives}\

@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod group;
 pub mod machines;
 pub mod migration;
 mod protection;

@@ -72,7 +72,7 @@ pub(crate) struct LocalClusterArgs {
     /// Number of masters. Automatic failover requires 3 [default: as many as the nodes allow]
     #[arg(long, value_name = "N")]
     shards: Option<u16>,
-    /// Number of replicas per master [default: 1, or 0 with --nodes below 6, or 2 with Sentinels]
+    /// Number of replicas per master [default: 1, or 0 with --nodes below 6, or 2 with Sentinels or in a group]
     #[arg(long, value_name = "N")]
     replicas: Option<u16>,
     /// Total number of nodes [default: 6, or as many as --shards and --replicas require]
@@ -120,6 +120,9 @@ pub(crate) struct TempDeploymentArgs {
     /// The first of the Sentinels' consecutive ports [default: free ports]
     #[arg(long, value_name = "PORT", requires = "sentinels")]
     sentinel_port: Option<u16>,
+    /// Start a group instead of a cluster: three servers that each run a Sentinel, or five with --replicas 4
+    #[arg(long, conflicts_with_all = ["sentinels", "nodes", "shards", "standalone", "sync", "announce"])]
+    group: bool,
     #[command(flatten)]
     cluster: LocalClusterArgs,
 }
@@ -127,7 +130,11 @@ pub(crate) struct TempDeploymentArgs {
 impl TempDeploymentArgs {
     pub(crate) fn options(&self, starter: StartCommand) -> DeploymentOptions {
         let options = self.cluster.options();
-        let shape = if self.sentinels.is_some() { TopologyKind::SentinelGroup } else { options.shape };
+        let shape = match self.sentinels {
+            Some(_) => TopologyKind::SentinelGroup,
+            None if self.group => TopologyKind::Group,
+            None => options.shape,
+        };
         DeploymentOptions {
             starter,
             shape,
@@ -158,7 +165,7 @@ pub(crate) struct UpArgs {
 #[derive(Args)]
 #[command(
     after_help = "The command receives the environment variables BALAS_NODES (HOST:PORT,…), BALAS_HOST, BALAS_PORT, BALAS_URL \
-        and BALAS_DIR, plus BALAS_SENTINELS if there are Sentinels. Balas tools that it runs need no address, \
+        and BALAS_DIR, plus BALAS_SENTINELS if there are Sentinels or voters. Balas tools that it runs need no address, \
         password or TLS options."
 )]
 pub(crate) struct RunArgs {
@@ -233,6 +240,9 @@ pub(crate) struct ServerProgramArgs {
 
 #[derive(Args)]
 pub(crate) struct SentinelUpArgs {
+    /// Start a group: three servers that each run a Sentinel on their port plus 20000, or five with --replicas 4
+    #[arg(long, conflicts_with_all = ["sentinels", "sentinel_port"])]
+    pub group: bool,
     /// Number of replicas [default: 2]
     #[arg(long)]
     pub replicas: Option<u16>,
@@ -256,14 +266,14 @@ pub(crate) struct SentinelUpArgs {
     #[command(flatten)]
     setup: LocalNodeArgs,
     /// Run this Sentinel program instead of Balas, passing it the path to a sentinel.conf
-    #[arg(long, value_name = "PATH", hide = true)]
+    #[arg(long, value_name = "PATH", hide = true, conflicts_with = "group")]
     pub sentinel: Option<PathBuf>,
 }
 
 impl SentinelUpArgs {
     pub(crate) fn options(&self) -> DeploymentOptions {
         let SentinelUpArgs { replicas, sentinels, sentinel_port, .. } = *self;
-        let shape = TopologyKind::SentinelGroup;
+        let shape = if self.group { TopologyKind::Group } else { TopologyKind::SentinelGroup };
         let sentinel = self.sentinel.clone();
         DeploymentOptions { shape, replicas, sentinels, sentinel_port, sentinel, ..self.setup.options() }
     }

@@ -10,7 +10,7 @@ use common::connection::member_address;
 
 #[derive(Subcommand)]
 pub(crate) enum SentinelCommand {
-    /// Starts a local master with replicas and Sentinels, or resumes the ones in DIR
+    /// Starts a local master with replicas and Sentinels, or a group, or resumes the nodes in DIR
     Up(SentinelUpArgs),
     /// Stops the servers and Sentinels in DIR
     Down(SentinelDownArgs),

@@ -2,9 +2,10 @@
 
 use super::temporary::TempDeployment;
 use crate::args::RunArgs;
+use client::Address;
 use common::clock::pause;
 use common::{Error, InterruptCounter, print_error};
-use local::dir::{DeploymentDir, LocalNodeRole};
+use local::dir::{DeploymentDir, NodeDir};
 use local::options::StartCommand;
 use local::template::DeploymentTemplate;
 use local::up::LocalDeployment;
@@ -43,15 +44,14 @@ pub(super) fn run(args: &RunArgs, interrupt: &InterruptCounter) -> Result<ExitCo
 }
 
 fn variables(dir: &DeploymentDir) -> Vec<(String, OsString)> {
-    let list =
-        |role| dir.with_role(role).map(|node| node.address().to_string()).collect::<Vec<_>>().join(",");
+    let list = |addresses: Vec<Address>| Vec::from_iter(addresses.iter().map(Address::to_string)).join(",");
     let first = dir.nodes[0].address();
-    let sentinels = list(LocalNodeRole::Sentinel);
+    let sentinels = list(dir.sentinels().collect());
     let variables = [
-        ("BALAS_NODES", list(dir.nodes[0].role)),
+        ("BALAS_NODES", list(dir.with_role(dir.nodes[0].role).map(NodeDir::address).collect())),
         ("BALAS_HOST", first.host.clone()),
         ("BALAS_PORT", first.port.to_string()),
-        ("BALAS_URL", dir.url(&dir.nodes[0])),
+        ("BALAS_URL", dir.url(&first)),
         ("BALAS_DIR", dir.path.display().to_string()),
         // Connection defaults for Balas tools that the command runs.
         ("BALASCLI_HOST", first.host.clone()),

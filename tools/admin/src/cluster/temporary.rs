@@ -72,7 +72,9 @@ impl<'a> TempDeployment<'a> {
         match self.blueprint.options.shape {
             TopologyKind::Server => self.local.bring_up(up::start_server),
             TopologyKind::Cluster => self.local.bring_up(up::start).map(drop),
-            TopologyKind::SentinelGroup => self.local.bring_up(sentinel::up::start).map(drop),
+            TopologyKind::SentinelGroup | TopologyKind::Group => {
+                self.local.bring_up(sentinel::up::start).map(drop)
+            }
         }
     }
 }

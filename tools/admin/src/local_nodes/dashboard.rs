@@ -13,7 +13,7 @@ const PORT_OFFSET: u16 = 20_000;
 /// Opens a node's HTTP port if necessary. Returns the dashboard URL, or `None` if HTTP is unsupported or disabled.
 ///
 /// In a Sentinel group, only the Sentinels serve the dashboard. They see the whole group, and by default they occupy
-/// the ports that the servers would use.
+/// the ports that the servers would use. A member of a group uses the port that a Sentinel in its voter's place would.
 pub(crate) fn open(node: &NodeDir, auth: &ConnectConfig) -> Result<Option<String>, ClientError> {
     let command: &[&str] = match node.role {
         LocalNodeRole::Server => return Ok(None),
@@ -23,8 +23,9 @@ pub(crate) fn open(node: &NodeDir, auth: &ConnectConfig) -> Result<Option<String
     let mut client = Client::connect(&node.address(), auth)?;
     let section = InfoReply::parse(&client.call(&["INFO", "dashboard"])?.text());
     let bind = node.setting("bind").unwrap_or_else(|| "*".to_owned());
+    let base = node.sentinel_address().map_or(node.port, |address| address.port);
     let port = match section.text("http_port").parse::<u16>() {
-        Ok(0) => listen(&mut client, command, &wanted_ports(node.port, node.http_port(), &bind))?,
+        Ok(0) => listen(&mut client, command, &wanted_ports(base, node.http_port(), &bind))?,
         port => port.ok(),
     };
     let has_tls = section.text("http_tls") == "1";

@@ -45,9 +45,9 @@ fn first_pending(dir: &DeploymentDir, auth: &ConnectConfig) -> Option<String> {
         .filter_map(|address| info(&address).filter(InfoReply::is_master).map(|info| (address, info)))
         .collect();
     let has_voters = || {
-        let mut sentinels = dir.with_role(LocalNodeRole::Sentinel).peekable();
+        let mut sentinels = dir.sentinels().peekable();
         if sentinels.peek().is_some() {
-            return sentinels.all(|node| info(&node.address()).is_some_and(|info| info.is_balas()));
+            return sentinels.all(|address| info(&address).is_some_and(|info| info.is_balas()));
         }
         let is_voter = |(address, info): &&(Address, InfoReply)| {
             FailoverProtection::of(info).is_some() && has_slots(address, auth)

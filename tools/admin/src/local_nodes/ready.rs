@@ -7,8 +7,7 @@ use super::status::{are_all_reachable, reachable};
 use client::{Address, Client, InfoReply};
 use common::Error;
 use common::clock::{POLL_MS, wait_until_solved};
-use local::conf::MASTER_NAME;
-use local::dir::LocalNodeRole;
+use local::dir::{LocalNodeRole, NodeDir};
 use local::faults;
 use local::options::TopologyKind;
 use local::up::LocalDeployment;
@@ -22,7 +21,7 @@ pub(crate) fn wait(local: &LocalDeployment<'_>, timeout_ms: Option<u64>) -> Resu
         let checked = match TopologyKind::of(&local.dir) {
             TopologyKind::Cluster => check_cluster(local),
             TopologyKind::Server => check_server(local),
-            TopologyKind::SentinelGroup => check_group(local),
+            TopologyKind::SentinelGroup | TopologyKind::Group => check_monitored(local),
         };
         checked.map_err(|error| error.to_string())
     })?;
@@ -96,31 +95,38 @@ fn check_server(local: &LocalDeployment<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-fn check_group(local: &LocalDeployment<'_>) -> Result<(), Error> {
+fn check_monitored(local: &LocalDeployment<'_>) -> Result<(), Error> {
     let master = Address::local(super::status::master_of(local, 0)?);
-    let addresses: Vec<Address> = reachable(local).map(|node| node.address()).collect();
-    for node in reachable(local).filter(|node| node.port != master.port) {
+    let sentinels = || reachable(local).filter_map(NodeDir::sentinel_address);
+    let addresses = Vec::from_iter(reachable(local).map(NodeDir::address).chain(sentinels()));
+    let name = local.dir.master_name();
+    for node in
+        reachable(local).filter(|node| node.port != master.port && node.role != LocalNodeRole::Sentinel)
+    {
         let mut client = Client::open(&node.address(), &local.auth)?;
-        if node.role == LocalNodeRole::Sentinel {
-            check_sentinel(&mut client, &master, &addresses)?;
-            continue;
-        }
         let info = client.info()?;
         if info.number("master_port") != Some(master.port.into()) || !info.is_linked() {
             return Err(Error::not_ready(client.address(), format!("has no link to the master {master}")));
         }
     }
-    Ok(())
+    sentinels().try_for_each(|address| {
+        check_sentinel(&mut Client::open(&address, &local.auth)?, &name, &master, &addresses)
+    })
 }
 
-fn check_sentinel(sentinel: &mut Client, master: &Address, running: &[Address]) -> Result<(), Error> {
-    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
+fn check_sentinel(
+    sentinel: &mut Client,
+    name: &str,
+    master: &Address,
+    running: &[Address],
+) -> Result<(), Error> {
+    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", name])?);
     if address_of(&entry) != *master || entry.text("flags") != "master" {
         let reason = format!("reports {} with the flags {}", address_of(&entry), entry.text("flags"));
         return Err(Error::not_ready(sentinel.address(), reason));
     }
     for list in ["REPLICAS", "SENTINELS"] {
-        let entries = sentinel.request(&["SENTINEL", list, MASTER_NAME])?;
+        let entries = sentinel.request(&["SENTINEL", list, name])?;
         let mut down =
             entries.items().iter().map(InfoReply::from_pairs).filter(is_down).map(|entry| address_of(&entry));
         if let Some(address) = down.find(|address| running.contains(address)) {

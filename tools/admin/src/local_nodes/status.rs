@@ -60,8 +60,9 @@ pub(crate) fn are_all_reachable(local: &LocalDeployment<'_>) -> bool {
     reachable(local).count() == local.dir.nodes.len()
 }
 
+/// Returns the node with this port. A voter's port stands for its member.
 pub(crate) fn node_at(dir: &DeploymentDir, port: u16) -> Result<NodeDir, Error> {
-    let node = dir.nodes.iter().find(|node| node.port == port);
+    let node = dir.nodes.iter().find(|node| node.serves(port));
     node.cloned().ok_or_else(|| Error::Usage(format!("no node in this deployment uses port {port}")))
 }
 

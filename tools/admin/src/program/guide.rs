@@ -63,7 +63,7 @@ const GROUPS: &[(&str, &[CommandExamples])] = &[
     ]),
     ("Operate Sentinels", &[
         ("sentinel", &["/etc/balas/sentinel.conf", "up --detach"]),
-        ("sentinel up", &["--detach", "--replicas 1 --port 6400"]),
+        ("sentinel up", &["--detach", "--group --detach", "--replicas 1 --port 6400"]),
         ("sentinel status", &["", "10.0.0.1:26379 --json"]),
         ("sentinel check", &["10.0.0.1:26379"]),
         ("sentinel failover", &["10.0.0.1:26379 --master mymaster"]),

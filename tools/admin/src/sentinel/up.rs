@@ -1,10 +1,12 @@
-//! `up`: starts a local master, replicas and Sentinels from a directory, creating them if necessary.
+//! `up`: starts a local master, replicas and Sentinels, or a group, from a directory, creating them if necessary.
 //!
 //! 1. Find the nodes in the directory, or create the directories of new ones. Renew certificates that expire soon.
 //! 2. Start the stopped servers, and wait until the master lists its replicas, which is how Sentinels discover them.
 //! 3. Start the stopped Sentinels, and wait until a failover would succeed and the master is protected.
 //! 4. Open the Sentinels' HTTP ports, and print the nodes. With `--detach`, exit here.
 //! 5. Print the state until Ctrl-C, and then stop the Sentinels and the servers.
+//!
+//! The members of a group start together, and choose their roles themselves.
 
 use super::writer::master_address;
 use super::{check, report, status};
@@ -15,6 +17,7 @@ use common::clock::{POLL_MS, wait_for, wait_until_solved};
 use common::table::plural;
 use common::{DeploymentCredentials, Error, InterruptCounter, output, print_line};
 use local::dir::{DeploymentDir, LocalNodeRole};
+use local::options::TopologyKind;
 use local::up::LocalDeployment;
 use survey::SentinelGroup;
 use survey::rules::sentinel::SentinelFindings;
@@ -44,17 +47,23 @@ pub(crate) fn run(args: &SentinelUpArgs, interrupt: &InterruptCounter) -> Result
     dashboard.inspect(|line| print_line!("{line}"));
     let name = group.first.views.first().map_or("", MonitoredMasterView::name);
     local.keep_running(args.detach, |nodes| {
-        let mut sentinels = nodes.iter_mut().filter(|(role, _)| *role == LocalNodeRole::Sentinel);
-        let master = sentinels.find_map(|(_, client)| master_address(client, name).ok());
+        let master = nodes.iter_mut().find_map(|(role, client)| match *role {
+            LocalNodeRole::Sentinel => master_address(client, name).ok(),
+            LocalNodeRole::Member => client.info().ok()?.is_master().then(|| client.address().clone()),
+            _ => None,
+        });
         format!("master {}", master.map_or("unknown".to_owned(), |master| master.to_string()))
     })
 }
 
 /// Starts the servers and then the Sentinels, and waits until a failover would succeed and the master is protected.
 pub(crate) fn start(local: &mut LocalDeployment<'_>) -> Result<SentinelGroup, Error> {
-    local.start_stopped(LocalNodeRole::Server)?;
+    let role = TopologyKind::of(&local.dir).role();
+    local.start_stopped(role)?;
     if local.dir.is_new() {
         local.check_replica_login()?;
+    }
+    if local.dir.is_new() && role == LocalNodeRole::Server {
         wait_for_replicas(&local.dir, &local.auth, local.interrupt)?;
     }
     local.start_stopped(LocalNodeRole::Sentinel)?;
@@ -82,11 +91,7 @@ fn wait_healthy(
     auth: &ConnectConfig,
     interrupt: &InterruptCounter,
 ) -> Result<SentinelGroup, Error> {
-    let seed = dir
-        .with_role(LocalNodeRole::Sentinel)
-        .next()
-        .expect("this kind of deployment has a Sentinel")
-        .address();
+    let seed = dir.sentinels().next().expect("this kind of deployment has a Sentinel");
     wait_until_solved("failover to become possible", HEALTHY_TIMEOUT_MS, POLL_MS, interrupt, || {
         let group =
             check::survey(&seed, &DeploymentCredentials::same(auth)).map_err(|error| error.to_string())?;
@@ -122,23 +127,20 @@ fn wait_for_replicas(
 
 fn print_ready(group: &SentinelGroup, dir: &DeploymentDir, auth: &ConnectConfig) {
     let Some(view) = group.first.views.first() else { return };
-    print_line!(
-        "A master, {} and {} Sentinels are ready in {}:\n",
-        plural(view.replicas.len(), "replica"),
-        view.sentinel_count(),
-        dir.path.display()
-    );
+    let (count, path) = (view.sentinel_count(), dir.path.display());
+    if TopologyKind::of(dir) == TopologyKind::Group {
+        print_line!("A group of {count} members is ready in {path}:\n");
+    } else {
+        let replicas = plural(view.replicas.len(), "replica");
+        print_line!("A master, {replicas} and {count} Sentinels are ready in {path}:\n");
+    }
     print_line!("{}", status::view_table(view, group));
-    let sentinels: Vec<String> =
-        dir.with_role(LocalNodeRole::Sentinel).map(|node| node.address().to_string()).collect();
-    print_line!(
-        "Configure clients with the Sentinels {} and the master name '{}'.",
-        sentinels.join(", "),
-        view.name()
-    );
-    if let Some(sentinel) = dir.with_role(LocalNodeRole::Sentinel).next() {
-        let command = format!("SENTINEL GET-MASTER-ADDR-BY-NAME {}", view.name());
-        print_line!("Ask for the master: {} {command}", dir.cli_command(sentinel, auth));
+    let sentinels = Vec::from_iter(dir.sentinels().map(|address| address.to_string())).join(", ");
+    let name = view.name();
+    print_line!("Configure clients with the Sentinels {sentinels} and the master name '{name}'.");
+    if let Some(sentinel) = dir.sentinels().next() {
+        let cli = dir.cli_command_at(&format!("-p {}", sentinel.port), auth);
+        print_line!("Ask for the master: {cli} SENTINEL GET-MASTER-ADDR-BY-NAME {name}");
     }
     let master = view.master_address();
     if let Some(master) = dir.nodes.iter().find(|node| node.port == master.port) {

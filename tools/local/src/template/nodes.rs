@@ -1,12 +1,12 @@
 //! Gives each node its ports and its configuration file.
 
 use super::DeploymentTemplate;
-use crate::conf::{self, MASTER_NAME};
-use crate::dir::{LOG_FILE, LocalNodeRole, NodeSpec};
+use crate::conf;
+use crate::dir::{LOG_FILE, LocalNodeRole, MASTER_NAME, NodeSpec};
 use crate::options::{StartCommand, TopologyKind};
 use crate::ports::ReservedPorts;
 use crate::process;
-use client::topology::BUS_PORT_OFFSET;
+use client::Address;
 use common::Error;
 use common::table::plural;
 use platform::tools::is_port_free;
@@ -41,9 +41,9 @@ impl DeploymentTemplate<'_> {
         }
         let servers = match self.first_port {
             Some(first) => series(first, count, step, role)?,
-            None => reserved.choose(count, &taken)?,
+            None => reserved.choose(role, count, &taken)?,
         };
-        let has_usual_bus = self.servers.port("cluster-port").is_none();
+        let has_usual_bus = role != LocalNodeRole::ClusterNode || self.servers.port("cluster-port").is_none();
         let ports_of = |port: u16| if has_usual_bus { role.ports(port) } else { vec![port] };
         taken.extend(servers.iter().flat_map(|&port| ports_of(port)));
         let usual = self.first_port.filter(|_| self.options.starter == StartCommand::Up);
@@ -52,7 +52,7 @@ impl DeploymentTemplate<'_> {
             .sentinel_port
             .or(usual.map(|port| port.saturating_add(SENTINEL_PORT_OFFSET)))
         {
-            None | Some(0) => reserved.choose(self.counts.sentinels, &taken)?,
+            None | Some(0) => reserved.choose(LocalNodeRole::Sentinel, self.counts.sentinels, &taken)?,
             Some(first) => series(first, self.counts.sentinels, 1, LocalNodeRole::Sentinel)?,
         };
         if let Some(port) = sentinels.iter().find(|port| taken.contains(port)) {
@@ -75,12 +75,16 @@ impl DeploymentTemplate<'_> {
             }
         }
 
+        let members = Vec::from_iter(servers.iter().map(|&port| Address::local(port).to_string()));
         let server = |(at, &port): (usize, &u16)| {
             let mut conf = self.servers.clone();
             conf.set(self.port_name(), &port.to_string());
             further.iter().for_each(|(name, ports)| conf.set(name, &ports[at].to_string()));
             if role == LocalNodeRole::Server && at > 0 {
                 conf.add("replicaof", &["127.0.0.1", &servers[0].to_string()]);
+            }
+            if role == LocalNodeRole::Member {
+                conf.add("group-members", &Vec::from_iter(members.iter().map(String::as_str)));
             }
             NodeSpec { role, port, conf: conf.text(), users: self.users.clone() }
         };
@@ -144,16 +148,14 @@ fn is_listening(name: &str) -> bool {
 }
 
 fn series(first: u16, count: u16, step: u16, role: LocalNodeRole) -> Result<Vec<u16>, Error> {
-    let (highest, bus) = match role {
-        LocalNodeRole::ClusterNode => {
-            (u16::MAX - BUS_PORT_OFFSET, format!(", and each bus port is {BUS_PORT_OFFSET} higher"))
-        }
-        _ => (u16::MAX, String::new()),
+    let (highest, second) = match role.second_port() {
+        Some((name, offset)) => (u16::MAX - offset, format!(", and each {name} is {offset} higher")),
+        None => (u16::MAX, String::new()),
     };
     let ports: Vec<u16> = (first..=highest).step_by(step.into()).take(count.into()).collect();
     if ports.len() < count.into() {
         return Err(Error::Usage(format!(
-            "{} starting at port {first}: ports range from 1 to {highest}{bus}",
+            "{} starting at port {first}: ports range from 1 to {highest}{second}",
             plural(count, "node")
         )));
     }

@@ -10,13 +10,14 @@ use crate::args::control::ControlArgs;
 use crate::local_nodes::status::{self, node_at};
 use crate::local_nodes::{actions, ready};
 use baseline::DeploymentBaseline;
+use client::Address;
 use clock::TestClock;
 use common::clock::POLL_MS;
 use common::{Error, InterruptCounter, print_line};
 use local::dir::{LocalNodeRole, NodeDir};
 use local::options::StartCommand;
+use local::process;
 use local::template::DeploymentTemplate;
-use local::{conf, process};
 use nix::sys::signal::{Signal, raise};
 use nix::unistd::Pid;
 use protocol::{SLOT_COUNT, slot_of};
@@ -178,15 +179,14 @@ impl<'a> ControlSession<'a> {
     /// Describes the deployment's fixed properties, such as its addresses.
     fn description(&self) -> Value {
         let dir = &self.deployment.local.dir;
-        let describe =
-            |node: &NodeDir| json!({ "host": node.address().host, "port": node.port, "url": dir.url(node) });
+        let describe = |address: Address| json!({ "host": address.host, "port": address.port, "url": dir.url(&address) });
         let servers = dir.nodes.iter().filter(|node| node.role != LocalNodeRole::Sentinel);
-        let sentinels: Vec<Value> = dir.with_role(LocalNodeRole::Sentinel).map(describe).collect();
+        let sentinels: Vec<Value> = dir.sentinels().map(describe).collect();
         let ca_file = dir.nodes[0].files_for_clients().into_iter().find(|(option, _)| *option == "cacert");
         json!({
-            "nodes": servers.map(describe).collect::<Vec<_>>(),
+            "nodes": servers.map(NodeDir::address).map(describe).collect::<Vec<_>>(),
             "sentinels": sentinels,
-            "master_name": (!sentinels.is_empty()).then_some(conf::MASTER_NAME),
+            "master_name": (!sentinels.is_empty()).then(|| dir.master_name()),
             "password": dir.password(),
             "ca_file": ca_file.map(|(_, path)| path),
             "notes": Vec::from_iter(self.deployment.blueprint.notes.iter().chain(&self.data_warnings)),

@@ -6,8 +6,7 @@ use client::{Address, Client, InfoReply};
 use common::Error;
 use common::approval::PlanApproval;
 use common::clock::{POLL_MS, wait_until_solved};
-use local::conf::MASTER_NAME;
-use local::dir::LocalNodeRole;
+use local::dir::{LocalNodeRole, NodeDir};
 use local::faults;
 use local::options::TopologyKind;
 use local::process::ProcessState;
@@ -26,8 +25,8 @@ pub(super) fn failover(port: Option<u16>, local: &LocalDeployment<'_>) -> Result
     let promoted = match (TopologyKind::of(&local.dir), port) {
         (TopologyKind::Cluster, Some(port)) => promote(port, local),
         (TopologyKind::Cluster, None) => Err(Error::Usage("specify the port of a master or replica".into())),
-        (TopologyKind::SentinelGroup, None) => order_failover(local),
-        (TopologyKind::SentinelGroup, Some(_)) => {
+        (TopologyKind::SentinelGroup | TopologyKind::Group, None) => order_failover(local),
+        (TopologyKind::SentinelGroup | TopologyKind::Group, Some(_)) => {
             Err(Error::Usage("omit the port: the Sentinels choose the replica".into()))
         }
         (TopologyKind::Server, _) => Err(Error::Usage("a single server cannot fail over".into())),
@@ -47,32 +46,33 @@ fn promote(port: u16, local: &LocalDeployment<'_>) -> Result<u16, Error> {
 }
 
 fn order_failover(local: &LocalDeployment<'_>) -> Result<u16, Error> {
-    let (sentinels, servers): (Vec<_>, Vec<_>) =
-        reachable(local).partition(|node| node.role == LocalNodeRole::Sentinel);
-    if servers.len() < 2 || 2 * sentinels.len() <= local.dir.with_role(LocalNodeRole::Sentinel).count() {
+    let sentinels = Vec::from_iter(reachable(local).filter_map(NodeDir::sentinel_address));
+    let servers = reachable(local).filter(|node| node.role != LocalNodeRole::Sentinel);
+    if servers.count() < 2 || 2 * sentinels.len() <= local.dir.sentinels().count() {
         return Err(Error::Usage(
             "a failover requires a running replica and a majority of the Sentinels".into(),
         ));
     }
     ready::wait(local, None)?;
     let old = status::master_of(local, 0)?;
-    let mut sentinel = Client::open(&sentinels[0].address(), &local.auth)?;
+    let mut sentinel = Client::open(&sentinels[0], &local.auth)?;
+    let name = local.dir.master_name();
     wait_until_solved("a new master", steady::TIMEOUT_MS, POLL_MS, local.interrupt, || {
-        advance_failover(&mut sentinel, old).map_err(|error| error.to_string())
+        advance_failover(&mut sentinel, &name, old).map_err(|error| error.to_string())
     })
 }
 
 /// Returns the new master's port if the failover has finished. Otherwise, requests a failover unless one is in
 /// progress, and returns an error. The caller must retry, because a Sentinel rejects the request until it has polled a
 /// new replica, and may also lose the leader election.
-fn advance_failover(sentinel: &mut Client, old: u16) -> Result<u16, Error> {
-    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", MASTER_NAME])?);
+fn advance_failover(sentinel: &mut Client, name: &str, old: u16) -> Result<u16, Error> {
+    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", name])?);
     let port = address_of(&entry).port;
     if port != old {
         return Ok(port);
     }
     if !has_flag(&entry, "failover_in_progress") {
-        sentinel.request(&["SENTINEL", "FAILOVER", MASTER_NAME, "COORDINATED"])?;
+        sentinel.request(&["SENTINEL", "FAILOVER", name, "COORDINATED"])?;
     }
     Err(Error::refused(sentinel.address(), "still reports the old master"))
 }
