@@ -9,6 +9,7 @@ use operations::cluster::view_of;
 use protocol::Slot;
 use std::time::Duration;
 use survey::DeploymentKind;
+use survey::group::{self, ExpectedSeed, GroupStatus};
 use survey::sentinel::{address_of, has_flag};
 
 pub(crate) const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
@@ -64,13 +65,16 @@ impl ShardLayout {
 }
 
 impl Deployment {
+    /// Connects to the deployment of a node. A member of a group stands for its voter.
     pub(crate) fn find(access: &BackupAccessArgs) -> Result<Deployment, Error> {
-        let mut logins = access.login.load()?;
-        // A signal must not wait for a slow or hung node, or no time would be left to remove unfinished files.
-        for login in [&mut logins.servers, &mut logins.sentinels] {
-            login.socket.is_canceled = Some(crate::timeout::has_signal);
-        }
-        Deployment::at(&access.node, logins, access.master.clone())
+        let mut logins = cancelable_logins(access)?;
+        let seed = group::enter(&access.node, &mut logins, ExpectedSeed::AnyNode);
+        Deployment::at(&seed, logins, access.master.clone())
+    }
+
+    /// Like [`Deployment::find`], but treats a member of a group as a single server.
+    pub(crate) fn of_node(access: &BackupAccessArgs) -> Result<Deployment, Error> {
+        Deployment::at(&access.node, cancelable_logins(access)?, access.master.clone())
     }
 
     /// Connects to `seed` and detects the kind of deployment. If it is a Sentinel, `master_name` selects one of its
@@ -195,7 +199,13 @@ impl Deployment {
             Some(name) => master.text("name") == name,
             None => masters.len() == 1,
         };
-        masters.iter().find(is_wanted).cloned().ok_or_else(|| {
+        let wanted = masters.iter().find(is_wanted);
+        // The master that such a voter has on record may have been replaced.
+        if let Some(doubt) = wanted.and_then(|master| GroupStatus::of(master)?.doubt()) {
+            let advice = "Pass another member, or back up one server with --only-node";
+            return Err(Error::not_ready(&self.seed, format!("{doubt}. {advice}")));
+        }
+        wanted.cloned().ok_or_else(|| {
             let names: Vec<String> = masters.iter().map(|master| printable(master.text("name"))).collect();
             Error::Usage(match names.is_empty() {
                 true => format!("{} monitors no master", self.seed),
@@ -218,6 +228,15 @@ impl Deployment {
             layout.view.iter().flat_map(TopologyView::members).map(|node| node.address.clone()).collect();
         Ok(layout)
     }
+}
+
+/// A signal must not wait for a slow or hung node, or no time would be left to remove unfinished files.
+fn cancelable_logins(access: &BackupAccessArgs) -> Result<DeploymentCredentials, Error> {
+    let mut logins = access.login.load()?;
+    for login in [&mut logins.servers, &mut logins.sentinels] {
+        login.socket.is_canceled = Some(crate::timeout::has_signal);
+    }
+    Ok(logins)
 }
 
 /// Returns `auth` with one-second timeouts, for nodes that the backup does not depend on.

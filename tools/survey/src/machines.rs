@@ -102,7 +102,8 @@ pub fn warnings(view: &TopologyView) -> Vec<String> {
     if (1..MASTERS_MIN).contains(&masters.len()) {
         warnings.push(format!(
             "fewer than {MASTERS_MIN} masters have slots, so no replica can be elected if one of them fails. Add \
-             masters on other machines with 'balas cluster add-node'"
+             masters on other machines with 'balas cluster add-node'. If one shard is enough, run a group \
+             (group-members) instead of a cluster"
         ));
     } else if let Some((host, count)) = critical_machine(&shards, &masters) {
         let remedy = match critical_machine(&shards, &spread(&shards)) {

@@ -21,6 +21,7 @@ const fn need(name: &'static str, arguments: &'static [&'static str]) -> Require
 const HELLO_CHANNEL: &str = "__sentinel__:hello";
 const PUBLISH_HELLO: RequiredCommand = need("PUBLISH", &[HELLO_CHANNEL, "hello"]);
 const SET_ROLE: RequiredCommand = need("SLAVEOF", &["NO", "ONE"]);
+const SAVE_ROLE: RequiredCommand = need("CONFIG REWRITE", &[]);
 const REQUEST_VOTE: RequiredCommand = need("SENTINEL IS-MASTER-DOWN-BY-ADDR", &["host", "1", "1", "*"]);
 
 const SERVER_COMMANDS: &[RequiredCommand] = &[
@@ -30,7 +31,7 @@ const SERVER_COMMANDS: &[RequiredCommand] = &[
     PUBLISH_HELLO,
     need("MULTI", &[]),
     SET_ROLE,
-    need("CONFIG REWRITE", &[]),
+    SAVE_ROLE,
     need("CLIENT KILL", &["TYPE", "normal"]),
     need("EXEC", &[]),
     RequiredCommand { is_for_handover: true, ..need("FAILOVER", &[]) },
@@ -44,6 +45,11 @@ impl RequiredCommand {
     /// Returns the command name without its subcommand, as used by `rename-command`.
     pub fn command(&self) -> &'static str {
         self.name.split(' ').next().unwrap_or(self.name)
+    }
+
+    /// Whether the voters of a group need the command too. They keep the roles in their own files.
+    pub(crate) fn is_sent_by_voters(&self) -> bool {
+        self.name != SAVE_ROLE.name
     }
 
     /// Returns the command that asks whether `user` may run this one.

@@ -1,5 +1,6 @@
 //! Queries a Sentinel and parses its replies.
 
+use super::group::{self, GroupStatus, VoterState};
 use super::link::NodeConnection;
 use super::required_commands::RequiredCommandReport;
 use client::{Address, ClientError, InfoReply, Value};
@@ -38,6 +39,21 @@ impl MonitoredMasterView {
 
     pub fn quorum(&self) -> usize {
         self.master.number("quorum").unwrap_or(0) as usize
+    }
+
+    /// Returns the state of the group, if this Sentinel is a voter.
+    pub fn group(&self) -> Option<GroupStatus> {
+        GroupStatus::of(&self.master)
+    }
+
+    /// Whether this is a voter that names no master to clients. It then flags even a running master as down.
+    pub fn is_in_doubt(&self) -> bool {
+        self.group().is_some_and(|group| group.state != VoterState::Ok)
+    }
+
+    /// Whether this is a voter that knows no roles. Its entries then only list the members.
+    pub fn is_joining(&self) -> bool {
+        self.group().is_some_and(|group| group.state == VoterState::Joining)
     }
 
     /// Returns the entry of another Sentinel, if this one knows it.
@@ -98,11 +114,17 @@ impl SentinelCapabilities {
             .prefixed(RENAMED)
             .next()
             .map(|(_, names)| names.split_whitespace().map(str::to_owned).collect());
+        // A voter accepts every user that may change the role of its server.
+        let needs = if group::is_in_group(&setup) {
+            Default::default()
+        } else {
+            RequiredCommandReport::of_sentinel(link)?
+        };
         Ok(SentinelCapabilities {
             can_coordinate: info.is_balas() || valkey_major >= Some(9),
             aborts_soon: info.is_balas(),
             renamed_commands: renamed,
-            needs: RequiredCommandReport::of_sentinel(link)?,
+            needs,
         })
     }
 }

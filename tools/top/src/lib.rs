@@ -28,6 +28,7 @@ use client::{Address, ClientError};
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
+use survey::group::{self, ExpectedSeed};
 use survey::{DeploymentKind, DeploymentSurvey};
 
 /// How long a poll waits for nodes.
@@ -61,7 +62,9 @@ pub fn run(args: &TopArgs) -> ExitCode {
 fn show(args: &TopArgs) -> Result<(), Error> {
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     let is_live = !args.once && !args.json && !is_dumb && io::stdout().is_terminal();
-    let mut survey = DeploymentSurvey::with_logins(args.node.clone(), args.login.load()?);
+    let mut logins = args.login.load()?;
+    let seed = group::enter(&args.node, &mut logins, ExpectedSeed::AnyNode);
+    let mut survey = DeploymentSurvey::with_logins(seed, logins);
     let request = views::request(args.view, None);
     let first = loop {
         let overview = survey.poll(&request, TIMEOUT);

@@ -7,6 +7,8 @@ use clap::{Args, Subcommand};
 use client::Address;
 use common::approval::ConfirmArgs;
 use common::connection::member_address;
+use common::{DeploymentCredentials, Error};
+use survey::group::{self, ExpectedSeed};
 
 #[derive(Subcommand)]
 pub(crate) enum SentinelCommand {
@@ -32,7 +34,7 @@ pub(crate) enum SentinelCommand {
 
 #[derive(Args)]
 #[command(
-    mut_arg("seed_address", |arg| arg.help("Any Sentinel: HOST:PORT, a local port, an IP address, redis://HOST:PORT, or rediss:// for TLS")),
+    mut_arg("seed_address", |arg| arg.help("Any Sentinel or member of a group: HOST:PORT, a local port, an IP address, redis://HOST:PORT, or rediss:// for TLS")),
     mut_arg("host", |arg| arg.help("The Sentinel's host. Short form: -h HOST [default: 127.0.0.1]")),
     mut_arg("port", |arg| arg.help("The Sentinel's port [default: 26379]"))
 )]
@@ -44,6 +46,14 @@ pub(crate) struct SentinelSeedArgs {
     pub place: SeedAddressArgs,
     #[command(flatten)]
     pub login: SentinelLoginArgs,
+}
+
+impl SentinelSeedArgs {
+    /// Returns the first Sentinel and the logins. If the address is a member of a group, that Sentinel is its voter.
+    pub(crate) fn enter(&self) -> Result<(Address, DeploymentCredentials), Error> {
+        let mut logins = self.login.load()?;
+        Ok((group::enter(&self.sentinel, &mut logins, ExpectedSeed::Sentinel), logins))
+    }
 }
 
 #[derive(Args)]

@@ -23,6 +23,7 @@ use config::text_file;
 use nodes::TargetNodes;
 use stages::{ChangeStage, NodeChangeStep};
 use std::path::Path;
+use survey::group::{self, ExpectedSeed};
 use survey::setup::SetupCategory;
 
 /// Prefixes of the error replies that `balas cli acl genpass > FILE` may write instead of a password.
@@ -59,6 +60,8 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
             passwords::log_in_with(&mut logins.sentinels, args.name.as_bytes(), &input);
         }
     }
+    let target = command.target();
+    target.node = group::enter(&target.node, &mut logins, ExpectedSeed::AnyNode);
     let nodes = &mut TargetNodes::find(command.target(), &logins)?;
     let stages = match &command {
         ChangeCommand::Set { directive, .. } => {

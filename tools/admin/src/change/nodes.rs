@@ -1,10 +1,11 @@
 //! Finds and connects to the nodes that a change applies to.
 
 use crate::args::change::ChangeTargetArgs;
-use client::{Address, Client, ConnectConfig, ServerRole, attribute};
+use client::{Address, Client, ConnectConfig, InfoReply, ServerRole, attribute};
 use common::parallel::in_parallel;
 use common::{DeploymentCredentials, Error};
 use std::collections::{BTreeMap, BTreeSet};
+use survey::group::GroupStatus;
 use survey::setup::rules::DEFAULT_USER;
 use survey::setup::{NodeSetup, SetupCategory};
 use survey::{DeploymentKind, DeploymentOverview, DeploymentSurvey, NodeRole};
@@ -56,6 +57,16 @@ impl TargetNode {
         self.role == NodeRole::Sentinel
     }
 
+    /// Whether this is the voter of a group. It has no users or credentials of its own.
+    pub(super) fn is_voter(&self) -> bool {
+        self.is_sentinel() && self.setup.is_in_group
+    }
+
+    /// Returns a Sentinel's entries of SENTINEL MASTERS.
+    pub(super) fn monitored_masters(&mut self) -> Result<Vec<InfoReply>, Error> {
+        Ok(self.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(InfoReply::from_pairs).collect())
+    }
+
     pub(super) fn user(&self, name: &str) -> Option<&[u8]> {
         self.setup.get(SetupCategory::User, name.as_bytes())
     }
@@ -91,6 +102,8 @@ pub(super) struct TargetNodes {
     pub masters: Vec<String>,
     /// Whether the Sentinels also monitor servers that the change does not apply to.
     pub has_other_masters: bool,
+    /// The member of a group that only votes. No command can change its users or directives.
+    pub witness: Option<Address>,
 }
 
 impl TargetNodes {
@@ -130,7 +143,22 @@ impl TargetNodes {
         }
         // Change replicas first, so that a harmful change is noticed before it reaches a master.
         all.sort_by_key(|node| (node.role != NodeRole::Replica, node.is_sentinel(), node.address.clone()));
-        Ok(TargetNodes { all, absent, is_for_sentinels: target.sentinels, masters, has_other_masters })
+        let voter = all.iter_mut().find(|node| node.is_voter());
+        if voter.is_some() && target.sentinels {
+            return Err(Error::Usage(
+                "omit --sentinels: the voters of a group have the users of their servers".into(),
+            ));
+        }
+        let entries = voter.map(TargetNode::monitored_masters).transpose()?.unwrap_or_default();
+        let witness = entries.first().and_then(|entry| GroupStatus::of(entry)?.witness);
+        Ok(TargetNodes {
+            all,
+            absent,
+            is_for_sentinels: target.sentinels,
+            masters,
+            has_other_masters,
+            witness,
+        })
     }
 
     /// Fails if a node that needs the change has joined or restarted since the nodes were found.

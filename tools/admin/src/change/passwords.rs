@@ -8,7 +8,7 @@
 use super::directives;
 use super::nodes::{TargetNode, TargetNodes, sentinel_users};
 use super::stages::{ChangeStage, NodeChangeStep, TIMEOUT_MS};
-use client::{Client, ConnectConfig, InfoReply};
+use client::{Client, ConnectConfig};
 use common::clock::wait_for;
 use common::{Error, InterruptCounter};
 use survey::sentinel::{address_of, has_flag};
@@ -138,6 +138,9 @@ fn switch_links(
     let mut stage = ChangeStage::new(title, &[SetupCategory::Directive], Some("masterauth"), []);
     for at in 0..nodes.all.len() {
         let node = &nodes.all[at];
+        if node.is_voter() {
+            continue;
+        }
         // Set `masterauth` even on a master that has none, provided that it has peers: it may become a replica later.
         let is_caller = match &node.setup.link {
             Some(link) if link.hash.is_none() && !nodes.have_links() => false,
@@ -201,7 +204,7 @@ fn sentinel_step(
     let (texts, commands): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
     // Wait for this Sentinel to reconnect before changing the next one, so that failover remains possible.
     let step = NodeChangeStep::new(at, texts.join(", "), commands).until(move |node| {
-        let entries = entries(node)?;
+        let entries = node.monitored_masters()?;
         let mut changed =
             entries.iter().filter(|entry| masters.iter().any(|name| name == entry.text("name")));
         Ok(!changed.any(|entry| has_flag(entry, "disconnected")))
@@ -209,15 +212,12 @@ fn sentinel_step(
     Ok((!texts.is_empty()).then_some(step))
 }
 
-fn entries(sentinel: &mut TargetNode) -> Result<Vec<InfoReply>, Error> {
-    Ok(sentinel.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(InfoReply::from_pairs).collect())
-}
-
 /// Returns the username that a Sentinel uses for `master`, or `None` if it does not monitor that master.
 fn user_for_master(nodes: &mut TargetNodes, sentinel: usize, master: &str) -> Result<Option<String>, Error> {
     let Some(auth) = nodes.chosen().next().map(|(_, server)| server.auth.clone()) else { return Ok(None) };
     let sentinel = &mut nodes.all[sentinel];
-    let Some(entry) = entries(sentinel)?.into_iter().find(|entry| entry.text("name") == master) else {
+    let Some(entry) = sentinel.monitored_masters()?.into_iter().find(|entry| entry.text("name") == master)
+    else {
         return Ok(None);
     };
     let id = sentinel.client.request(&["SENTINEL", "MYID"])?.text();

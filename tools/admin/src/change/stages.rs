@@ -69,6 +69,13 @@ impl ChangeStage {
         ChangeStage { title, saves, name, steps, losses: Vec::new(), needs_sentinels: false }
     }
 
+    /// Whether the stage changes a user, a role, or the login of connections between nodes.
+    fn affects_logins(&self) -> bool {
+        self.name.as_deref().is_some_and(|name| {
+            self.saves.contains(&SetupCategory::User) || ["masterauth", "masteruser"].contains(&name)
+        })
+    }
+
     fn absent<'a>(&self, nodes: &'a TargetNodes) -> Vec<&'a Error> {
         let needs_sentinels = self.needs_sentinels || nodes.is_for_sentinels;
         nodes
@@ -110,6 +117,12 @@ pub(super) fn run(
     let at_risk = BTreeSet::from_iter(at_risk.map(|(node, _)| node.address.to_string()));
     if !at_risk.is_empty() && !target.no_save {
         plan.steps.push(include_warning(&Vec::from_iter(at_risk).join(" ")));
+    }
+    if let Some(witness) = nodes.witness.as_ref().filter(|_| stages.iter().any(ChangeStage::affects_logins)) {
+        plan.steps.push(format!(
+            "Warning: the witness {witness} reads users and passwords only from its files. Make this change there \
+             too, and restart it."
+        ));
     }
     let permit = AllowedDataLoss::of(&plan.losses);
     let question = prompt::is_interactive().then_some("Continue?");

@@ -29,9 +29,11 @@ const CLUSTER_LINK_COMMANDS: &[&str] =
     &["PING", "PSYNC ? -1", "REPLCONF", "CLUSTER SYNCSLOTS a", "FT._SHARD a", "FT._MERGE a"];
 #[rustfmt::skip]
 const SENTINEL_COMMANDS: &[&str] = &[
-    "PING", "INFO", "MULTI", "EXEC", "SLAVEOF NO ONE", "CONFIG REWRITE", "CLIENT KILL TYPE normal", "CLIENT SETNAME a",
+    "CONFIG REWRITE", "PING", "INFO", "MULTI", "EXEC", "SLAVEOF NO ONE", "CLIENT KILL TYPE normal", "CLIENT SETNAME a",
     "SUBSCRIBE __sentinel__:hello", "PUBLISH __sentinel__:hello a",
 ];
+/// The voters of a group send no CONFIG REWRITE.
+const VOTER_COMMANDS: &[&str] = SENTINEL_COMMANDS.split_at(1).1;
 
 pub(super) fn set(
     nodes: &mut TargetNodes,
@@ -183,7 +185,7 @@ pub(super) fn clients(node: &mut TargetNode, name: &str) -> Result<Vec<Dependent
         found.push(DependentClient {
             who: "the Sentinels".to_owned(),
             login: None,
-            commands: SENTINEL_COMMANDS,
+            commands: if node.setup.is_in_group { VOTER_COMMANDS } else { SENTINEL_COMMANDS },
         });
     }
     Ok(found)

@@ -38,13 +38,13 @@ pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool)
     if is_json {
         return report::print(&group, &findings.problems, &warnings, &findings.notes);
     }
-    for view in &group.first.views {
+    for view in group.first.views.iter().filter(|view| !view.is_joining()) {
         print_line!(
             "{}: master {}, {}, {}, quorum {}",
             view.name(),
             view.master_address(),
             plural(view.replicas.len(), "replica"),
-            plural(view.sentinel_count(), "Sentinel"),
+            plural(view.sentinel_count(), if group.has_voters() { "voter" } else { "Sentinel" }),
             view.quorum()
         );
     }

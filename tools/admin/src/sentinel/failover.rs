@@ -24,9 +24,8 @@ use survey::rules::sentinel::SentinelFindings;
 const WARM_UP_MS: u64 = 1000;
 
 pub(super) fn run(args: &SentinelFailoverArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
-    let seed = &args.seed.sentinel;
-    let logins = args.seed.login.load()?;
-    let (name, group) = healthy_group(args, &logins)?;
+    let (ref seed, logins) = args.seed.enter()?;
+    let (name, group) = healthy_group(args, seed, &logins)?;
     let old = group.first.views[0].master_address();
     let method = FailoverMethod::of(&group);
     let mut plan = ChangePlan::of_steps([format!("Replace the master of {name}, {old}, with a replica.")]);
@@ -43,9 +42,8 @@ pub(super) fn run(args: &SentinelFailoverArgs, interrupt: &InterruptCounter) -> 
 
 pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
     output::reserve_for_json(args.json);
-    let seed = &args.failover.seed.sentinel;
-    let logins = args.failover.seed.login.load()?;
-    let (name, group) = healthy_group(&args.failover, &logins)?;
+    let (ref seed, logins) = args.failover.seed.enter()?;
+    let (name, group) = healthy_group(&args.failover, seed, &logins)?;
     let old = group.first.views[0].master_address();
     let method = if args.no_pause { FailoverMethod::Forced } else { FailoverMethod::of(&group) };
     let Some(approval) = approve(args, &name, &old, &method)? else { return Ok(()) };
@@ -68,9 +66,9 @@ pub(super) fn test(args: &SentinelFailoverTestArgs, interrupt: &InterruptCounter
 /// Returns the master's name and the state of its Sentinels and servers. Fails if a failover is not possible.
 fn healthy_group(
     args: &SentinelFailoverArgs,
+    seed: &Address,
     logins: &DeploymentCredentials,
 ) -> Result<(String, SentinelGroup), Error> {
-    let seed = &args.seed.sentinel;
     let name = select_master(&check::survey(seed, logins)?, args.master.as_deref())?;
     let group = handover::survey_of(&name, seed, logins)?;
     problems::report(SUBJECT, &SentinelFindings::of(&group).problems)?;

@@ -187,6 +187,7 @@ impl PlannedFailover<'_> {
         require_permissions(&mut old)?;
         let group = survey_of(self.name, self.seed, self.logins)?;
         let replicas: Vec<Address> = group.first.views[0].replicas.iter().map(address_of).collect();
+        let saves_role = !group.has_voters();
         pause_writes(&mut old)?;
         let ordered =
             replicas::wait_caught_up(&mut old, &replicas, &self.logins.servers, CATCH_UP_MS, interrupt)
@@ -209,7 +210,7 @@ impl PlannedFailover<'_> {
         let outcome = self.pause_until_outcome(sentinel.address(), old, interrupt)?;
         // Retry, because the Sentinels can disconnect this client when they reconfigure the server.
         wait_until_solved("the old master", TIMEOUT_MS, POLL_MS, &InterruptCounter::default(), || {
-            self.release(&outcome).map_err(|error| error.to_string())
+            self.release(&outcome, saves_role).map_err(|error| error.to_string())
         })?;
         self.require_promotion(outcome, sentinel.address())
     }
@@ -242,7 +243,7 @@ impl PlannedFailover<'_> {
     }
 
     /// Demotes the old master if a replica was promoted, and then unpauses writes.
-    fn release(&self, outcome: &FailoverOutcome) -> Result<(), Error> {
+    fn release(&self, outcome: &FailoverOutcome, saves_role: bool) -> Result<(), Error> {
         let mut old = Client::open_any(self.old, &self.logins.servers)?;
         if let FailoverOutcome::Promoted(master) = outcome {
             // Renew the pause first: if REPLICAOF is rejected, writes must stay blocked until the Sentinels demote this
@@ -250,8 +251,10 @@ impl PlannedFailover<'_> {
             pause_writes(&mut old)?;
             if old.info()?.is_master() {
                 old.request(&["REPLICAOF", &master.host, &master.port.to_string()])?;
-                // Persist the new role, as a Sentinel would. Ignore errors: the server may have no config file.
-                let _ = old.call(&["CONFIG", "REWRITE"]);
+                if saves_role {
+                    // Persist the new role, as a Sentinel would. Ignore errors: the server may have no config file.
+                    let _ = old.call(&["CONFIG", "REWRITE"]);
+                }
             }
         }
         Ok(old.request(&["CLIENT", "UNPAUSE"]).map(drop)?)

@@ -25,9 +25,11 @@ pub(crate) fn run(command: SentinelCommand) -> Result<(), Error> {
             &InterruptCounter::catch_signals()?,
         ),
         SentinelCommand::Status(args) => {
-            status::run(&args.seed.sentinel, &args.seed.login.load()?, args.json)
+            args.seed.enter().and_then(|(seed, logins)| status::run(&seed, &logins, args.json))
         }
-        SentinelCommand::Check(args) => check::run(&args.seed.sentinel, &args.seed.login.load()?, args.json),
+        SentinelCommand::Check(args) => {
+            args.seed.enter().and_then(|(seed, logins)| check::run(&seed, &logins, args.json))
+        }
         SentinelCommand::Failover(args) => failover::run(&args, &InterruptCounter::catch_signals()?),
         SentinelCommand::Restart(args) => restart::run(&args, &InterruptCounter::catch_signals()?),
         SentinelCommand::Fault(command) => {

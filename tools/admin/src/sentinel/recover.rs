@@ -20,8 +20,8 @@ use survey::sentinel::MonitoredMasterView;
 const ATTEMPTS: usize = 8;
 
 pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
-    let logins = &args.seed.login.load()?;
-    let group = check::survey(&args.seed.sentinel, logins)?;
+    let (seed, logins) = &args.seed.enter()?;
+    let group = check::survey(seed, logins)?;
     let has_winner =
         |view: &&MonitoredMasterView| view.servers().any(|server| is_same(&server, &args.data_from));
     let of_winner = group.first.views.iter().find(has_winner).map(MonitoredMasterView::name);
@@ -33,6 +33,9 @@ pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &InterruptCounter) -> R
     let info = Client::open(&winner, &logins.servers)?.info()?;
     if info.is_in_cluster() || info.role().is_none() {
         return Err(Error::refused(&winner, "is not a server that Sentinels can monitor"));
+    }
+    if let Some(view) = group.first.view(name).filter(|_| group.has_voters()) {
+        require_recoverable(view, group.answers().count(), &winner)?;
     }
     if let Some(master) = unknown_master(&info, &others, logins) {
         print_line!(
@@ -47,7 +50,7 @@ pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &InterruptCounter) -> R
             "Warning: the quorum is {}, but {} knows only {}. Run this command for each Sentinel that it does not know, and send \
              REPLICAOF {} {} to each server that is not listed below.",
             view.quorum(),
-            args.seed.sentinel,
+            seed,
             plural(view.sentinel_count(), "Sentinel"),
             winner.host,
             winner.port
@@ -58,13 +61,29 @@ pub(super) fn run(args: &SentinelRecoverArgs, interrupt: &InterruptCounter) -> R
     };
     let sentinels =
         group.answers().filter(|(_, answer)| answer.view(name).is_some()).map(|(address, _)| address.clone());
-    let recovery =
-        MasterRecovery { name, winner: &winner, sentinels: sentinels.collect(), others: &others, logins };
+    let (sentinels, is_group) = (sentinels.collect(), group.has_voters());
+    let recovery = MasterRecovery { name, winner: &winner, sentinels, is_group, others: &others, logins };
     recovery.order()?;
     wait_until_solved("the other servers", COPY_TIMEOUT_MS, POLL_MAX_MS, interrupt, || {
         recovery.unsettled().map_err(|error| error.to_string())?.map_or(Ok(()), Err)
     })?;
     chosen_data::report(&winner, &Client::open(&winner, &logins.servers)?.info()?, &others);
+    Ok(())
+}
+
+/// Fails if a group of which `voters` answer could not serve clients with `winner` as its master.
+fn require_recoverable(view: &MonitoredMasterView, voters: usize, winner: &Address) -> Result<(), Error> {
+    if view.servers().all(|server| server != *winner) {
+        return Err(Error::refused(winner, "is not a server in group-members"));
+    }
+    if voters < view.quorum() {
+        return Err(Error::Unhealthy(format!(
+            "only {voters} of {} members can be reached, and a master needs {}. Start more members, if necessary with \
+             empty directories. Nothing has changed",
+            view.sentinel_count(),
+            view.quorum()
+        )));
+    }
     Ok(())
 }
 
@@ -111,6 +130,7 @@ struct MasterRecovery<'a> {
     name: &'a str,
     winner: &'a Address,
     sentinels: Vec<Address>,
+    is_group: bool,
     others: &'a [ShardNodeInfo],
     logins: &'a DeploymentCredentials,
 }
@@ -148,16 +168,24 @@ impl MasterRecovery<'_> {
             }
             result => result?,
         }
-        save_role(self.winner, auth);
+        self.save_role(self.winner);
         // Send REPLICAOF ourselves instead of leaving it to the Sentinels. To protect its data, a Balas replica may
         // refuse to sync from the new master. REPLICAOF overrides that refusal, but not when it comes from a Sentinel.
         // Ignore errors, because the Sentinels' REPLICAOF is enough in all other cases.
         for (other, _) in self.others.iter().filter(|(_, info)| info.is_some()) {
             if send_with_retries(other, auth, &["REPLICAOF", host, port]).is_ok() {
-                save_role(other, auth);
+                self.save_role(other);
             }
         }
         Ok(())
+    }
+
+    /// Persists a server's role with CONFIG REWRITE, as a Sentinel would. In a group, the voter's file has the role.
+    fn save_role(&self, server: &Address) {
+        if !self.is_group {
+            // Ignore errors: the server may have no config file.
+            let _ = send_with_retries(server, &self.logins.servers, &["CONFIG", "REWRITE"]);
+        }
     }
 
     /// Returns a reason to keep waiting, such as a Sentinel that reports a different master or a server that has not
@@ -181,12 +209,6 @@ impl MasterRecovery<'_> {
         }
         Ok(None)
     }
-}
-
-/// Persists a server's role with CONFIG REWRITE, as a Sentinel would. Ignores errors, because the server may have no
-/// config file.
-fn save_role(server: &Address, auth: &ConnectConfig) {
-    let _ = send_with_retries(server, auth, &["CONFIG", "REWRITE"]);
 }
 
 /// Sends a command, trying up to `ATTEMPTS` times to get a reply. Retries are needed because Sentinels disconnect a

@@ -21,6 +21,7 @@ pub(super) fn print(
             "host": host,
             "port": port,
             "quorum": view.quorum(),
+            "group": view.group().is_some(),
             "protection": group.info(&view.master_address()).and_then(FailoverProtection::of),
             "nodes": nodes(view, group),
         })

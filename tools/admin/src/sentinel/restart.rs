@@ -1,4 +1,5 @@
-//! `restart`: performs a [rolling restart](crate::restart) of the Sentinels, the replicas and then the master.
+//! `restart`: performs a [rolling restart](crate::restart) of the Sentinels, the replicas and then the master. In a group,
+//! a voter restarts with its server, so the only separate Sentinel is the witness.
 //!
 //! The old master stays a replica, because the Sentinels choose the replica to promote.
 
@@ -16,6 +17,7 @@ use common::clock::wait_until_solved;
 use common::{DeploymentCredentials, Error, InterruptCounter, print_line};
 use operations::{replicas, steady};
 use std::collections::BTreeMap;
+use survey::group::voter_of;
 use survey::rules::sentinel::{SentinelFindings, is_same};
 use survey::sentinel::{MonitoredMasterView, address_of, is_down};
 use survey::{FailoverProtection, NodeRole, ProtectionCause, SentinelGroup};
@@ -26,6 +28,8 @@ const POLL_MAX_MS: u64 = 500;
 /// A process of the deployment.
 struct MonitoredProcess {
     address: Address,
+    /// Where the process accepts commands. For a witness, this is its voter.
+    contact: Address,
     /// The role when the plan was made.
     role: NodeRole,
 }
@@ -45,7 +49,7 @@ struct MonitoredDeployment<'a> {
 }
 
 pub(super) fn run(args: &SentinelRestartArgs, interrupt: &InterruptCounter) -> Result<(), Error> {
-    let (seed, logins) = (&args.seed.sentinel, args.seed.login.load()?);
+    let (ref seed, logins) = args.seed.enter()?;
     let state = check::survey(seed, &logins)?;
     let name = select_master(&state, args.master.as_deref())?;
     let timeout_ms = args.options.timeout_ms();
@@ -64,10 +68,22 @@ pub(super) fn run(args: &SentinelRestartArgs, interrupt: &InterruptCounter) -> R
 
 fn processes_of(state: &SentinelGroup) -> BTreeMap<String, MonitoredProcess> {
     let view = &state.first.views[0];
-    let servers = view.replicas.iter().map(|entry| (address_of(entry), NodeRole::Replica));
-    let sentinels = state.sentinel_entries(view).map(|entry| (address_of(entry), NodeRole::Sentinel));
-    let all = servers.chain(sentinels).chain([(view.master_address(), NodeRole::Master)]);
-    all.map(|(address, role)| (address.to_string(), MonitoredProcess { address, role })).collect()
+    let process = |entry: &InfoReply, role| MonitoredProcess {
+        address: address_of(entry),
+        contact: address_of(entry),
+        role,
+    };
+    let mut all = vec![process(&view.master, NodeRole::Master)];
+    all.extend(view.replicas.iter().map(|entry| process(entry, NodeRole::Replica)));
+    match view.group() {
+        Some(group) => all.extend(group.witness.map(|address| MonitoredProcess {
+            contact: voter_of(&address),
+            address,
+            role: NodeRole::Sentinel,
+        })),
+        None => all.extend(state.sentinel_entries(view).map(|entry| process(entry, NodeRole::Sentinel))),
+    }
+    all.into_iter().map(|process| (process.address.to_string(), process)).collect()
 }
 
 impl MonitoredDeployment<'_> {
@@ -83,8 +99,9 @@ impl MonitoredDeployment<'_> {
         };
         let only: Vec<&String> = only.iter().map(find).collect::<Result<_, _>>()?;
         let mut chosen = Vec::new();
+        let sentinel = if self.state.has_voters() { "witness" } else { "Sentinel" };
         for (role, word) in
-            [(NodeRole::Sentinel, "Sentinel"), (NodeRole::Replica, "replica"), (NodeRole::Master, "master")]
+            [(NodeRole::Sentinel, sentinel), (NodeRole::Replica, "replica"), (NodeRole::Master, "master")]
         {
             let nodes = self.nodes.iter().filter(|(id, _)| only.is_empty() || only.contains(id));
             chosen.extend(nodes.filter(|(_, node)| node.role == role).map(|(id, node)| RestartNode {
@@ -163,7 +180,7 @@ impl RestartableDeployment for MonitoredDeployment<'_> {
     fn processes(&self) -> NodeProcesses {
         let process = |(id, node): (&String, &MonitoredProcess)| {
             let info = match node.role {
-                NodeRole::Sentinel => self.sentinel_info(&node.address)?,
+                NodeRole::Sentinel => self.sentinel_info(&node.contact)?,
                 _ => self.state.info(&node.address)?,
             };
             Some((id.clone(), (node.address.clone(), info.clone())))
@@ -175,16 +192,17 @@ impl RestartableDeployment for MonitoredDeployment<'_> {
         let node = &self.nodes[id];
         let auth =
             if node.role == NodeRole::Sentinel { &self.logins.sentinels } else { &self.logins.servers };
-        Ok(self.client.insert(Client::open_any(&node.address, auth)?))
+        Ok(self.client.insert(Client::open_any(&node.contact, auth)?))
     }
 
     fn variables(&self, id: &str) -> Result<CommandVariables, Error> {
-        let MonitoredProcess { address, role } = &self.nodes[id];
-        let mode = if *role == NodeRole::Sentinel { "sentinel" } else { "server" };
+        let MonitoredProcess { address, contact, role } = &self.nodes[id];
+        let mode =
+            if *role == NodeRole::Sentinel && !self.state.has_voters() { "sentinel" } else { "server" };
         Ok(CommandVariables {
             address: address.clone(),
             hostname: None,
-            client_port: address.port,
+            client_port: contact.port,
             further: ("BALAS_MODE", mode.to_owned()),
         })
     }

@@ -21,7 +21,7 @@ pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool)
     for error in errors {
         print_line!("  note: {error}");
     }
-    for view in &group.first.views {
+    for view in group.first.views.iter().filter(|view| !view.is_joining()) {
         let name = view.name();
         let master = view.master_address();
         let quorum = view.quorum();

@@ -163,7 +163,7 @@ impl<'a> FailoverTestWriter<'a> {
 pub(super) fn master_address(sentinel: &mut Client, master: &str) -> Result<Address, Error> {
     let reply = sentinel.request(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", master])?;
     let [ip, port] = reply.items() else {
-        let unknown = ClientError::Reply(format!("ERR the Sentinel does not know the master '{master}'"));
+        let unknown = ClientError::Reply(format!("ERR the Sentinel names no master for '{master}'"));
         return Err(unknown.at(sentinel.address()).into());
     };
     let port = port.text().parse().unwrap_or(0);

@@ -62,7 +62,8 @@ struct BackupRunner<'s> {
 pub(crate) fn run(args: &BackupArgs, location: &StorageLocation) -> Result<(), Error> {
     interrupt_message::set("No backup was saved, and the nodes are unchanged. Run the same command again.");
     let seed = &args.access.node;
-    let mut deployment = Deployment::find(&args.access)?;
+    let find = if args.only_node { Deployment::of_node } else { Deployment::find };
+    let mut deployment = find(&args.access)?;
     if args.only_node && deployment.kind == DeploymentKind::Sentinel {
         return Err(Error::Usage(format!("--only-node requires a server, but {seed} is a Sentinel")));
     }

@@ -17,7 +17,7 @@ const SENTINELS_MAX: usize = 100;
 
 /// The replies from one Sentinel, its peers and the servers that they monitor.
 pub struct SentinelGroup {
-    /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable.
+    /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable or in doubt.
     pub seed: Address,
     pub first: SentinelReplies,
     /// All other Sentinels, discovered through the seed or its peers.
@@ -50,6 +50,11 @@ impl SentinelGroup {
         view.sentinels.iter().chain(own)
     }
 
+    /// Whether the Sentinels are the voters of a group.
+    pub fn has_voters(&self) -> bool {
+        self.first.views.iter().any(|view| view.group().is_some())
+    }
+
     pub fn info(&self, server: &Address) -> Option<&InfoReply> {
         Some(&self.servers.get(server)?.as_ref().ok()?.info)
     }
@@ -73,7 +78,10 @@ impl SentinelDiscovery {
             .filter_map(|(address, target)| Some((address.clone(), target.current()?.sentinel.clone()?)))
             .collect();
         // The seed may also have answered at its announced address, so deduplicate by ID, preferring the seed address.
-        answers.sort_by_key(|(address, _)| address != seed);
+        // A voter in doubt comes last, because it may have missed a failover.
+        answers.sort_by_key(|(address, answer)| {
+            (answer.views.iter().any(MonitoredMasterView::is_in_doubt), address != seed)
+        });
         let mut ids = BTreeSet::new();
         answers.retain(|(_, answer)| ids.insert(answer.id.clone()));
         let is_current = !answers.is_empty();

@@ -5,6 +5,7 @@
 
 mod slots;
 mod bus_links;
+mod group;
 pub mod hellos;
 pub mod in_sync;
 pub mod protection;
@@ -42,7 +43,7 @@ pub(super) fn problems(
     }
     let infos =
         layout.members().map(|member| (&member.address, member.sample(targets).map(|sample| &sample.info)));
-    problems.extend(restarts::problems(&infos.collect(), sentinels.as_ref().map(|group| &group.seed)));
+    problems.extend(restarts::of_nodes(infos.collect(), sentinels.as_ref()));
     problems.extend(sentinels.into_iter().flat_map(sentinel::summary));
     // Skip the replication rules if a failed master has taken the cluster down, because every shard could then be
     // reported as waiting.

@@ -97,7 +97,7 @@ pub(super) fn check_network(kind: DeploymentKind) -> &'static str {
         DeploymentKind::Cluster => {
             "Check the network and firewalls between them, the cluster bus port, and their logs for links refused because of a password, cluster-auth or cluster-secret"
         }
-        _ => "Check the network and firewalls between them, and the Sentinels' auth-pass",
+        _ => "Check the network and firewalls between them, and the password with which the Sentinels log in",
     }
 }
 

@@ -31,7 +31,9 @@ impl RejectedCommandFindings {
             let doubt = needs.doubt.iter().map(|doubt| {
                 (RejectionImpact::Doubt, format!("the failover commands are not verified: {doubt}"))
             });
-            let unmet = needs.unmet.iter().map(|(need, obstacle)| judge(need, obstacle, group));
+            let unmet =
+                needs.unmet.iter().filter(|(need, _)| !group.has_voters() || need.is_sent_by_voters());
+            let unmet = unmet.map(|(need, obstacle)| judge(need, obstacle, group));
             found.extend(unmet.chain(doubt).map(|finding| (finding, address.clone())));
         };
         for address in group.first.views.iter().flat_map(MonitoredMasterView::servers) {

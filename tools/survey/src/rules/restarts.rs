@@ -9,12 +9,24 @@ use std::collections::BTreeMap;
 /// Returns the problems of the servers that Sentinels monitor.
 pub fn of_sentinels(group: &SentinelGroup) -> Vec<HealthProblem> {
     let infos = group.servers.keys().map(|address| (address, group.info(address)));
-    problems(&infos.collect(), Some(&group.seed))
+    of_nodes(infos.collect(), Some(group))
+}
+
+/// Like [`problems`], but leaves out the members of a group that replicate their own address. Such a member has lost
+/// its directory and waits for its voter to join, so its data must not be recommended.
+pub(super) fn of_nodes(
+    mut nodes: BTreeMap<&Address, Option<&InfoReply>>,
+    sentinels: Option<&SentinelGroup>,
+) -> Vec<HealthProblem> {
+    if sentinels.is_some_and(SentinelGroup::has_voters) {
+        nodes.retain(|address, info| info.and_then(InfoReply::master).as_ref() != Some(*address));
+    }
+    problems(&nodes, sentinels.map(|group| &group.seed))
 }
 
 /// Reports nodes that are waiting after a restart. `nodes` maps each address to its INFO, or to `None` if the node is
 /// unreachable. `sentinel` is any Sentinel that monitors the nodes.
-pub(super) fn problems(
+fn problems(
     nodes: &BTreeMap<&Address, Option<&InfoReply>>,
     sentinel: Option<&Address>,
 ) -> Vec<HealthProblem> {

@@ -44,8 +44,9 @@ impl SentinelFindings {
     fn of_failover(group: &SentinelGroup) -> SentinelFindings {
         let mut findings = SentinelFindings::default();
         findings.problems.extend(no_master(group));
+        findings.problems.extend(super::group::problems(group));
         findings.check_sentinels(group);
-        for view in &group.first.views {
+        for view in group.first.views.iter().filter(|view| !view.is_joining()) {
             findings.check_views(view, group);
             findings.check_number_of_sentinels(view);
             findings.check_addresses(view, group);
@@ -66,7 +67,9 @@ impl SentinelFindings {
 
     /// Reports Sentinels that count toward the majority but are unreachable, have a new ID, or are in TILT mode.
     fn check_sentinels(&mut self, group: &SentinelGroup) {
-        let forget = if may_reset(group) {
+        let forget = if group.has_voters() {
+            "restart or replace its member"
+        } else if may_reset(group) {
             "restart or replace it. If the others still list it after that, send them SENTINEL RESET, one at a time"
         } else {
             "restart it with its sentinel.conf if you can"
@@ -102,6 +105,9 @@ impl SentinelFindings {
                 self.problem(format!("{name}: Sentinel {address} does not monitor this master"));
                 continue;
             };
+            if view.is_in_doubt() {
+                continue;
+            }
             let other_master = view.master_address();
             let other_quorum = view.quorum();
             if other_master != master {
@@ -161,8 +167,9 @@ impl SentinelFindings {
         let is_local = |address: &Address| address.ip().is_ok_and(|ip| ip.is_loopback());
         let master = view.master_address();
         if is_local(&master) && !is_local(&group.seed) {
+            let directive = if group.has_voters() { "group-members" } else { "sentinel monitor" };
             self.problem(format!(
-                "{}: clients on other machines get the address {master}: use the master's network address in 'sentinel monitor'",
+                "{}: clients on other machines get the address {master}: use the master's network address in '{directive}'",
                 view.name()
             ));
         }
@@ -175,7 +182,7 @@ impl SentinelFindings {
             self.problem(format!("{name}: a failover is in progress"));
         }
         // Report this only if we can reach the master. An unreachable one is reported below.
-        if is_down(&view.master) && group.info(&address).is_some() {
+        if is_down(&view.master) && !view.is_in_doubt() && group.info(&address).is_some() {
             self.problem(format!(
                 "{name}: Sentinel {} reports that the master {address} is down",
                 group.seed
@@ -185,10 +192,11 @@ impl SentinelFindings {
         if !answer.info.is_master() {
             self.problem(format!("{name}: {address} should be the master, but is a replica"));
         }
-        self.check_password(name, &address, answer);
+        self.check_password(view, &address, answer);
         if answer.info.text("sentinel_watch").contains("early_failover=0") {
+            let timeout = if group.has_voters() { "group-timeout" } else { "down-after-milliseconds" };
             self.note(format!(
-                "{name}: a crash of {address} is detected only after down-after-milliseconds. An early failover \
+                "{name}: a crash of {address} is detected only after {timeout}. An early failover \
                  requires crash-detection, a writable directory, and a master that can become a replica"
             ));
         }
@@ -232,7 +240,7 @@ impl SentinelFindings {
             if let Some(problem) = replication_problem(&answer.info, &master).filter(|_| !lacks_master) {
                 self.problem(format!("{name}: the replica {address} {problem}"));
             }
-            self.check_password(name, &address, answer);
+            self.check_password(view, &address, answer);
         }
     }
 
@@ -252,10 +260,13 @@ impl SentinelFindings {
         }
     }
 
-    /// Checks for a missing `masterauth`, which goes unnoticed until a failover makes the master a replica.
-    fn check_password(&mut self, name: &str, address: &Address, answer: &NodeSample) {
+    /// Checks for a missing `masterauth`, which goes unnoticed until a failover makes the master a replica. In a group,
+    /// it defaults to `requirepass`.
+    fn check_password(&mut self, view: &MonitoredMasterView, address: &Address, answer: &NodeSample) {
+        let name = view.name();
         let has_password = answer.config.get("requirepass").is_some_and(|password| !password.is_empty());
-        let uses_own_password = answer.info.text("sentinel_watch").contains("early_failover=1");
+        let uses_own_password =
+            view.group().is_some() || answer.info.text("sentinel_watch").contains("early_failover=1");
         if has_password && has_setting(answer, "masterauth", "") && !uses_own_password {
             self.problem(format!(
                 "{name}: {address} has requirepass but no masterauth, so it cannot become a replica of another master"
@@ -279,8 +290,9 @@ pub fn summary(mut group: SentinelGroup) -> Vec<HealthProblem> {
 /// Returns the problems that are evident from the first Sentinel's replies alone.
 pub fn outages(group: &SentinelGroup) -> Vec<String> {
     let mut problems = Vec::from_iter(no_master(group));
+    problems.extend(super::group::problems(group));
     for view in &group.first.views {
-        if is_down(&view.master) {
+        if is_down(&view.master) && !view.is_in_doubt() {
             problems.push(format!("the master {} of {} is down", view.master_address(), view.name()));
         }
         problems.extend(view.quorum_error.clone());
@@ -308,18 +320,18 @@ pub(super) fn missing_quorum<'a>(
 }
 
 /// Whether SENTINEL RESET is safe. A reset Sentinel learns the replicas from the master, so during an outage it would
-/// forget the servers that have the data.
+/// forget the servers that have the data. Voters refuse it.
 fn may_reset(group: &SentinelGroup) -> bool {
     let serves = |info: &InfoReply| info.is_master() && info.text(RestartWaitReason::FIELD).is_empty();
     let is_up = |view: &MonitoredMasterView| {
         !is_down(&view.master) && group.info(&view.master_address()).is_some_and(serves)
     };
-    group.first.views.iter().all(is_up)
+    !group.has_voters() && group.first.views.iter().all(is_up)
 }
 
 /// Returns the command that ends an outage with the most advanced replica, if the master is down.
 fn recovery_advice(view: &MonitoredMasterView, group: &SentinelGroup) -> Option<String> {
-    if !is_down(&view.master) || group.info(&view.master_address()).is_some() {
+    if !is_down(&view.master) || view.is_joining() || group.info(&view.master_address()).is_some() {
         return None;
     }
     let offsets = view.servers().filter_map(|address| Some((group.info(&address)?.offset(), address)));

@@ -115,8 +115,10 @@ pub fn refused_links(nodes: &NodeSetups<'_>, directives: &str) -> Vec<SetupFindi
 pub fn refused_sentinels(nodes: &NodeSetups<'_>) -> Option<SetupFinding> {
     let refusing = nodes.iter().filter(|(_, setup)| setup.report.text("sentinel_login_outdated") == "1");
     let addresses = Vec::from_iter(refusing.map(|(address, _)| address.to_string()));
+    let is_group = nodes.iter().any(|(_, setup)| setup.is_in_group);
+    let (caller, password) = if is_group { ("voter", "password") } else { ("Sentinel", "auth-pass") };
     let text = format!(
-        "a new link from a Sentinel to {} would fail: its auth-pass is not accepted",
+        "a new link from a {caller} to {} would fail: its {password} is not accepted",
         listed(&addresses)
     );
     (!addresses.is_empty()).then_some((text, addresses))

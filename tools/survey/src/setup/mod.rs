@@ -4,6 +4,7 @@ pub mod rules;
 pub mod differences;
 pub mod alignment;
 
+use crate::group;
 use crate::protection::FailoverProtection;
 use client::{Client, ClientError, InfoReply, MasterLinkStatus, Value, field, printable};
 use common::Error;
@@ -84,6 +85,8 @@ pub struct NodeSetup {
     /// Whether the ACL user in `link` is denied PSYNC on this node.
     pub forbids_replication: bool,
     pub has_acl_file: bool,
+    /// Whether the node is a member of a group, or a voter.
+    pub is_in_group: bool,
     is_balas: bool,
     /// Whether the node is a master that supports `replication-mode auto`. The INFO of a replica does not show this.
     supports_auto: bool,
@@ -112,11 +115,17 @@ impl NodeSetup {
             setup.report =
                 InfoReply::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());
         }
+        setup.is_in_group = group::is_in_group(&setup.report);
+        let is_sentinel = info.number("sentinel_masters").is_some();
+        if is_sentinel && setup.is_in_group {
+            // The setup of a voter is its server's.
+            return Ok(NodeSetup { report: InfoReply::default(), ..setup });
+        }
         if let Some(list) = ask(&["ACL", "LIST"])? {
             setup.topics.insert(SetupCategory::Role, rules::parse_list(&list, "role"));
             setup.topics.insert(SetupCategory::User, rules::parse_list(&list, "user"));
         }
-        if info.number("sentinel_masters").is_some() {
+        if is_sentinel {
             // If `sentinel-pass` is unset, treat the credentials as unknown: the Sentinel then uses its `requirepass`,
             // which it does not reveal.
             let reply = ask(&["SENTINEL", "CONFIG", "GET", "sentinel-*"])?;
@@ -132,7 +141,10 @@ impl NodeSetup {
     }
 
     fn read_directives(&mut self, info: &InfoReply, ask: RequestFn<'_>) -> Result<(), ClientError> {
-        let Some(reply) = ask(&[&["CONFIG", "GET"], SHARED_DIRECTIVES, OTHER_DIRECTIVES].concat())? else {
+        let of_group = self.is_in_group.then_some("requirepass");
+        let question =
+            [&["CONFIG", "GET"], SHARED_DIRECTIVES, OTHER_DIRECTIVES, of_group.as_slice()].concat();
+        let Some(reply) = ask(&question)? else {
             return Ok(());
         };
         let databases = (info.text("cluster_enabled") == "0").then_some(&"databases");
@@ -145,7 +157,11 @@ impl NodeSetup {
         });
         self.topics.insert(SetupCategory::Directive, values.collect());
         self.has_acl_file = !bytes_of(&reply, "aclfile").is_empty();
-        let link = credentials(&reply, "masteruser", "masterauth");
+        let link = if self.is_in_group && bytes_of(&reply, "masterauth").is_empty() {
+            Credentials::new(b"", bytes_of(&reply, "requirepass"))
+        } else {
+            credentials(&reply, "masteruser", "masterauth")
+        };
         if let (Some(rules), Ok(user)) =
             (self.get(SetupCategory::User, link.user()), str::from_utf8(link.user()))
             && !rules.ends_with(b"+@all")
