@@ -2,6 +2,7 @@
 
 use balas_tests::certificates::Authority;
 use balas_tests::cluster::Cluster;
+use balas_tests::group::Members;
 use balas_tests::http::{self, Response, open_port};
 use balas_tests::output::{assert_output, text};
 use balas_tests::server::{Kind, Server, free_port};
@@ -223,6 +224,34 @@ fn each_node_applies_its_own_rules() {
     });
     let swapped = json!({ "master": replica.address(), "replica": master.address() });
     assert!(ada.post("/api/failover", &swapped).body.contains("roles have changed"));
+}
+
+#[test]
+fn each_member_shows_its_group_and_lets_a_user_with_slaveof_fail_over() {
+    let (mut members, ports) =
+        (Members::new(3, &["user bob on >secret +@all -slaveof"]), [(); 3].map(|()| free_port()));
+    let witness = format!("group-witness {}", members.servers[2].address());
+    for (server, port) in members.servers.iter_mut().zip(ports) {
+        server.add_directives(&[&witness, &format!("http-port {port}")]);
+        server.launch();
+    }
+    for port in [ports[1], ports[2]] {
+        let old = members.wait_for_master();
+        let pages =
+            [("default", ""), ("bob", "secret")].map(|(user, password)| Page::log_in(port, user, password));
+        assert_eq!(
+            pages.each_ref().map(|page| parse(&page.get("/api/account"))["may_fail_over"].clone()),
+            [true, false]
+        );
+        wait_until("the page shows a healthy group", SOON, || {
+            let overview = parse(&pages[0].get("/api/overview"));
+            overview["sentinels"].as_array().is_some_and(|voters| voters.len() == 3)
+                && overview["problems"] == json!([])
+        });
+        let failover = json!({ "master": members.servers[old].address() });
+        assert_eq!(pages.each_ref().map(|page| page.post("/api/failover", &failover).status), [202, 403]);
+        wait_until("the master is replaced", SOON, || members.named_by(2) == Some(1 - old));
+    }
 }
 
 #[test]

@@ -33,7 +33,7 @@ pub(super) enum Error {
     TooManyLogins,
     #[error("No known node has this address.")]
     UnknownNode,
-    #[error("Only a cluster node or a Sentinel can start a failover.")]
+    #[error("Only a cluster node, a member of a group or a Sentinel can start a failover.")]
     NoFailover,
     #[error("No failover was started, because the nodes' roles have changed.")]
     RolesChanged,

@@ -204,13 +204,8 @@ impl Dashboard {
         if let Some(denied) = commands.iter().find(|words| access::is_denied(&visitor.user, words)) {
             return Err(AccessError::NoPermission(denied.join(" ").to_uppercase()).into());
         }
-        let poller_config = pollers::PollerConfig::new(
-            &self.server.settings(),
-            &self.server.tls,
-            request.local.ip(),
-            &visitor.user,
-            visitor.login,
-        )?;
+        let poller_config =
+            pollers::PollerConfig::new(&self.server, request.local.ip(), &visitor.user, visitor.login)?;
         self.pollers.lock().of(poller_config, clock::steady_ms())
     }
 
@@ -254,10 +249,11 @@ impl Dashboard {
         Ok(json(StatusCode::ACCEPTED, &json!({})))
     }
 
-    /// Returns the command that starts a failover. Returns `None` outside cluster and Sentinel mode, because nothing
-    /// would redirect clients to the new master.
+    /// Returns the command whose permission a failover requires. Returns `None` for a server that is in neither a
+    /// cluster nor a group, because nothing would redirect clients to the new master.
     fn failover_command(&self) -> Option<&'static [&'static str]> {
         match (&self.server.cluster, &self.server.sentinel) {
+            _ if self.server.membership.is_some() => Some(&["slaveof", "no", "one"]),
             (Some(_), _) => Some(&["cluster", "failover"]),
             (None, Some(_)) => Some(&["sentinel", "failover"]),
             (None, None) => None,

@@ -11,8 +11,8 @@ use super::usage::MemoryMeasurement;
 use crate::access;
 use acl::{AclRules, User};
 use client::{Address, Client, ConnectConfig, SocketOptions, Timeouts, TlsClientConfig, Value};
-use config::Settings;
-use os::{ReloadableTlsContext, clock};
+use node::Server;
+use os::clock;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub(super) struct PollerConfig {
     rules: Arc<AclRules>,
     may_see_p99: bool,
     may_see_setup: bool,
-    /// The address of this node's client port, where node discovery starts. Any address in `bind` works.
+    /// The address of this node's client port, or its voter's, where node discovery starts. Any address in `bind` works.
     seed: Address,
     bind: Vec<String>,
     tls: Option<Arc<ClientConfig>>,
@@ -58,12 +58,12 @@ impl PollerConfig {
     /// Creates the configuration for `user`. `ip` is the local address of the HTTP connection. It also reaches the
     /// client port, because both ports bind the same addresses.
     pub(super) fn new(
-        settings: &Settings,
-        tls: &ReloadableTlsContext,
+        server: &Server,
         ip: IpAddr,
         user: &User,
         login: Option<LoginCredentials>,
     ) -> Result<PollerConfig, Error> {
+        let settings = server.settings();
         // The poller uses one transport for all nodes. Choose TLS if the nodes use it among themselves, because the
         // ports that they announce are then TLS ports.
         let uses_tls = settings.tls.port != 0 && (settings.port == 0 || settings.tls.connects_to_others());
@@ -71,6 +71,7 @@ impl PollerConfig {
         if port == 0 {
             return Err(Error::NoPort);
         }
+        let own = Address::new(&ip.to_canonical().to_string(), port);
         Ok(PollerConfig {
             user: user.name.to_vec().into(),
             login,
@@ -78,9 +79,9 @@ impl PollerConfig {
             may_see_p99: !access::is_denied(user, &["latency", "histogram"]),
             may_see_setup: access::is_allowed(user, &["acl", "list"])
                 || access::is_allowed(user, &["config", "get", "save"]),
-            seed: Address::new(&ip.to_canonical().to_string(), port),
+            seed: if server.voter.is_some() { survey::group::voter_of(&own) } else { own },
             bind: settings.bind.clone(),
-            tls: tls.client(uses_tls).map_err(|_| Error::NoPort)?,
+            tls: server.tls.client(uses_tls).map_err(|_| Error::NoPort)?,
         })
     }
 
