@@ -165,6 +165,7 @@ impl Examples {
             &format!("sentinel recover --dir balas-sentinel --data-from 127.0.0.1:{}", port + 1),
             "the master, without waiting",
         );
+        self.check("sentinel restart --dir balas-sentinel --command false", "[6/6] Restart the master");
         self.of_faults("sentinel", port + 1);
         self.check("sentinel down", &format!("Stop 127.0.0.1:{port}."));
         assert_output(self.run("sentinel down"), 0, "Stopped 6");

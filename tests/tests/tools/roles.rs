@@ -27,24 +27,24 @@ fn balas(line: &str) -> (Option<i32>, String) {
 }
 
 /// A running tool. It is killed when dropped.
-struct Tool {
+pub(super) struct Tool {
     process: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
 impl Tool {
-    fn start(command: &mut Command) -> Tool {
+    pub(super) fn start(command: &mut Command) -> Tool {
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         Tool { lines: BufReader::new(process.stdout.take().unwrap()).lines(), process }
     }
 
     /// Returns the rest of the next line that begins with `prefix`, or `None` at the end of the output.
-    fn line(&mut self, prefix: &str) -> Option<String> {
+    pub(super) fn line(&mut self, prefix: &str) -> Option<String> {
         let mut lines = self.lines.by_ref().map(Result::unwrap).inspect(|line| println!("{line}"));
         lines.find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()))
     }
 
-    fn answer(&mut self, line: &str) {
+    pub(super) fn answer(&mut self, line: &str) {
         writeln!(self.process.stdin.as_ref().unwrap(), "{line}").unwrap();
     }
 
@@ -58,7 +58,7 @@ impl Tool {
         Some(index)
     }
 
-    fn code(mut self) -> Option<i32> {
+    pub(super) fn code(mut self) -> Option<i32> {
         self.process.wait().unwrap().code()
     }
 }

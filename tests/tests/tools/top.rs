@@ -254,8 +254,8 @@ fn a_user_without_rights_sees_the_shards_and_the_reasons() {
     top.expect(&[&node.address(), "master 0-16383 - - -"]);
     top.press("3").expect(&["the user may not run CLIENT LIST"]);
     top.press("7").expect(&["NOTE", "metrics are missing: the user may not run INFO"]);
-    // Each command was tried once: INFO, LATENCY HISTOGRAM and CLIENT LIST.
-    assert_eq!(node.info_number("acl_access_denied_cmd"), 3);
+    // Each command was tried once: INFO setup to recognize a group, INFO, LATENCY HISTOGRAM and CLIENT LIST.
+    assert_eq!(node.info_number("acl_access_denied_cmd"), 4);
     node.ok(&["ACL", "SETUSER", "viewer", "-cluster"]);
     let (_, text) = plain(&node.address(), &["--user", "viewer", "-a", "secret"]);
     assert!(

@@ -118,6 +118,7 @@ pub(super) const GROUPS: &[RowGroup] = &[
             asking("sentinel failover-test", "SENTINEL FAILOVER", |world| {
                 sentinel_failover(world, "failover-test")
             }),
+            row("sentinel restart", "SENTINEL FAILOVER", sentinel_restart),
             asking("sentinel recover", "SENTINEL FAILOVER", sentinel_recover),
         ],
     ),
@@ -321,11 +322,16 @@ fn failover(world: &mut World) -> Case {
     })
 }
 
-fn restart(world: &mut World) -> Case {
-    let (master, replica) = first_shard(world);
+/// Writes the command `./restart`, which asks the test to restart a node.
+fn write_restart_script(world: &World) {
     let script = world.dir.join("restart");
     fs::write(&script, "touch restart-$BALAS_PORT").unwrap();
     fs::set_permissions(script, fs::Permissions::from_mode(0o700)).unwrap();
+}
+
+fn restart(world: &mut World) -> Case {
+    let (master, replica) = first_shard(world);
+    write_restart_script(world);
     let (id, run_id) = (world.nodes[master].id(), world.nodes[master].info("run_id"));
     Case::new(
         format!("cluster restart @ --only {id} --command ./restart --allow-changes"),
@@ -447,6 +453,17 @@ fn sentinel_failover(world: &mut World, verb: &str) -> Case {
         world.nodes[2..].iter().all(|sentinel| Group::named_port(sentinel) == new.port)
             && [new.info("role"), new.ask_line("GET last"), world.nodes[old].info("role")]
                 == ["master", &value, "slave"]
+    })
+}
+
+fn sentinel_restart(world: &mut World) -> Case {
+    world.wait_for_tool(&format!("sentinel check {}", world.nodes[2].address()));
+    write_restart_script(world);
+    let old = usize::from(Group::named_port(&world.nodes[2]) == world.nodes[1].port);
+    let (address, run_id) = (world.nodes[old].address(), world.nodes[old].info("run_id"));
+    let options = format!("--only {address} --command ./restart --allow-changes --sentinel-user {USER}");
+    Case::new(format!("sentinel restart @ {options}"), 2, move |world| {
+        world.nodes[old].info("run_id") != run_id && world.nodes[1 - old].is_master()
     })
 }
 
