@@ -6,7 +6,7 @@ use balas_tests::dir::TempDir;
 use balas_tests::group::Members;
 use balas_tests::output::assert_output;
 use balas_tests::proxy::Proxy;
-use balas_tests::server::Server;
+use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
 
@@ -72,7 +72,7 @@ fn the_tools_take_a_voter_or_a_server_and_log_in_with_one_user() {
 #[test]
 fn a_member_behind_a_proxy_is_a_single_server() {
     let members = Members::start(&[]);
-    let proxy = Proxy::start(members.servers[0].port);
+    let proxy = Proxy::to(members.servers[0].port);
     assert_output(balas(&format!("sentinel check {}", proxy.port)), 1, "is not a Sentinel");
     assert_eq!(Shell(TempDir::new()).json(&format!("top {} -i 0.5", proxy.port))["kind"], "standalone");
 }
@@ -135,7 +135,7 @@ fn recover_rebuilds_a_group_from_one_member_and_rewrites_no_file() {
     }
     members.servers[..2].iter_mut().for_each(Server::restart);
     let [seed, survivor] = [0, 2].map(|member| members.servers[member].port);
-    let stranger = Server::start(balas_tests::server::Kind::Balas, &[]);
+    let stranger = Server::start(Kind::Balas, &[]);
     let recover = |source: u16| balas(&format!("sentinel recover {seed} --data-from {source} --yes"));
     assert_output(recover(stranger.port), 1, "is not a server in group-members");
     assert_output(recover(survivor), 0, "is the master");
