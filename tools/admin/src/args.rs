@@ -37,7 +37,7 @@ pub(crate) enum AdminCommand {
     /// Manages clusters
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Runs a Sentinel, like redis-sentinel, or manages a Sentinel group
+    /// Runs a Sentinel, like redis-sentinel, or manages a group or Sentinel deployment
     #[command(
         subcommand,
         override_usage = "balas sentinel FILE [--DIRECTIVE VALUE]...\n       balas sentinel <COMMAND>"
@@ -46,17 +46,17 @@ pub(crate) enum AdminCommand {
     /// Changes a directive, user, password or function library on all nodes
     #[command(subcommand)]
     Change(change::ChangeCommand),
-    /// Shows live load, memory usage, lag and problems for a server, cluster or Sentinel group
+    /// Shows live load, memory usage, lag and problems for a server, group, cluster or Sentinel deployment
     Top(top::TopArgs),
     /// Reports which keys use the most memory in a deployment, backup or RDB file
     Memory(memory::MemoryArgs),
-    /// Backs up a server, Sentinel group or cluster to a directory or S3
+    /// Backs up a server, group, cluster or Sentinel deployment to a directory or S3
     Backup(backup::args::BackupArgs),
     /// Loads a backup or RDB files into a running server or cluster
     Restore(backup::args::RestoreArgs),
     /// Compares the data in two servers, clusters, backups or RDB files (read-only)
     Diff(Box<backup::diff::DiffArgs>),
-    /// Records the data and commands of a server, Sentinel group or cluster, for 'replay' (read-only)
+    /// Records the data and commands of a server, group, cluster or Sentinel deployment, for 'replay' (read-only)
     Record(Box<replay::RecordArgs>),
     /// Runs a recording on temporary servers, and compares the replies of Balas with those of Redis or Valkey
     Replay(replay::ReplayArgs),
@@ -120,7 +120,7 @@ pub(crate) enum ClusterCommand {
     Up(UpArgs),
     /// Runs a command against a temporary cluster on free ports and returns its exit code
     Run(RunArgs),
-    /// Starts a temporary cluster, server or Sentinel group that a test controls through JSON lines
+    /// Starts a temporary cluster, server, group or Sentinel deployment that a test controls through JSON lines
     Control(control::ControlArgs),
     /// Removes the cluster of 'run' when the standard input ends or DIR is gone
     #[command(hide = true)]

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 /// The default directory for a local cluster.
 pub(crate) const DEFAULT_DIR: &str = "./balas-cluster";
 
-/// The default directory for a local Sentinel group.
+/// The default directory for a local group or Sentinel deployment.
 pub(crate) const DEFAULT_SENTINEL_DIR: &str = "./balas-sentinel";
 
 // Options shared by all commands that create nodes. This is not a doc comment, because clap would use one as the help
