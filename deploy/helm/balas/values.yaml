@@ -9,7 +9,26 @@ image:
   # For example, [{name: my-registry}].
   pullSecrets: []
 
-# Increase these to add shards or replicas.
+# `cluster` shards the keys. `group` runs one master and two replicas, and gives clients one plain address through HAProxy. It cannot
+# change after installation.
+mode: cluster
+
+# Only for a group: the master name that Sentinel clients ask for. It cannot change after installation.
+groupName: mymaster
+# Only for a group: the HAProxy pods. They share nodeSelector, tolerations and the other scheduling values with the server pods.
+proxy:
+  image: docker.io/library/haproxy:2.6
+  replicas: 2
+  # Use "::" in an IPv6 cluster.
+  bindAddress: 0.0.0.0
+  podLabels: {}
+  podAnnotations: {}
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
+
+# Only for a cluster. Increase these to add shards or replicas.
 masters: 3
 replicasPerMaster: 1
 # Confirms that the pods removed by this upgrade have already left the cluster.
@@ -18,7 +37,7 @@ allowFewerPods: false
 confirmUpgrade: ""
 
 # With `auto`, a master replies once its nearby replicas have the write, so no single failure loses an acknowledged write. `async`
-# does not wait. `sync` also never elects a replica that may lack writes. See docs/concepts/durability.md.
+# does not wait. `sync`, which needs a cluster, also never elects a replica that may lack writes. See docs/concepts/durability.md.
 replicationMode: auto
 # With `sync`, a master rejects writes while fewer than this many replicas are in sync. Unless replicasPerMaster is greater, this
 # happens during every pod update.
@@ -50,13 +69,13 @@ tls:
   # Requires a client certificate (mTLS) in addition to the password.
   authClients: false
 
-# The address used in redirects: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. Defaults to `hostname` with TLS, because
-# a certificate cannot list pod IPs. Changing it takes two upgrades; see docs/reference/chart.md.
+# The address used in a cluster's redirects: `ip`, or `hostname` for POD.SERVICE.NAMESPACE.svc.DOMAIN. Defaults to `hostname` with
+# TLS, because a certificate cannot list pod IPs. Changing it takes two upgrades; see docs/reference/chart.md.
 endpointType: ""
 clusterDomain: cluster.local
 
-# Additional redis.conf lines. They override chart defaults such as `appendonly yes` and `cluster-node-timeout 5000`. `requirepass`
-# and `masterauth` have no effect here, because `auth` sets them.
+# Additional redis.conf lines. They override chart defaults such as `appendonly yes`, `cluster-node-timeout 5000` and
+# `group-timeout 5000`. `requirepass` and `masterauth` have no effect here, because `auth` sets them.
 config: ""
 
 # Each pod serves the dashboard and /metrics on port 9121. The dashboard always requires the password; /metrics requires it for
@@ -104,7 +123,7 @@ backup:
 # Restricts egress to the other pods and DNS, and ingress to the listed peers.
 networkPolicy:
   enabled: false
-  # Peers allowed on port 6379, in NetworkPolicy `from` syntax. Defaults to every pod in the namespace.
+  # Peers allowed on port 6379, and on a group's port 26379, in NetworkPolicy `from` syntax. Defaults to every pod in the namespace.
   clients:
     - podSelector: {}
   # Peers allowed on port 9121.
@@ -126,7 +145,7 @@ resources:
     cpu: 100m
     memory: 128Mi
 
-# How long a terminating pod waits for the other nodes in its shard to be ready. 0 disables the wait.
+# How long a terminating pod waits for the other nodes in its shard or group to be ready. 0 disables the wait.
 shardWaitSeconds: 540
 # Time allowed for handing over to a replica and saving data. The pod's grace period is this plus shardWaitSeconds. Node autoscalers
 # allow 600 seconds by default.
@@ -159,7 +178,8 @@ tolerations: []
 affinity: {}
 # A constraint without a labelSelector selects the server pods.
 topologySpreadConstraints: []
-# Places a master and its replicas in different zones, and adds the zone to human-readable node names. Requires Kubernetes 1.35.
+# Places a master and its replicas in different zones. For a cluster, this requires Kubernetes 1.35, and adds the zone to
+# human-readable node names.
 spreadOverZones: false
 
 # For the server pods, for example to mount an ACL file. Omit the `default` user from that file, because `auth` sets its password.

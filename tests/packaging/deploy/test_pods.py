@@ -320,4 +320,4 @@ class Pods(unittest.TestCase):
 
         wait_until("all pods have stopped", have_all_stopped)
         for pod in hooks:
-            self.assertIn("Most masters are gone or about to stop", pod.log())
+            self.assertIn("Most voters are gone or about to stop", pod.log())

@@ -57,13 +57,22 @@ suspects_master() {
     echo "$1" | awk '{ flags[$1] = $3 } $3 ~ /myself/ { master = $4 } END { exit flags[master] !~ /fail[?]/ }'
 }
 
+is_group() {
+    [ -n "${GROUP_MEMBERS-}" ]
+}
+
+# Prints the field $3 of SENTINEL MASTERS on the voter of the group member with the host $1 and the port $2.
+voter_field() {
+    ask "$1" $(($2 + 20000)) sentinel masters | sed -n "/^$3\$/{n;p;}"
+}
+
 # Succeeds if the output of info_of in $1 is that of a master that serves keys, or of a replica that can be elected.
 has_current_data() {
     case $1 in
     *loading:1* | *master_link_status:down* | *in_sync_status:outside* | *in_sync_status:waiting*) return 1 ;;
     # Replication works without the cluster bus, as with another cluster-secret, but an election does not.
     *role:slave*cluster_stats_messages_received:0*) return 1 ;;
-    *loading:0*) ! suspects_master "$1" && ! is_forgotten "$1" ;;
+    *loading:0*) is_group || { ! suspects_master "$1" && ! is_forgotten "$1"; } ;;
     *) return 1 ;;
     esac
 }

@@ -14,7 +14,7 @@ set -u
 WAITING=balas:stopping
 # A node that leaves has a subscriber of this channel, from before its last check until its server has ended.
 LEAVING=balas:leaving
-# The looks in a row that must show that the whole cluster stops. One could have been misled by a slow network.
+# The looks in a row that must show that the whole release stops. One could have been misled by a slow network.
 LOOKS=3
 own_port=${NODE_PORT:-6379}
 
@@ -27,8 +27,10 @@ log() {
     ask_own eval_ro 'redis.log(redis.LOG_WARNING, ARGV[1])' 0 "$1" >/dev/null
 }
 
-# Prints info_of the host $1 and the port $2, after the name of the channel if that node leaves.
+# Prints info_of the host $1 and the port $2, after the name of the channel if that node leaves. Prints nothing for a member of a
+# group that cannot vote.
 info_of_peer() {
+    if is_group && [ "$(voter_field "$1" "$2" group-state)" != ok ]; then return; fi
     info_of "$1" "$2" "pubsub channels $LEAVING"
 }
 
@@ -74,9 +76,13 @@ try_to_leave() {
     return 1
 }
 
-# Succeeds if the CLUSTER NODES in $1 are those of a master without slots.
+# Succeeds if this node has not joined its group, or if the CLUSTER NODES in $1 are those of a master without slots.
 is_unused() {
-    echo "$1" | awk '$3 ~ /myself/ && $3 ~ /master/ && NF == 8 { found = 1 } END { exit !found }'
+    if is_group; then
+        [ "$(voter_field 127.0.0.1 "$own_port" group-state)" = joining ]
+    else
+        echo "$1" | awk '$3 ~ /myself/ && $3 ~ /master/ && NF == 8 { found = 1 } END { exit !found }'
+    fi
 }
 
 # Prints the addresses of the masters with slots in the CLUSTER NODES in $1.
@@ -97,21 +103,22 @@ is_replaced() {
     return 1
 }
 
-# Succeeds if most masters in the CLUSTER NODES in $1 are gone, or if all others are about to stop, as after `helm uninstall`.
+# Succeeds if most of the voters with the addresses in $1 are gone, or if all others are about to stop, as after `helm uninstall`.
 # No replica can be elected then, and none may return.
-is_cluster_stopping() {
-    masters=0 running=0 staying=0
-    for master in $(masters_in "$1"); do
-        masters=$((masters + 1))
-        subscribers=$(ask "${master%:*}" "${master##*:}" pubsub numsub "$WAITING" "$LEAVING" | sed -n '2p;4p' | tr -d '\n')
+are_voters_stopping() {
+    voters=0 running=0 staying=0
+    for voter in $1; do
+        voters=$((voters + 1))
+        subscribers=$(ask "${voter%:*}" "${voter##*:}" pubsub numsub "$WAITING" "$LEAVING" | sed -n '2p;4p' | tr -d '\n')
         [ -z "$subscribers" ] || running=$((running + 1))
         [ "$subscribers" != 00 ] || staying=$((staying + 1))
     done
-    [ $((2 * running)) -lt "$masters" ] || [ "$staying" = 0 ]
+    [ $((2 * running)) -lt "$voters" ] || [ "$staying" = 0 ]
 }
 
 # If the node's settings shut this script out, it could never see the end of the wait. The timeout exceeds auth-delay-max.
-case $(printf '%s\n' 'cluster myid' 'info cluster' | timeout 10 redis-cli -h 127.0.0.1 -p "$own_port" 2>&1) in
+if is_group; then first='info replication'; else first='cluster myid'; fi
+case $(printf '%s\n' "$first" 'info cluster' | timeout 10 redis-cli -h 127.0.0.1 -p "$own_port" 2>&1) in
 *WRONGPASS* | *NOPERM* | *'unknown command'* | *'Connection refused'* | *[Cc]ertificate* | *'cluster support disabled'*) exit 0 ;;
 esac
 
@@ -126,15 +133,15 @@ while probe 30 /healthz; do
     own=$(info_of 127.0.0.1 "$own_port")
     # A replica that is not ready waits only for its master. Otherwise, two such replicas would wait for each other.
     if [ "$needed" -gt 1 ] && [ "$(field role "$own")" = slave ] && ! has_current_data "$own"; then needed=1; fi
-    nodes=$(ask_own cluster nodes)
+    nodes=$(is_group || ask_own cluster nodes)
     if is_unused "$nodes" || try_to_leave || is_replaced "$nodes"; then break; fi
     if [ -z "$waiting" ]; then
         log "The pod is to stop, and waits until $needed other node(s) of its shard are ready. SHUTDOWN ends the wait."
         waiting=$(subscribe 127.0.0.1 "$own_port" "$WAITING")
     fi
-    if is_cluster_stopping "$nodes"; then looks=$((looks + 1)); else looks=0; fi
+    if are_voters_stopping "${GROUP_MEMBERS:-$(masters_in "$nodes")}"; then looks=$((looks + 1)); else looks=0; fi
     if [ "$looks" -ge "$LOOKS" ]; then
-        log "Most masters are gone or about to stop, so the pod stops, too."
+        log "Most voters are gone or about to stop, so the pod stops, too."
         break
     fi
     sleep 1

@@ -1,14 +1,22 @@
 {{/* The redis.conf of all nodes. A change restarts the pods, so it must not depend on their number. */}}
 {{- define "balas.config" -}}
 appendonly yes
+{{- if include "balas.isGroup" . }}
+group-name {{ required "A group needs groupName." .Values.groupName }}
+group-members {{ include "balas.members" . }}
+group-timeout 5000
+# A member that has lost its volume gets a new copy without delay.
+repl-diskless-sync-delay 0
+{{- else }}
 cluster-enabled yes
 cluster-node-timeout 5000
 cluster-preferred-endpoint-type {{ include "balas.endpointType" . }}
+# Pods get new addresses when they start. With this name, the nodes find each other again.
+cluster-seeds {{ include "balas.name" . }}-nodes
+{{- end }}
 http-port 9121
 # If the password is removed, the node refuses other pods, instead of letting all in.
 protected-mode yes
-# Pods get new addresses when they start. With this name, the nodes find each other again.
-cluster-seeds {{ include "balas.name" . }}-nodes
 # A master lets its replica take over before it stops.
 {{- /* This is the default of the server, but not in images up to 0.6. */}}
 shutdown-on-sigterm failover
@@ -27,7 +35,9 @@ tls-key-file /etc/balas-tls/tls.key
 tls-ca-cert-file /etc/balas-tls/ca.crt
 tls-auth-clients {{ if .Values.tls.authClients }}yes{{ else }}no{{ end }}
 tls-replication yes
+{{- if not (include "balas.isGroup" .) }}
 tls-cluster yes
+{{- end }}
 {{- end }}
 {{- with .Values.config }}
 {{ . }}

@@ -3,8 +3,23 @@
 {{- ternary .Release.Name (printf "%s-balas" .Release.Name) (contains "balas" .Release.Name) | trunc 48 | trimSuffix "-" -}}
 {{- end }}
 
+{{/* Not empty for a group. `helm upgrade --reuse-values` can leave the mode unset. */}}
+{{- define "balas.isGroup" -}}
+{{- if eq (toString .Values.mode) "group" }}true{{ end }}
+{{- end }}
+
+{{/* The shards of the release, as JSON with `masters` and `replicasPerMaster`. A group is one shard of three nodes. */}}
+{{- define "balas.shape" -}}
+{{- if include "balas.isGroup" . }}
+{{- dict "masters" 1 "replicasPerMaster" 2 | toJson }}
+{{- else }}
+{{- pick .Values "masters" "replicasPerMaster" | toJson }}
+{{- end }}
+{{- end }}
+
 {{- define "balas.nodeCount" -}}
-{{- mul .Values.masters (add1 .Values.replicasPerMaster) -}}
+{{- $shape := include "balas.shape" . | fromJson }}
+{{- mul $shape.masters (add1 $shape.replicasPerMaster) -}}
 {{- end }}
 
 {{/* What follows the name of a pod in its host name. */}}
@@ -12,8 +27,18 @@
 {{- printf "%s-nodes.%s.svc.%s" (include "balas.name" .) .Release.Namespace .Values.clusterDomain -}}
 {{- end }}
 
+{{/* The addresses of a group's members, separated by spaces. HAProxy ignores search domains, so the names are complete. */}}
+{{- define "balas.members" -}}
+{{- range include "balas.nodeCount" . | int | until }}
+{{- if . }} {{ end }}{{ include "balas.name" $ }}-{{ . }}.{{ include "balas.nodeDomain" $ }}:6379
+{{- end }}
+{{- end }}
+
+{{/* Empty for a group, which does not redirect clients. */}}
 {{- define "balas.endpointType" -}}
+{{- if not (include "balas.isGroup" .) }}
 {{- .Values.endpointType | default (ternary "hostname" "ip" (not (empty .Values.tls.enabled))) -}}
+{{- end }}
 {{- end }}
 
 {{- define "balas.secretName" -}}
@@ -26,10 +51,25 @@ app.kubernetes.io/name: balas
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Selects the pods of the nodes, but not those of the jobs. */}}
+{{/* Selects the pods of the nodes, but not those of the jobs or proxies. */}}
 {{- define "balas.nodeSelector" -}}
 {{ include "balas.selector" . }}
 app.kubernetes.io/component: node
+{{- end }}
+
+{{- define "balas.proxySelector" -}}
+{{ include "balas.selector" . }}
+app.kubernetes.io/component: proxy
+{{- end }}
+
+{{/* The podAntiAffinity of pods that prefer separate machines. The argument is their selector, as YAML. */}}
+{{- define "balas.separateMachines" -}}
+preferredDuringSchedulingIgnoredDuringExecution:
+  - weight: 100
+    podAffinityTerm:
+      topologyKey: kubernetes.io/hostname
+      labelSelector:
+        matchLabels: {{- . | nindent 10 }}
 {{- end }}
 
 {{/*
@@ -49,7 +89,7 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* What the pods of the nodes and of the jobs have in common. */}}
+{{/* What all pods have in common. */}}
 {{- define "balas.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -87,10 +127,14 @@ spec:
   {{- end }}
 {{- end }}
 
-{{/* What all containers have in common. Without toJson, the tag 20261231 would become 2.0261231e+07. */}}
+{{/* What all Balas containers have in common. Without toJson, the tag 20261231 would become 2.0261231e+07. */}}
 {{- define "balas.container" -}}
 image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | toJson | trimAll `"`) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "balas.restricted" . }}
+{{- end }}
+
+{{- define "balas.restricted" -}}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

@@ -9,7 +9,7 @@ The installed release as JSON, or {}:
     statefulSet        the object
     record             its annotation balas/record
     configMap, config  the name of the ConfigMap of its pod template, and the redis.conf in that
-    masters, replicasPerMaster, allowFewerPods, rotation    the values that it was made from
+    mode, masters, replicasPerMaster, allowFewerPods, rotation    the values that it was made from
     isRolling          whether a pod may have an earlier template
     isReady            whether all pods are ready
 */}}
@@ -33,6 +33,7 @@ The installed release as JSON, or {}:
 {{- $_ := set $installed "rotation" (ternary "switch" "add" (eq (dig "valueFrom" "secretKeyRef" "key" "" .) "password")) }}
 {{- end }}
 {{- end }}
+{{- $_ := set $installed "mode" (dig "mode" "cluster" $record) }}
 
 {{- /* `kubectl scale` changes spec.replicas, but not the shards. */}}
 {{- $_ := set $installed "masters" (dig "masters" $.Values.masters $record | int) }}
@@ -52,8 +53,7 @@ The installed release as JSON, or {}:
 {{- $installed := include "balas.installed" . | fromJson }}
 {{- $values := include "balas.checksums" .Values | fromJson }}
 {{- $record := dict "revision" .Release.Revision "values" $values "allowFewerPods" (not (empty .Values.allowFewerPods)) }}
-{{- $_ := set $record "masters" (int .Values.masters) }}
-{{- $_ := set $record "replicasPerMaster" (int .Values.replicasPerMaster) }}
+{{- $_ := merge $record (include "balas.shape" . | fromJson) (pick .Values "mode") }}
 {{- /* The checksums that Helm's last successful revision has instead. They are left out if they are unknown. */}}
 {{- $deployed := ternary $values (include "balas.deployedChecksums" (list . $installed) | fromJson) (empty $installed) }}
 {{- if $deployed }}
@@ -159,7 +159,7 @@ those of the one after it. The argument has `values`, `config`, `hasNames` and `
 
 {{/* The step of the values. */}}
 {{- define "balas.step" -}}
-{{- $values := dict "rotation" .Values.auth.rotation "masters" .Values.masters "replicasPerMaster" .Values.replicasPerMaster }}
+{{- $values := set (include "balas.shape" . | fromJson) "rotation" .Values.auth.rotation }}
 {{- $ca := ternary "" (print .Values.tls.existingSecret "/" .Values.tls.caKey) (empty .Values.tls.enabled) }}
 {{- $hasNames := eq (include "balas.endpointType" .) "hostname" }}
 {{- include "balas.stepOf" (dict "values" $values "config" (include "balas.config" .) "hasNames" $hasNames "ca" $ca) }}

@@ -29,7 +29,7 @@ spec:
               {{- include "balas.container" . | nindent 14 }}
               # A job that is made from this one can run another command, such as a restore, with the variable BALAS_COMMAND.
               # The tool needs the address of one pod. That of the service leads to another pod with each connection.
-              # A pod for which the cluster is down is the last choice, because it may have missed a failover.
+              # A pod for which the cluster is down, or a voter without a majority, may have missed a failover.
               args:
                 - sh
                 - -c
@@ -39,6 +39,15 @@ spec:
                   '' | 'restore '* | 'diff '*) ;;
                   *) exec balas $BALAS_COMMAND ;;
                   esac
+                  {{- if include "balas.isGroup" . }}
+                  for node in $NODES; do
+                    if timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" sentinel masters | grep -A1 -x group-state | grep -qx ok; then
+                      [ -z "${BALAS_COMMAND-}" ] || exec balas $BALAS_COMMAND "$node"
+                      exec balas backup "$node" "$@"
+                    fi
+                  done
+                  echo "No pod answers as a member of a group that has a majority." >&2
+                  {{- else }}
                   for state in ok fail; do
                     for node in $NODES; do
                       case $(timeout 20 balas cli -h "${node%:*}" -p "${node##*:}" cluster info) in
@@ -51,6 +60,7 @@ spec:
                     done
                   done
                   echo "No pod answers as a member of the cluster." >&2
+                  {{- end }}
                   exit 1
                 - backup
                 - {{ quote $backup.url }}
@@ -73,7 +83,7 @@ spec:
                 - name: NODES
                   value: >-
                     {{- range include "balas.nodeCount" . | int | until }}
-                    {{ $name }}-{{ . }}.{{ $name }}-nodes:6379
+                    {{ $name }}-{{ . }}.{{ $name }}-nodes:{{ if include "balas.isGroup" $ }}26379{{ else }}6379{{ end }}
                     {{- end }}
                 {{- with $backup.extraEnv }}
                 {{- toYaml . | nindent 16 }}

@@ -1,4 +1,15 @@
 {{- /* Refuses the combinations of values that the schema cannot explain. */}}
+{{- if include "balas.isGroup" . }}
+{{- if or (ne (int .Values.masters) 3) (ne (int .Values.replicasPerMaster) 1) }}
+{{- fail "A group has one master and two replicas. Remove masters and replicasPerMaster, or use mode=cluster." }}
+{{- end }}
+{{- if or (eq (toString .Values.replicationMode) "sync") .Values.minSyncReplicas }}
+{{- fail "replicationMode=sync and minSyncReplicas need mode=cluster. In a group, use 'min-replicas-to-write 1' in config." }}
+{{- end }}
+{{- if .Values.endpointType }}
+{{- fail "endpointType needs mode=cluster. The members of a group always announce host names." }}
+{{- end }}
+{{- end }}
 {{- if gt (int .Values.minSyncReplicas) (int .Values.replicasPerMaster) }}
 {{- fail "minSyncReplicas is greater than replicasPerMaster, so no write could succeed." }}
 {{- end }}
@@ -17,6 +28,9 @@
 {{- end }}
 
 {{- $installed := include "balas.installed" . | fromJson }}
+{{- if and $installed (ne $installed.mode (.Values.mode | default "cluster")) }}
+{{- fail (printf "mode cannot change, and this release is a %s. Install another release, and restore a backup into it." $installed.mode) }}
+{{- end }}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace (include "balas.secretName" .) }}
 {{- $before := get $installed "rotation" }}
 {{- $old := dig "data" "password" "" $secret | b64dec }}
@@ -49,6 +63,7 @@
 {{- $oldReplicas := int $installed.replicasPerMaster }}
 {{- $oldCount := mul $oldMasters (add1 $oldReplicas) | max $set.spec.replicas | int }}
 {{- $count := include "balas.nodeCount" . | int }}
+{{- $shape := include "balas.shape" . | fromJson }}
 {{- $oldConfig := include "balas.directives" $installed.config | fromJson }}
 {{- $newConfig := include "balas.config" . | include "balas.directives" | fromJson }}
 
@@ -81,7 +96,7 @@
 {{- end }}
 {{- end }}
 
-{{- if gt $oldCount $count }}
+{{- if and (gt $oldCount $count) (not (include "balas.isGroup" .)) }}
 {{- if lt (int $set.spec.replicas) $count }}
 {{- fail (printf "This would remove stopped pods that may have slots. Scale the StatefulSet back to %d pods, and run 'balas cluster remove-node' for those that go." $oldCount) }}
 {{- end }}
@@ -97,10 +112,10 @@
 {{- /* The job changes the shards while the pods are replaced, and a master that lacks replicas takes neither writes nor slots. */}}
 {{- $oldMinimum := include "balas.minReplicas" $oldConfig | int }}
 {{- $newMinimum := include "balas.minReplicas" $newConfig | int }}
-{{- if and (gt (int .Values.masters) $oldMasters) (lt (int .Values.replicasPerMaster) $oldMinimum) }}
+{{- if and (gt (int $shape.masters) $oldMasters) (lt (int $shape.replicasPerMaster) $oldMinimum) }}
 {{- fail "The running pods would refuse writes with so few replicas. Lower minSyncReplicas or min-replicas-to-write first, in an upgrade of its own." }}
 {{- end }}
-{{- if and (lt (int .Values.masters) $oldMasters) (gt $newMinimum (max $oldReplicas $oldMinimum)) }}
+{{- if and (lt (int $shape.masters) $oldMasters) (gt $newMinimum (max $oldReplicas $oldMinimum)) }}
 {{- fail "New pods would refuse writes until their shards have more replicas. Raise minSyncReplicas or min-replicas-to-write later, in an upgrade of its own." }}
 {{- end }}
 {{- end }}

@@ -3,6 +3,8 @@
 {{- $root := index . 0 }}
 {{- $files := index . 2 }}
 {{- $minReplicas := get $files "redis.conf" | include "balas.directives" | fromJson | include "balas.minReplicas" }}
+{{- /* A group needs both other members, because they are the majority of its voters. */}}
+{{- $neededPeers := ternary (min (add1 $minReplicas) $root.Values.replicasPerMaster) 2 (empty (include "balas.isGroup" $root)) }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -15,7 +17,7 @@ metadata:
 data:
   # For stop.sh: the other nodes of a shard that must be ready before one stops. With them, the shard accepts writes.
   # It is the only file that changes, because a new number of replicas must not restart the pods.
-  needed-peers: {{ min (add1 $minReplicas) $root.Values.replicasPerMaster | quote }}
+  needed-peers: {{ quote $neededPeers }}
   {{- omit $files "needed-peers" | toYaml | nindent 2 }}
 {{- end }}
 

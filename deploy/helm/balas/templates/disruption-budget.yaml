@@ -1,4 +1,4 @@
-# Kubernetes does not know which pods form a shard, so only one may be away at a time.
+# Only one pod may be away at a time. Kubernetes does not know which pods form a shard, and a group needs two of its three.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -47,6 +47,7 @@ template:
 {{- end }}
 {{- end }}
 
+{{- if not (include "balas.isGroup" .) }}
 {{- $name := include "balas.name" . }}
 {{- /* If an upgrade raises `masters`, each attempt of its job, and of the jobs that replace it, finishes the move of slots. */}}
 {{- $installed := include "balas.installed" . | fromJson }}
@@ -78,3 +79,4 @@ data:
   masters: {{ int .Values.masters | quote }}
   rebalances: {{ quote $rebalances }}
   {{- (.Files.Glob "scripts/{common,job}.sh").AsConfig | nindent 2 }}
+{{- end }}

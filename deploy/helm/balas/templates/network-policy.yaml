@@ -15,7 +15,7 @@ spec:
     {{- /* A rule with an empty list would admit everybody. */}}
     {{- with .Values.networkPolicy.clients }}
     - from: {{- toYaml . | nindent 8 }}
-      ports: [{ port: 6379 }]
+      ports: [{ port: 6379 }{{ if include "balas.isGroup" $ }}, { port: 26379 }{{ end }}]
     {{- end }}
     {{- with .Values.networkPolicy.monitoring }}
     - from: {{- toYaml . | nindent 8 }}

@@ -2,6 +2,7 @@
 {{- $installed := include "balas.installed" . | fromJson }}
 {{- $old := get $installed "config" | include "balas.directives" | fromJson }}
 {{- $new := include "balas.directives" (include "balas.config" .) | fromJson }}
+{{- $isGroup := include "balas.isGroup" . }}
 {{- $risks := list }}
 
 {{- /* The directives on which the pods depend, each with a pattern of the values that work. This needs no installed release. */}}
@@ -12,7 +13,15 @@
 {{- end }}
 {{- $needed = merge $needed (dict "cluster-announce-ip" "" "cluster-enabled" "yes" "daemonize" "no" "replicaof" "no one") }}
 {{- $_ := set $needed "bind" `(.*[\s"'])?-?(\*|0\.0\.0\.0)([\s"'].*)?` }}
+{{- if $isGroup }}
+{{- $_ := set $needed "cluster-enabled" "no" }}
+{{- $_ := set $needed "group-members" (include "balas.members" . | lower | regexQuoteMeta) }}
+{{- $_ := set $needed "group-witness" "" }}
+{{- $_ := set $needed "replica-announce-port" "0|6379" }}
+{{- else }}
 {{- $_ := set $needed "cluster-seeds" (printf `.*%s-nodes.*` (include "balas.name" .)) }}
+{{- $_ := set $needed "group-members" "" }}
+{{- end }}
 {{- /* Other values of these can work, such as a file in the image. So only a change of a running release is a risk. */}}
 {{- if $installed.config }}
 {{- $mounted := list }}
@@ -42,17 +51,23 @@
 {{- $pod := $installed.statefulSet.spec.template.spec }}
 {{- $container := first $pod.containers }}
 {{- $oldReplicas := int $installed.replicasPerMaster }}
-{{- $replicas := int .Values.replicasPerMaster }}
+{{- $replicas := (include "balas.shape" . | fromJson).replicasPerMaster | int }}
 {{- /* A replica that the last upgrade has added is not ready until it has the data. */}}
 {{- $hasCopies := and (min $oldReplicas $replicas) $installed.isReady }}
 {{- $addReplicas := "Add replicas first, in an upgrade of its own, and wait until all pods are ready." }}
+{{- if $isGroup }}
+{{- $addReplicas = "Wait until all pods are ready." }}
+{{- end }}
 
 {{- /* The directives that must not change, each with the effect of a change. */}}
 {{- $fixed := dict "dir" "New pods would not find their data." "cluster-config-file" "New pods would forget their cluster." }}
 {{- range list "tls-cluster" "tls-replication" }}
 {{- $_ := set $fixed . "Old and new pods could not connect, so you must delete all pods at once." }}
 {{- end }}
-{{- if and (ne (include "balas.endpointType" .) "hostname") (eq (get $new "cluster-preferred-endpoint-type") "hostname") }}
+{{- range list "group-name" "group-members" }}
+{{- $_ := set $fixed . "Old and new pods would not belong to the same group." }}
+{{- end }}
+{{- if and (eq (include "balas.endpointType" .) "ip") (eq (get $new "cluster-preferred-endpoint-type") "hostname") }}
 {{- $_ := set $fixed "cluster-preferred-endpoint-type" "Pods would redirect clients to the host '?'. Use endpointType." }}
 {{- end }}
 {{- if lt (get $new "cluster-databases" | int) (get $old "cluster-databases" | int) }}
@@ -82,7 +97,7 @@
 {{- $oldMinimum := include "balas.minReplicas" $old | int }}
 {{- $newMinimum := include "balas.minReplicas" $new | int }}
 {{- if and (gt $newMinimum $replicas) (le $oldMinimum $oldReplicas) }}
-{{- $risks = append $risks "config requires more replicas than replicasPerMaster, so no write could succeed." }}
+{{- $risks = append $risks "config requires more replicas than a master has, so no write could succeed." }}
 {{- else if and (gt $newMinimum $oldMinimum) (not $installed.isReady) }}
 {{- $risks = append $risks "Writes would need more replicas, but not all pods are ready." }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if not (include "balas.isGroup" .) }}
 {{- $name := include "balas.name" . }}
 {{- $count := include "balas.nodeCount" . }}
 # A rollback renders no template, so it passes no check. This fails it if the release has more pods than this revision.
@@ -25,3 +26,4 @@ spec:
                   exit 1
               fi
           resources: {{- toYaml .Values.job.resources | nindent 12 }}
+{{- end }}

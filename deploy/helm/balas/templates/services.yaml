@@ -1,11 +1,12 @@
-# The first contact of clients: any node that is ready.
+{{- $isGroup := include "balas.isGroup" . -}}
+# The first contact of clients: any node of a cluster, or any proxy of a group, that is ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "balas.name" . }}
   {{- include "balas.metadata" (dict "root" . "labels" .Values.service.labels "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
-  selector: {{- include "balas.nodeSelector" . | nindent 4 }}
+  selector: {{- include (ternary "balas.nodeSelector" "balas.proxySelector" (empty $isGroup)) . | nindent 4 }}
   ports:
     - { name: redis, port: 6379, targetPort: redis }
 ---
@@ -21,5 +22,9 @@ spec:
   selector: {{- include "balas.nodeSelector" . | nindent 4 }}
   ports:
     - { name: redis, port: 6379, targetPort: redis }
+    {{- if $isGroup }}
+    - { name: sentinel, port: 26379, targetPort: sentinel }
+    {{- else }}
     - { name: bus, port: 16379, targetPort: bus }
+    {{- end }}
     - { name: http, port: 9121, targetPort: http }

@@ -1,4 +1,10 @@
 {{- $selector := dict "matchLabels" (include "balas.nodeSelector" . | fromYaml) }}
+{{- $isGroup := include "balas.isGroup" . }}
+{{- $constraints := .Values.topologySpreadConstraints | default list }}
+{{- /* A cluster's job places the roles instead. Kubernetes accepts only one such constraint. */}}
+{{- if and $isGroup .Values.spreadOverZones (not (contains "topology.kubernetes.io/zone" (toJson $constraints))) }}
+{{- $constraints = append $constraints (dict "maxSkew" 1 "topologyKey" "topology.kubernetes.io/zone" "whenUnsatisfiable" "ScheduleAnyway") }}
+{{- end }}
 {{- $annotations := merge dict (.Values.podAnnotations | default dict) }}
 {{- if and .Values.metrics.annotations (not .Values.metrics.serviceMonitor.enabled) }}
 {{- $scheme := ternary "https" "http" (not (empty .Values.tls.enabled)) }}
@@ -28,14 +34,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
         {{- if not (hasKey (.Values.affinity | default dict) "podAntiAffinity") }}
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector: {{- toYaml $selector | nindent 18 }}
+        podAntiAffinity: {{- include "balas.nodeSelector" . | include "balas.separateMachines" | nindent 10 }}
         {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
+      {{- with $constraints }}
       topologySpreadConstraints:
         {{- range . }}
         - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $selector) | toYaml | indent 10 | trim }}
@@ -58,9 +59,15 @@ spec:
             - --requirepass-extra
             - $(EXTRA_PASSWORD)
             {{- end }}
+            {{- if $isGroup }}
+            # With this name, the member finds itself in the list before DNS knows its pod.
+            - --replica-announce-ip
+            - $(POD_NAME).{{ include "balas.nodeDomain" . }}
+            {{- else }}
             # From this name, the job learns which pods share a zone or a machine.
             - --cluster-announce-human-nodename
             - $(POD_NAME)/{{ if .Values.spreadOverZones }}$(MACHINE_ZONE)/{{ end }}$(MACHINE_NAME)
+            {{- end }}
             {{- if eq (include "balas.endpointType" .) "hostname" }}
             - --cluster-announce-hostname
             - $(POD_NAME).{{ include "balas.nodeDomain" . }}
@@ -75,18 +82,27 @@ spec:
                   key: {{ if eq . "switch" }}password{{ else }}new-password{{ end }}
             {{- end }}
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            {{- if $isGroup }}
+            # For the readiness probe and the preStop hook.
+            - { name: GROUP_MEMBERS, value: {{ include "balas.members" . | quote }} }
+            {{- else }}
             - { name: MACHINE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             {{- if .Values.spreadOverZones }}
             # Kubernetes 1.35 and later copy this label from the machine. Without the label, the variable is empty.
             - name: MACHINE_ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - { name: redis, containerPort: 6379 }
+            {{- if $isGroup }}
+            - { name: sentinel, containerPort: 26379 }
+            {{- else }}
             - { name: bus, containerPort: 16379 }
+            {{- end }}
             - { name: http, containerPort: 9121 }
           livenessProbe:
             httpGet: { path: /healthz, port: http }
