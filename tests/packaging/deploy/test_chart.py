@@ -13,6 +13,7 @@ from harness.process import ToolFailure
 from support import CHART, Release
 
 TLS = {"enabled": True, "existingSecret": "certificates"}
+GROUP: dict[str, Any] = {"mode": "group"}
 NODES = {
     "app.kubernetes.io/name": "balas",
     "app.kubernetes.io/instance": "cache",
@@ -51,6 +52,16 @@ class Values(unittest.TestCase):
             ({"tls": {"enabled": True}}, "needs tls.existingSecret"),
             ({"tls": {"existingSecret": "certificates"}}, "without tls.enabled"),
             ({"minSyncReplicas": 2}, "minSyncReplicas"),
+            ({"mode": "sentinel"}, "mode"),
+            ({"config": "group-members a:1 b:1 c:1"}, "group-members changes"),
+            (GROUP | {"groupName": "two words"}, "groupName"),
+            (GROUP | {"masters": 4}, "Remove masters"),
+            (GROUP | {"replicasPerMaster": 4}, "Remove masters"),
+            (GROUP | {"replicationMode": "sync"}, "need mode=cluster"),
+            (GROUP | {"endpointType": "ip"}, "needs mode=cluster"),
+            (GROUP | {"config": "cluster-enabled yes"}, "cluster-enabled changes"),
+            (GROUP | {"config": "group-members a:1 b:1 c:1"}, "group-members changes"),
+            (GROUP | {"config": "group-witness a:1"}, "group-witness changes"),
         ]
         for values, text in cases:
             with self.subTest(values), self.assertRaisesRegex(ToolFailure, text):
@@ -149,7 +160,7 @@ class Values(unittest.TestCase):
 
     def test_names_fit_into_63_characters(self) -> None:
         longest_name = 48
-        for found in Release().objects:
+        for found in Release().objects + Release(**GROUP).objects:
             self.assertLessEqual(len(found["metadata"]["name"]) - len("cache-balas") + longest_name, 63)
 
 
@@ -245,6 +256,50 @@ class Production(unittest.TestCase):
         self.assertEqual(policy["ingress"], [{"from": own}, clients, monitoring])
         dns = {"ports": [{"port": 53, "protocol": "UDP"}, {"port": 53, "protocol": "TCP"}]}
         self.assertEqual(policy["egress"], [{"to": own}, dns, {"to": []}])
+
+
+class Groups(unittest.TestCase):
+    """kubernetes/test_groups.py runs the pods."""
+
+    def test_three_members_and_two_proxies_need_no_job_and_no_permissions(self) -> None:
+        release = Release(**GROUP)
+        kinds = {"StatefulSet", "Deployment", "Service", "ConfigMap", "Secret", "PodDisruptionBudget"}
+        self.assertEqual({found["kind"] for found in release.objects}, kinds)
+        members, proxies = release.find("StatefulSet")["spec"], release.find("Deployment")["spec"]
+        self.assertEqual((members["replicas"], members["podManagementPolicy"], proxies["replicas"]), (3, "Parallel", 2))
+        self.assertEqual(release.pod["spec"]["containers"][0]["args"][:2], ["redis-server", "/etc/balas/redis.conf"])
+        self.assertEqual([pod["spec"]["automountServiceAccountToken"] for pod in pods(release)], [False, False])
+        budgets = [found["spec"] for found in release.objects if found["kind"] == "PodDisruptionBudget"]
+        self.assertEqual(budgets, [{"maxUnavailable": 1, "selector": own["selector"]} for own in (members, proxies)])
+
+    def test_the_proxies_have_the_shipped_configuration_and_no_secret(self) -> None:
+        release = Release(**GROUP, tls=TLS, config="group-timeout 20000")
+        shipped = (ROOT / "configs/sentinel/haproxy.cfg").read_text()
+        self.assertEqual(release.find("ConfigMap", "cache-balas-proxy")["data"]["haproxy.cfg"], shipped)
+        pod = release.find("Deployment")["spec"]["template"]["spec"]
+        self.assertIn({"name": "CHECK_TIMEOUT", "value": "2000ms"}, pod["containers"][0]["env"])
+        self.assertNotIn("secret", json.dumps(pod))
+
+    def test_an_update_of_the_members_keeps_the_proxies(self) -> None:
+        changed = Release(**GROUP, image={"tag": "new"}, config="maxmemory 1gb", auth={"password": "new"})
+        self.assertEqual(changed.find("Deployment"), Release(**GROUP).find("Deployment"))
+
+    def test_clients_may_reach_the_voters_and_only_members_are_scraped(self) -> None:
+        release = Release(**GROUP, networkPolicy={"enabled": True})
+        policy = release.find("NetworkPolicy")["spec"]
+        self.assertEqual(policy["ingress"][1]["ports"], [{"port": 6379}, {"port": 26379}])
+        for pod in pods(release):
+            self.assertLessEqual(policy["podSelector"]["matchLabels"].items(), pod["metadata"]["labels"].items())
+            self.assertEqual("prometheus.io/scrape" in pod["metadata"]["annotations"], pod == release.pod)
+
+    def test_pods_spread_over_zones(self) -> None:
+        strict = {"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}
+        for own, expected in [([], "ScheduleAnyway"), ([strict], "DoNotSchedule")]:
+            release = Release(**GROUP, spreadOverZones=True, topologySpreadConstraints=own)
+            (constraint,) = release.pod["spec"]["topologySpreadConstraints"]
+            self.assertEqual(
+                constraint, strict | {"whenUnsatisfiable": expected, "labelSelector": {"matchLabels": NODES}}
+            )
 
 
 class LastRelease(unittest.TestCase):

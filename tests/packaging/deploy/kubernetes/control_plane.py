@@ -66,7 +66,8 @@ class ControlPlane(ExitStack):
         """Starts the controllers that create and delete pods. They listen on no port."""
         self._spawn(
             "kube-controller-manager --kubeconfig=config --secure-port=0 --leader-elect=false"
-            " --controllers=statefulset,job,garbagecollector,serviceaccount"
+            " --controllers=statefulset,deployment,replicaset,job,disruption,pvc-protection"
+            ",garbagecollector,serviceaccount"
         )
 
     def _spawn(self, line: str) -> None:
@@ -102,6 +103,7 @@ class HelmRelease:
     def request(self, method: str, path: str, body: Any = None) -> Any:
         """`path` is below the namespace, such as `statefulsets/cache-balas`."""
         groups = {"statefulsets": "apis/apps", "jobs": "apis/batch", "cronjobs": "apis/batch"}
+        groups["poddisruptionbudgets"] = "apis/policy"
         group = groups.get(path.split("/")[0], "api")
         return self.plane.request(method, f"/{group}/v1/namespaces/{self.namespace}/{path}", body)
 

@@ -1,4 +1,4 @@
-"""Runs the pods of a release as local processes, with folders as their volumes and with free ports."""
+"""Runs the pods of a release as local processes, with folders as their volumes."""
 
 import os
 import re
@@ -11,22 +11,24 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
-from control_plane import HelmRelease
+from control_plane import PROGRAMS, HelmRelease
+from network import Network
 
 from harness import ROOT
-from harness.process import Process
+from harness.process import Process, ToolFailure, run
 from harness.server import reserve_port, temporary_folder
+from harness.waiting import wait_until
 from support import BALAS
 
 POLL_SECONDS = 0.5
 
 
 class Runner(ExitStack):
-    """Runs the pods of a release until the end of a `with` block."""
+    """Runs the pods of a release until the end of a `with` block. Without a network, they get free ports."""
 
-    def __init__(self, release: HelmRelease) -> None:
+    def __init__(self, release: HelmRelease, network: Network | None = None) -> None:
         super().__init__()
-        self.release = release
+        self.release, self.network = release, network
         self.folder = temporary_folder(self)
         for name in ["balas", "redis-server", "redis-cli"]:
             (self.folder / name).symlink_to(BALAS)
@@ -49,9 +51,23 @@ class Runner(ExitStack):
                 if uid not in pods or "deletionTimestamp" in pods[uid]["metadata"]:
                     container.is_deleted.set()
             for uid, pod in pods.items():
-                if uid not in self.containers and pod["metadata"]["name"] not in self.pending:
-                    self.containers[uid] = Container(self, pod)
+                is_waiting = uid not in self.containers and pod["metadata"]["name"] not in self.pending
+                if is_waiting and (volume := self._volume(pod)):
+                    self.containers[uid] = Container(self, pod, volume)
                     self.containers[uid].start()
+            if self.network:
+                self.network.publish(self.release.items("services"), pods.values())
+
+    def _volume(self, pod: Any) -> Path | None:
+        """Returns the working directory of a pod, or None while it has no usable claim. A new claim is empty."""
+        name = pod["metadata"]["name"]
+        for volume in pod["spec"].get("volumes", []):
+            if source := volume.get("persistentVolumeClaim"):
+                claim = self.release.get(f"persistentvolumeclaims/{source['claimName']}")
+                if not claim or "deletionTimestamp" in claim["metadata"]:
+                    return None
+                name += f"-{claim['metadata']['uid']}"
+        return Path(self.folder, name)
 
     def _stop(self) -> None:
         self.is_closed.set()
@@ -65,17 +81,31 @@ class Runner(ExitStack):
         """Returns the output of all pods whose names begin like this."""
         return "".join(log.read_text() for log in self.folder.glob(f"{prefix}*/log"))
 
+    def run_balas_job(self, name: str, *command: str) -> str:
+        """Runs `balas_job` of the manual. Returns the output of the job, as soon as its first attempt has ended."""
+        page = (ROOT / "docs/tasks/kubernetes.md").read_text()
+        (function,) = re.findall(r"^ +balas_job\(\) \{\n.*?^ +\}\n", page, re.MULTILINE | re.DOTALL)
+        release = self.release
+        release.plane.kubectl("config", "set-context", "--current", f"--namespace={release.namespace}")
+        env = release.plane.env | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
+        run("bash", "-eo", "pipefail", "-c", f'{function} balas_job "$@"', "-", name, *command, env=env)
+        wait_until("the job ends", lambda: {"succeeded", "failed"} & release.get(f"jobs/{name}")["status"].keys())
+        release.kubectl("delete", "job", name)
+        return self.log(name)
+
 
 class Container(threading.Thread):
     """The life of one pod. The container of a node is not restarted."""
 
-    def __init__(self, runner: Runner, pod: Any) -> None:
+    def __init__(self, runner: Runner, pod: Any, volume: Path) -> None:
         super().__init__()
         self.runner, self.release, self.pod = runner, runner.release, pod
         (self.spec,) = pod["spec"]["containers"]
         self.name = pod["metadata"]["name"]
         self.mounts = runner.folder / pod["metadata"]["uid"]
-        self.volume = runner.folder / self.name
+        self.volume = volume
+        # The name of the pod's network namespace, if it has one, and its address.
+        self.network, self.address = "", "127.0.0.1"
         self.is_deleted = threading.Event()
 
     def localize(self, text: str) -> str:
@@ -85,13 +115,18 @@ class Container(threading.Thread):
     def write_files(self) -> None:
         volumes = {volume["name"]: volume for volume in self.pod["spec"].get("volumes", [])}
         for mount in self.spec.get("volumeMounts", []):
-            source = volumes[mount["name"]].get("configMap")
-            found = source and self.release.get(f"configmaps/{source['name']}")
             folder = Path(self.localize(mount["mountPath"]))
-            for name, text in found["data"].items() if found else []:
+            for name, text in self.files(volumes[mount["name"]]).items():
                 folder.mkdir(parents=True, exist_ok=True)
                 (folder / "new").write_text(text)
                 (folder / "new").rename(folder / name)
+
+    def files(self, volume: Any) -> dict[str, str]:
+        if source := volume.get("secret"):
+            secret = self.secret(source["secretName"])
+            return {item["path"]: secret[item["key"]] for item in source["items"]}
+        found = "configMap" in volume and self.release.get(f"configmaps/{volume['configMap']['name']}")
+        return dict(found["data"]) if found else {}
 
     def secret(self, name: str) -> dict[str, str]:
         return {key: b64decode(text).decode() for key, text in self.release.get(f"secrets/{name}")["data"].items()}
@@ -112,7 +147,7 @@ class Container(threading.Thread):
 
     def spawn(self, words: list[str]) -> Process:
         words = [re.sub(r"\$\((\w+)\)", lambda name: self.env[name[1]], self.localize(word)) for word in words]
-        process = Process(words, self.volume, self.volume / "log", self.env)
+        process = Process(words, self.volume, self.volume / "log", self.env, self.network)
         self.cleanup.callback(process.kill)
         return process
 
@@ -120,11 +155,26 @@ class Container(threading.Thread):
         now = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
         condition = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": now}
         status = {"phase": phase, "conditions": [condition]}
+        if self.network:
+            status["podIP"] = self.address
         self.release.request("PATCH", f"pods/{self.name}/status", {"status": status})
 
+    def execute(self, *command: str) -> str:
+        """Returns the output of a command in the container, which must succeed."""
+        prefix = ["ip", "netns", "exec", self.network] if self.network else []
+        return run(*prefix, *map(self.localize, command), env=self.env)
+
     def is_ready(self) -> bool:
-        command = map(self.localize, self.spec["readinessProbe"]["exec"]["command"])
-        return subprocess.run(list(command), env=self.env, capture_output=True, check=False).returncode == 0
+        probe = self.spec["readinessProbe"]
+        try:
+            if get := probe.get("httpGet"):
+                (port,) = (port["containerPort"] for port in self.spec["ports"] if port["name"] == get["port"])
+                self.execute("wget", "-q", "-t1", "-O", "-", f"http://{self.address}:{port}{get['path']}")
+            else:
+                self.execute(*probe["exec"]["command"])
+        except ToolFailure:
+            return False
+        return True
 
     def run(self) -> None:
         binding = {"metadata": {"name": self.name}, "target": {"name": self.name}}
@@ -133,13 +183,15 @@ class Container(threading.Thread):
         self.write_files()
         self.env = self.environment()
         command = self.spec.get("command", []) + self.spec["args"]
-        if "ports" in self.spec:
+        if "ports" in self.spec and not self.runner.network:
             port, bus, http = self.runner.ports[int(self.name.rpartition("-")[2])]
             self.env |= {"NODE_PORT": port, "NODE_HTTP_PORT": http}
             command += ["--bind", "127.0.0.1", "--port", port, "--cluster-port", bus, "--http-port", http]
             command += ["--cluster-seeds", ""]
         with ExitStack() as self.cleanup:
-            process = self.spawn(command)
+            if "ports" in self.spec and self.runner.network:
+                self.network, self.address = self.runner.network.plug(self.cleanup)
+            self.process = process = self.spawn(command)
             self.serve(process)
             if self.is_deleted.is_set():
                 self.terminate(process)

@@ -9,13 +9,14 @@ from functools import cache
 from typing import Any
 
 import yaml
-from control_plane import ControlPlane, HelmRelease
+from control_plane import LAST_CHART, ControlPlane, HelmRelease
 
 from harness.process import ToolFailure
 from support import CHART
 
 PLANE = ControlPlane()
 TLS = {"enabled": True, "existingSecret": "certificates"}
+GROUP = {"mode": "group"}
 
 
 def setUpModule() -> None:
@@ -54,6 +55,8 @@ class Upgrades(unittest.TestCase):
     def test_each_value_is_refused_or_has_a_reason_to_pass(self) -> None:
         tls, add = {"tls": TLS}, {"auth": {"rotation": "add", "newPassword": "new"}}
         refused: dict[str, tuple[dict[str, Any], Any, str]] = {
+            "mode": ({}, "group", "mode cannot change"),
+            "groupName": (GROUP, "jobs", "group-name changes"),
             "masters": ({"masters": 4}, 3, "remove pods"),
             "replicasPerMaster": ({}, 0, "remove pods"),
             "replicationMode": ({"config": "min-sync-replicas 2"}, "sync", "no write"),
@@ -77,7 +80,7 @@ class Upgrades(unittest.TestCase):
         passed = {
             "The nodes work as before": """allowFewerPods confirmUpgrade metrics.annotations metrics.serviceMonitor
                 backup job service.labels service.annotations commonLabels commonAnnotations podLabels
-                podAnnotations spreadOverZones""",
+                podAnnotations spreadOverZones proxy""",
             "A wrong value stops the update at its first pod": """image.repository image.tag image.pullPolicy
                 image.pullSecrets tls.certKey tls.keyKey resources priorityClassName serviceAccountName nodeSelector
                 tolerations affinity topologySpreadConstraints extraVolumes extraEnv podSecurityContext
@@ -118,6 +121,34 @@ class Upgrades(unittest.TestCase):
             self.expect(size | {"config": before}, size | {"config": after}, refusal)
         mounts = [{"name": "more", "mountPath": "/etc/More/"}]
         self.expect({}, {"config": "include /etc/More/a.conf", "extraVolumeMounts": mounts}, "")
+
+    def test_a_group_keeps_its_mode_and_its_members(self) -> None:
+        for after, refusal in [
+            ({"mode": "cluster"}, "this release is a group"),
+            ({"clusterDomain": "other"}, "not belong to the same group"),
+            ({"config": "group-name jobs"}, "not belong to the same group"),
+            ({"tls": TLS}, "delete all pods"),
+            ({"auth": {"password": "new"}}, "another password"),
+            ({"config": "dir /other"}, "dir changes"),
+            ({"config": "min-replicas-to-write 3"}, "no write"),
+            ({"config": "min-replicas-to-write 2\ngroup-timeout 9000\nappendonly no"}, ""),
+        ]:
+            self.expect(GROUP, GROUP | after, refusal)
+        self.expect(GROUP, GROUP | {"config": "appenddirname a"}, r"none. Wait until all pods", ready_pods=2)
+
+    def test_a_release_of_the_last_chart_stays_a_cluster(self) -> None:
+        release = HelmRelease(PLANE)
+        release.upgrade({}, chart=LAST_CHART)
+        release.set_pods()
+        with self.assertRaisesRegex(ToolFailure, "this release is a cluster"):
+            release.upgrade(GROUP)
+        release.upgrade({}, "--reuse-values")
+        self.assertIn("cluster-enabled yes", release.config)
+        release.helm("uninstall", "cache")
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}}
+        release.request("POST", "persistentvolumeclaims", {"metadata": {"name": "data-cache-balas-3"}, "spec": claim})
+        with self.assertRaisesRegex(ToolFailure, "earlier installation"):
+            release.upgrade(GROUP)
 
     def test_a_code_confirms_one_upgrade(self) -> None:
         with self.assertRaisesRegex(ToolFailure, "delete all pods") as refusal:

@@ -1,6 +1,5 @@
 """Whole releases: Helm, the API server and the controllers are real, and the pods are local processes."""
 
-import os
 import re
 import threading
 import time
@@ -10,10 +9,9 @@ from contextlib import closing, contextmanager, suppress
 from itertools import cycle
 from pathlib import Path
 
-from control_plane import LAST_CHART, PEERS, PROGRAMS, ControlPlane, HelmRelease, Values
+from control_plane import LAST_CHART, PEERS, ControlPlane, HelmRelease, Values
 from runner import Runner
 
-from harness import ROOT
 from harness.process import ToolFailure, run
 from harness.store import Store
 from harness.waiting import wait_until
@@ -138,8 +136,6 @@ class Releases(unittest.TestCase):
     def test_the_recipes_of_the_manual_restore_a_backup(self) -> None:
         store = self.enterContext(closing(Store(PLANE.folder / "store", PEERS)))
         store.wait_until_ready()
-        page = (ROOT / "docs/tasks/kubernetes.md").read_text()
-        (function,) = re.findall(r"^ +balas_job\(\) \{\n.*?^ +\}\n", page, re.MULTILINE | re.DOTALL)
 
         def install(**backup: object) -> Cluster:
             # The schedule is irrelevant, because the controller of CronJobs does not run.
@@ -148,33 +144,24 @@ class Releases(unittest.TestCase):
             cluster.release.request("POST", "secrets", {"metadata": {"name": "store"}, "stringData": store.environment})
             return cluster
 
-        def run_job(cluster: Cluster, name: str, *command: str) -> str:
-            """Returns the output of the job, as soon as its first attempt has ended."""
-            release = cluster.release
-            PLANE.kubectl("config", "set-context", "--current", f"--namespace={release.namespace}")
-            env = PLANE.env | {"PATH": f"{PROGRAMS}:{os.environ['PATH']}"}
-            run("bash", "-eo", "pipefail", "-c", f'{function} balas_job "$@"', "-", name, *command, env=env)
-            wait_until("the job ends", lambda: {"succeeded", "failed"} & release.get(f"jobs/{name}")["status"].keys())
-            release.kubectl("delete", "job", name)
-            return cluster.runner.log(name)
-
         source = install()
+        job = source.runner.run_balas_job
         source.ask_for_each(KEYS, "set {0} {0}")
-        self.assertIn(f"Saved {len(KEYS)} keys", run_job(source, "backup"))
-        (name,) = re.findall(r"\S+T\S+Z", run_job(source, "list", "backup", "list", "s3://backups/cache"))
+        self.assertIn(f"Saved {len(KEYS)} keys", job("backup"))
+        (name,) = re.findall(r"\S+T\S+Z", job("list", "backup", "list", "s3://backups/cache"))
         url = f"s3://backups/cache/{name}"
         source.ask_for_each(KEYS[:100], "set {0} damaged")
         source.cli(0, "set", "later", "1")
-        self.assertIn("--replace", run_job(source, "refused", "restore", url))
+        self.assertIn("--replace", job("refused", "restore", url))
         self.assertEqual(source.cli(0, "exists", "later"), "1")
-        self.assertIn(f"Restored {len(KEYS)} keys", run_job(source, "restore", "restore", url, "--replace"))
+        self.assertIn(f"Restored {len(KEYS)} keys", job("restore", "restore", url, "--replace"))
         self.assertEqual(source.ask_for_each(KEYS, "get {}"), KEYS)
         self.assertEqual(source.cli(0, "exists", "later"), "0")
-        self.assertIn("A and B are equal", run_job(source, "diff", "diff", url))
+        self.assertIn("A and B are equal", job("diff", "diff", url))
         source.runner.close()
 
         target = install(suspend=True)
         self.assertTrue(target.release.get("cronjobs/cache-balas-backup")["spec"]["suspend"])
-        run_job(target, "restore", "restore", url, "--match", "key:1*")
+        target.runner.run_balas_job("restore", "restore", url, "--match", "key:1*")
         wanted = [key for key in KEYS if key.startswith("key:1")]
         self.assertEqual([value for value in target.ask_for_each(KEYS, "get {}") if value], wanted)
