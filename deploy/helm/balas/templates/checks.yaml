@@ -28,9 +28,6 @@
 {{- end }}
 
 {{- $installed := include "balas.installed" . | fromJson }}
-{{- if and $installed (ne $installed.mode (.Values.mode | default "cluster")) }}
-{{- fail (printf "mode cannot change, and this release is a %s. Install another release, and restore a backup into it." $installed.mode) }}
-{{- end }}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace (include "balas.secretName" .) }}
 {{- $before := get $installed "rotation" }}
 {{- $old := dig "data" "password" "" $secret | b64dec }}

@@ -1,5 +1,9 @@
 {{- /* Refuses the changes that can cause an outage or lose data, until they are confirmed. */}}
 {{- $installed := include "balas.installed" . | fromJson }}
+{{- /* Helm renders checks.yaml later, and no confirmation must be offered for this. */}}
+{{- if and $installed (ne $installed.mode (.Values.mode | default "cluster")) }}
+{{- fail (printf "mode cannot change, and this release is a %s. Install another release, and restore a backup into it." $installed.mode) }}
+{{- end }}
 {{- $old := get $installed "config" | include "balas.directives" | fromJson }}
 {{- $new := include "balas.directives" (include "balas.config" .) | fromJson }}
 {{- $isGroup := include "balas.isGroup" . }}

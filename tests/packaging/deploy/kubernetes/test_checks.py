@@ -123,7 +123,7 @@ class Upgrades(unittest.TestCase):
         self.expect({}, {"config": "include /etc/More/a.conf", "extraVolumeMounts": mounts}, "")
 
     def test_a_group_keeps_its_mode_and_its_members(self) -> None:
-        for after, refusal in [
+        cases: list[tuple[dict[str, Any], str]] = [
             ({"mode": "cluster"}, "this release is a group"),
             ({"clusterDomain": "other"}, "not belong to the same group"),
             ({"config": "group-name jobs"}, "not belong to the same group"),
@@ -132,9 +132,10 @@ class Upgrades(unittest.TestCase):
             ({"config": "dir /other"}, "dir changes"),
             ({"config": "min-replicas-to-write 3"}, "no write"),
             ({"config": "min-replicas-to-write 2\ngroup-timeout 9000\nappendonly no"}, ""),
-        ]:
+        ]
+        for after, refusal in cases:
             self.expect(GROUP, GROUP | after, refusal)
-        self.expect(GROUP, GROUP | {"config": "appenddirname a"}, r"none. Wait until all pods", ready_pods=2)
+        self.expect(GROUP, GROUP | {"config": "appenddirname a"}, "none. Wait until all pods", ready_pods=2)
 
     def test_a_release_of_the_last_chart_stays_a_cluster(self) -> None:
         release = HelmRelease(PLANE)
