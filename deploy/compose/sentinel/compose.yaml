@@ -1,22 +1,23 @@
-# A master, two replicas and three Sentinels. docs/tasks/containers.md describes them.
+# A group of three members with automatic failover. docs/tasks/containers.md describes it.
 #
 #     export REDIS_PASSWORD=…
-#     docker compose up -d
-#     docker compose exec sentinel-1 redis-cli -p 26379 sentinel get-master-addr-by-name mymaster
+#     docker compose up --wait
+#     docker compose exec server-1 redis-cli -h master set greeting hello
+#
+# Plain clients connect to master:6379. Sentinel clients ask sentinel-1 to sentinel-3, on port 26379, for the master `mymaster`.
 
-x-balas: &balas
+x-member: &member
   image: ${BALAS_IMAGE:-balas}
   user: redis
   read_only: true
   cap_drop: [ALL]
+  command:
+    - redis-server
+    - /etc/balas/redis.conf
+    - --requirepass
+    - ${REDIS_PASSWORD:?choose a password}
   environment:
-    # The password of the servers and of the Sentinels.
     REDISCLI_AUTH: ${REDIS_PASSWORD:?choose a password}
-    # The master of the first start. Afterwards, the Sentinels decide.
-    FIRST_MASTER: server-1
-    SENTINELS: sentinel-1 sentinel-2 sentinel-3
-    # Metrics and health probes.
-    HTTP_PORT: "9121"
   restart: unless-stopped
   stop_grace_period: 1m
   healthcheck:
@@ -26,54 +27,25 @@ x-balas: &balas
     retries: 3
     start_period: 30s
 
-x-server: &server
-  <<: *balas
-  # With min-replicas-to-write, a master rejects writes rather than keep their only copy.
-  command: >-
-    balas-group server
-    --appendonly yes
-    --min-replicas-to-write 1
-    --min-replicas-max-lag 3
-    --repl-diskless-sync-delay 0
-
-x-sentinel: &sentinel
-  <<: *balas
-  command:
-    - balas-group
-    - sentinel
-    - sentinel down-after-milliseconds mymaster 5000
-    - sentinel failover-timeout mymaster 30000
-    - sentinel parallel-syncs mymaster 1
-  depends_on: [server-1]
+x-config: &config ./redis.conf:/etc/balas/redis.conf:ro,z
 
 services:
   server-1:
-    <<: *server
+    <<: *member
     hostname: server-1
-    volumes: ["server-1:/data"]
+    networks: { default: { aliases: [sentinel-1] } }
+    volumes: [*config, "server-1:/data"]
   server-2:
-    <<: *server
+    <<: *member
     hostname: server-2
-    volumes: ["server-2:/data"]
+    networks: { default: { aliases: [sentinel-2] } }
+    volumes: [*config, "server-2:/data"]
   server-3:
-    <<: *server
+    <<: *member
     hostname: server-3
-    volumes: ["server-3:/data"]
-  sentinel-1:
-    <<: *sentinel
-    hostname: sentinel-1
-    volumes: ["sentinel-1:/data"]
-  sentinel-2:
-    <<: *sentinel
-    hostname: sentinel-2
-    volumes: ["sentinel-2:/data"]
-  sentinel-3:
-    <<: *sentinel
-    hostname: sentinel-3
-    volumes: ["sentinel-3:/data"]
-  # With COMPOSE_PROFILES=one-address, `master:6379` always leads to the master.
+    networks: { default: { aliases: [sentinel-3] } }
+    volumes: [*config, "server-3:/data"]
   master:
-    profiles: [one-address]
     image: ${HAPROXY_IMAGE:-docker.io/library/haproxy:2.6}
     read_only: true
     cap_drop: [ALL]
@@ -83,6 +55,7 @@ services:
       SERVER_2: server-2:6379
       SERVER_3: server-3:6379
       USE_DNS: "yes"
+      CHECK_TIMEOUT: 500ms
     volumes: ["../../../configs/sentinel/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro,z"]
     restart: unless-stopped
     # A server whose name appears later counts as a master until its first check.
@@ -92,6 +65,3 @@ volumes:
   server-1:
   server-2:
   server-3:
-  sentinel-1:
-  sentinel-2:
-  sentinel-3:

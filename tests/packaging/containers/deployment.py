@@ -23,12 +23,16 @@ class Deployment:
         self.project = f"{engine.prefix}-{kind}"
         self.network = f"{self.project}_default"
         self.password = PASSWORD
+        # The source tree with the Compose files, and the image that they use.
+        self.source, self.image = ROOT, engine.image
         self._writer = f"{self.project}-writer"
         self._confirmed: list[str] = []
 
     def compose(self, *arguments: str) -> None:
-        file = ROOT / "deploy/compose" / self.kind / "compose.yaml"
-        env = os.environ | {"BALAS_IMAGE": self.engine.image, "REDIS_PASSWORD": self.password}
+        file = self.source / "deploy/compose" / self.kind / "compose.yaml"
+        env = os.environ | {"BALAS_IMAGE": self.image, "REDIS_PASSWORD": self.password}
+        # In 0.7.0, HAProxy is optional.
+        env["COMPOSE_PROFILES"] = "one-address"
         run(*self.engine.compose, "-p", self.project, "-f", str(file), *arguments, timeout=300, env=env)
 
     def container(self, service: str) -> str:
@@ -74,11 +78,13 @@ class Deployment:
         expect(f"{service} has its old address", self.engine.address(container) == old_address, False)
 
     @contextmanager
-    def disconnected(self, service: str) -> Iterator[None]:
+    def disconnected(self, service: str, *aliases: str) -> Iterator[None]:
         container = self.container(service)
         self.engine.run("network", "disconnect", self.network, container)
         yield
-        self.engine.run("network", "connect", "--alias", service, self.network, container)
+        self.engine.run(
+            "network", "connect", *(f"--alias={name}" for name in [service, *aliases]), self.network, container
+        )
 
     def start_writer(self) -> None:
         script = Path(__file__).with_name("writer.sh").read_text()

@@ -1,4 +1,7 @@
-"""Builds the image, and tests it and the Compose files of deploy/ with Docker or Podman."""
+"""Builds the image, and tests it and the Compose files of deploy/ with Docker or Podman.
+
+The variable HAPROXY_IMAGE selects another image of HAProxy.
+"""
 
 import argparse
 import os
@@ -26,19 +29,21 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rust-image", help="the image to compile in, instead of rust:1-bookworm")
     parser.add_argument("--engine", choices=["docker", "podman"], help="by default, the first that works")
     parser.add_argument("--only", choices=PARTS, action="append", help="run only this part")
+    parser.add_argument("--upgrade-from", type=Path, metavar="SOURCE", help="also upgrade this release's Sentinels")
+    parser.add_argument("--upgrade-binary", type=Path, help="the program of that release, instead of compiling one")
     return parser.parse_args()
 
 
-def build(engine: Engine, options: argparse.Namespace) -> None:
-    command = ["build", "--tag", engine.image]
+def build(engine: Engine, options: argparse.Namespace, tag: str, source: Path, binary: Path | None) -> None:
+    command = ["build", "--tag", tag]
     for name, value in [("BASE_IMAGE", options.base_image), ("RUST_IMAGE", options.rust_image)]:
         if value:
             command += ["--build-arg", f"{name}={value}"]
     with tempfile.TemporaryDirectory() as folder:
-        if options.binary:
-            shutil.copy(options.binary, Path(folder, "balas"))
+        if binary:
+            shutil.copy(binary, Path(folder, "balas"))
             command += ["--build-context", f"binary={folder}"]
-        engine.run(*command, str(ROOT), timeout=3600)
+        engine.run(*command, str(source), timeout=3600)
 
 
 def main() -> None:
@@ -46,14 +51,22 @@ def main() -> None:
     # SIGTERM cleans up, as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     engine = Engine.find(options.engine, prefix=f"balastest{os.getpid()}")
+    old_image = f"{engine.image}-old"
     try:
         with step(f"build the image with {engine.program}"):
-            build(engine, options)
+            build(engine, options, engine.image, ROOT, options.binary)
         for part in options.only or PARTS:
             print(f"== {part}", flush=True)
             PARTS[part](engine)
+        if options.upgrade_from:
+            print("== upgrade", flush=True)
+            source = options.upgrade_from.resolve()
+            with step("build the image of the earlier release"):
+                build(engine, options, old_image, source, options.upgrade_binary)
+            sentinel.test_upgrade(engine, source, old_image)
     finally:
-        engine.attempt("rmi", engine.image)
+        for tag in [engine.image, old_image]:
+            engine.attempt("rmi", tag)
     print("All passed.")
 
 

@@ -1,11 +1,13 @@
-"""The life of the servers and Sentinels of deploy/compose/sentinel, while a client writes to them."""
+"""The life of the group of deploy/compose/sentinel, while a client writes through HAProxy and the voters."""
 
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from deployment import Deployment, run_steps
+from harness import ROOT
 from harness.containers import Engine, expect
-from harness.waiting import wait_until
+from harness.waiting import Failure, wait_until
 
 SERVERS = ["server-1", "server-2", "server-3"]
 SENTINELS = ["sentinel-1", "sentinel-2", "sentinel-3"]
@@ -16,7 +18,12 @@ class Group(Deployment):
         return self.cli(sentinel, "-p", "26379", "sentinel", *arguments).splitlines()
 
     def master(self) -> str:
-        return self.ask("sentinel-1", "get-master-addr-by-name", "mymaster")[0]
+        """Returns the master that the first voter with an answer names."""
+        for sentinel in SENTINELS:
+            with suppress(Failure):
+                if address := self.ask(sentinel, "get-master-addr-by-name", "mymaster"):
+                    return address[0]
+        raise Failure("no voter names a master")
 
     def all_know_replicas(self, count: int) -> bool:
         replies = (self.ask(sentinel, "replicas", "mymaster") for sentinel in SENTINELS)
@@ -37,13 +44,13 @@ class Group(Deployment):
     def check(self) -> None:
         self.wait_until_whole()
         self.wait_for_writes()
-        self.expect_confirmed_writes(self.master())
+        self.expect_confirmed_writes("master")
 
     def create(self) -> None:
         self.compose("up", "-d")
-        self.wait_for_health(SERVERS + SENTINELS)
+        self.wait_for_health(SERVERS)
         self.start_writer()
-        for host, port in [("server-1", "6379"), ("sentinel-1", "26379")]:
+        for host, port in [("server-1", "6379"), ("master", "6379"), ("sentinel-1", "26379")]:
             reply = self.execute("env", "-u", "REDISCLI_AUTH", "redis-cli", "-h", host, "-p", port, "ping")
             expect(f"PING to {host} without the password", reply, "NOAUTH Authentication required.")
 
@@ -60,51 +67,41 @@ class Group(Deployment):
 
     def disconnect_master(self) -> None:
         master = self.master()
-        with self.disconnected(master):
+        with self.disconnected(master, SENTINELS[SERVERS.index(master)]):
             self.wait_for_failover(master)
 
     def lose_volume_of_master(self) -> None:
         master = self.master()
         container = self.container(master)
-        # Without an early failover, the empty server is back before the Sentinels have replaced it.
-        self.set_crash_detection("no")
         self.engine.run("exec", container, "sh", "-c", "rm -r /data/*")
         self.engine.run("kill", container)
         self.engine.run("wait", container)
         self.engine.run("start", container)
         self.wait_for_failover(master)
-        self.set_crash_detection("yes")
-
-    def set_crash_detection(self, value: str) -> None:
-        for sentinel in SENTINELS:
-            expect("SENTINEL SET", self.ask(sentinel, "set", "mymaster", "crash-detection", value), ["OK"])
-
-    def add_and_remove_replica(self) -> None:
-        secrets = ["--requirepass", self.password, "--masterauth", self.password]
-        role = ["--replicaof", self.master(), "6379", "--replica-announce-ip", "server-4"]
-        container = self.start_container("server-4", *secrets, *role)
-        wait_until("the Sentinels know three replicas", lambda: self.all_know_replicas(3))
-        wait_until("the master has three replicas", lambda: self.replicas_online() == 3)
-        self.engine.stop(container)
-        self.remove_container(container)
-        wait_until("the master has two replicas", lambda: self.replicas_online() == 2)
-        for sentinel in SENTINELS:
-            expect("SENTINEL RESET", self.ask(sentinel, "reset", "mymaster"), ["1"])
 
     def recreate_all(self) -> None:
-        # The first master misses the last writes, so they are lost if it starts as the master again.
+        self.take_down()
+        self.password += " changed"
+        self.create()
+
+    def take_down(self) -> None:
+        # The first server misses the last writes, so they are lost if it starts as the master.
         self.engine.stop(self.container("server-1"))
         self.wait_for_failover("server-1")
-        self.engine.stop(*map(self.container, SENTINELS + SERVERS[1:]))
+        self.compose("stop")
         self.remove_writer()
-        self.compose("down")
-        self.password += " changed"
+        self.compose("down", "--remove-orphans")
+
+    def upgrade(self) -> None:
+        self.source, self.image = ROOT, self.engine.image
+        self.take_down()
+        expect("the containers that remain", self.engine.run("ps", "--all", "-q", f"--filter=name={self.project}"), "")
         self.create()
 
     def back_up_and_restore(self) -> None:
         self.pause_writer()
         master = self.master()
-        containers = [self.container(name) for name in SENTINELS + SERVERS]
+        containers = [self.container(name) for name in SERVERS]
         with tempfile.TemporaryDirectory() as folder:
             backup = Path(folder, "dump.rdb")
             self.back_up(master, backup)
@@ -127,8 +124,19 @@ def test(engine: Engine) -> None:
         ("kill the master, and start it with a new address", lambda: group.replace_master(is_crash=True)),
         ("disconnect the master from the network", group.disconnect_master),
         ("restart the master with an empty volume", group.lose_volume_of_master),
-        ("add a replica, and remove it", group.add_and_remove_replica),
         ("stop everything, and start it in new containers with a new password", group.recreate_all),
         ("back up and restore", group.back_up_and_restore),
+    ]
+    run_steps(group, steps, group.check)
+
+
+def test_upgrade(engine: Engine, source: Path, image: str) -> None:
+    """Follows docs/tasks/containers.md, from the Compose file in `source`. The client keeps its addresses."""
+    group = Group(engine, "sentinel")
+    group.source, group.image = source, image
+    steps = [
+        ("create with the earlier release", group.create),
+        ("stop everything, and start it with this release", group.upgrade),
+        ("kill the master, and start it with a new address", lambda: group.replace_master(is_crash=True)),
     ]
     run_steps(group, steps, group.check)

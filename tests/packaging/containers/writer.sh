@@ -5,6 +5,8 @@
 server() {
     if [ "$1" = cluster ]; then
         echo "node-$((number % 6 + 1))"
+    elif [ $((number % 2)) = 0 ]; then
+        echo master
     else
         timeout 2 redis-cli -h "sentinel-$((number % 3 + 1))" -p 26379 sentinel get-master-addr-by-name mymaster | head -n 1
     fi
