@@ -29,7 +29,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rust-image", help="the image to compile in, instead of rust:1-bookworm")
     parser.add_argument("--engine", choices=["docker", "podman"], help="by default, the first that works")
     parser.add_argument("--only", choices=PARTS, action="append", help="run only this part")
-    parser.add_argument("--upgrade-from", type=Path, metavar="SOURCE", help="also upgrade this release's Sentinels")
+    parser.add_argument("--upgrade-from", type=Path, metavar="SOURCE", help="instead, test the upgrade from this tree")
     parser.add_argument("--upgrade-binary", type=Path, help="the program of that release, instead of compiling one")
     return parser.parse_args()
 
@@ -55,7 +55,7 @@ def main() -> None:
     try:
         with step(f"build the image with {engine.program}"):
             build(engine, options, engine.image, ROOT, options.binary)
-        for part in options.only or PARTS:
+        for part in options.only or ([] if options.upgrade_from else PARTS):
             print(f"== {part}", flush=True)
             PARTS[part](engine)
         if options.upgrade_from:
