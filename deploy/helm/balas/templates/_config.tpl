@@ -11,12 +11,14 @@ repl-diskless-sync-delay 0
 cluster-enabled yes
 cluster-node-timeout 5000
 cluster-preferred-endpoint-type {{ include "balas.endpointType" . }}
-# Pods get new addresses when they start. With this name, the nodes find each other again.
-cluster-seeds {{ include "balas.name" . }}-nodes
 {{- end }}
 http-port 9121
 # If the password is removed, the node refuses other pods, instead of letting all in.
 protected-mode yes
+{{- if not (include "balas.isGroup" .) }}
+# Pods get new addresses when they start. With this name, the nodes find each other again.
+cluster-seeds {{ include "balas.name" . }}-nodes
+{{- end }}
 # A master lets its replica take over before it stops.
 {{- /* This is the default of the server, but not in images up to 0.6. */}}
 shutdown-on-sigterm failover
