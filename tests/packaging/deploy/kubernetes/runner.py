@@ -101,8 +101,8 @@ class Container(threading.Thread):
         super().__init__()
         self.runner, self.release, self.pod = runner, runner.release, pod
         (self.spec,) = pod["spec"]["containers"]
-        self.name = pod["metadata"]["name"]
-        self.mounts = runner.folder / pod["metadata"]["uid"]
+        self.name, self.uid = pod["metadata"]["name"], pod["metadata"]["uid"]
+        self.mounts = runner.folder / self.uid
         self.volume = volume
         # The name of the pod's network namespace, if it has one, and its address.
         self.network, self.address = "", "127.0.0.1"
@@ -198,7 +198,10 @@ class Container(threading.Thread):
         self.report("Failed" if process.returncode else "Succeeded")
         while not self.runner.is_closed.is_set():
             if self.is_deleted.wait(POLL_SECONDS):
-                self.release.request("DELETE", f"pods/{self.name}", {"gracePeriodSeconds": 0})
+                # Kubernetes removes a pod that has ended by itself, and its successor has the same name.
+                options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
+                with suppress(ToolFailure):
+                    self.release.request("DELETE", f"pods/{self.name}", options)
                 return
 
     def serve(self, process: Process) -> None:
