@@ -93,9 +93,11 @@ class Engine:
                 subprocess.run([self.program, "logs", "--tail", "30", name], check=False)
             raise
         finally:
-            for name in self._own("ps", "--all", "--format", "{{.Names}}"):
-                self.attempt("kill", name)
-                self.attempt("rm", "--force", "--volumes", name)
+            # Podman removes a container only after those that depend on it.
+            for _ in range(2):
+                for name in self._own("ps", "--all", "--format", "{{.Names}}"):
+                    self.attempt("kill", name)
+                    self.attempt("rm", "--force", "--volumes", name)
             for kind in ["volume", "network"]:
                 for name in self._own(kind, "ls", "--format", "{{.Name}}"):
                     self.attempt(kind, "rm", name)
