@@ -118,7 +118,7 @@ class Container(threading.Thread):
             folder = Path(self.localize(mount["mountPath"]))
             for name, text in self.files(volumes[mount["name"]]).items():
                 folder.mkdir(parents=True, exist_ok=True)
-                (folder / "new").write_text(text)
+                (folder / "new").write_text(self.localize(text))
                 (folder / "new").rename(folder / name)
 
     def files(self, volume: Any) -> dict[str, str]:
