@@ -148,6 +148,20 @@ class Groups(unittest.TestCase):
             lose_volume(group.master(), is_crash=False)
             lose_volume(max(set(PODS) - {group.master()}), is_crash=True)
 
+    def test_the_proxies_leave_a_master_that_only_they_can_reach(self) -> None:
+        group = Group(self)
+        group.upgrade(VALUES)
+        old = group.container(group.master())
+        others = [group.container(name).address for name in PODS if name != old.name]
+        with group.writes():
+            for address in others:
+                old.execute("ip", "route", "add", "blackhole", address)
+            group.wait_for_writes()
+            for address in others:
+                old.execute("ip", "route", "delete", "blackhole", address)
+            group.wait_until_whole()
+        self.assertNotEqual(group.master(), old.name)
+
     def test_rolling_updates_rotate_the_password_with_tls(self) -> None:
         group = Group(self)
         group.create_certificates()
