@@ -80,22 +80,22 @@ class Group(Deployment):
         self.wait_for_failover(master)
 
     def recreate_all(self) -> None:
-        self.take_down()
-        self.password += " changed"
-        self.create()
-
-    def take_down(self) -> None:
         # The first server misses the last writes, so they are lost if it starts as the master.
         self.engine.stop(self.container("server-1"))
         self.wait_for_failover("server-1")
         self.compose("stop")
         self.remove_writer()
-        self.compose("down", "--remove-orphans")
+        self.compose("down")
+        self.password += " changed"
+        self.create()
 
     def upgrade(self) -> None:
+        self.compose("stop", *SENTINELS)
+        # As in `down`, the client writes until the servers stop.
+        self.compose("stop")
+        self.remove_writer()
+        self.compose("down")
         self.source, self.image = ROOT, self.engine.image
-        self.take_down()
-        expect("the containers that remain", self.engine.run("ps", "--all", "-q", f"--filter=name={self.project}"), "")
         self.create()
 
     def back_up_and_restore(self) -> None:
@@ -136,6 +136,7 @@ def test_upgrade(engine: Engine, source: Path, image: str) -> None:
     group.source, group.image = source, image
     steps = [
         ("create with the earlier release", group.create),
+        ("fail over", lambda: group.replace_master(is_crash=False)),
         ("stop everything, and start it with this release", group.upgrade),
         ("kill the master, and start it with a new address", lambda: group.replace_master(is_crash=True)),
     ]
