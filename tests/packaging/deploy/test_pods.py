@@ -261,6 +261,10 @@ class Pods(unittest.TestCase):
         pod.cli("config", "set", "protected-mode", "no")
         self.assertTrue(pod.is_ready())
 
+    def test_replicas_sync_without_a_password(self) -> None:
+        namespace = self.install("abcabc", config=f"{CONFIG}\nprotected-mode no", auth={"enabled": False})
+        self.assertEqual([len(shard) for shard in namespace.shards()], [2, 2, 2])
+
     def test_a_pod_stops_only_when_its_shard_can_do_without_it(self) -> None:
         namespace = self.install("abcabc", config=CONFIG)
         (master, replica), (second, second_replica), (third, third_replica) = namespace.shards()

@@ -19,6 +19,10 @@ protected-mode yes
 # Pods get new addresses when they start. With this name, the nodes find each other again.
 cluster-seeds {{ include "balas.name" . }}-nodes
 {{- end }}
+{{- if eq (toString .Values.auth.enabled) "false" }}
+# A user without a password accepts masterauth only together with its name.
+masteruser default
+{{- end }}
 # A master lets its replica take over before it stops.
 {{- /* This is the default of the server, but not in images up to 0.6. */}}
 shutdown-on-sigterm failover

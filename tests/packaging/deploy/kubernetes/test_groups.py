@@ -89,7 +89,8 @@ class Group:
         with closing(Connection(6379, 30, endpoints[next(self._connections) % len(endpoints)])) as connection:
             if self.tls:
                 connection.start_tls(self.tls)
-            connection.call("AUTH", self.password)
+            if self.password:
+                connection.call("AUTH", self.password)
             yield connection
 
     def call(self, *command: str) -> Any:
@@ -147,6 +148,14 @@ class Groups(unittest.TestCase):
             lose_volume(group.master(), is_crash=True)
             lose_volume(group.master(), is_crash=False)
             lose_volume(max(set(PODS) - {group.master()}), is_crash=True)
+
+    def test_a_group_works_without_a_password(self) -> None:
+        group = Group(self)
+        group.password = ""
+        group.upgrade(VALUES | {"auth": {"enabled": False}, "config": "protected-mode no"})
+        with group.writes():
+            group.release.kubectl("delete", "pod", group.master())
+            group.wait_until_whole()
 
     def test_the_proxies_leave_a_master_that_only_they_can_reach(self) -> None:
         group = Group(self)
