@@ -83,7 +83,7 @@ def arguments() -> argparse.Namespace:
     add("--replication-mode", choices=["async", "sync"], help="with --soak: use this mode instead of the default")
     jobs = f"{DEFAULT_JOBS}, with --sync {DEFAULT_SYNC_JOBS}, with --machines {DEFAULT_MACHINES_JOBS}"
     add("--jobs", type=int, help=f"scenarios side by side (default: {jobs})")
-    add("--only", choices=["cluster", "sentinel", "pair"], help="skip the seeds that give another kind of deployment")
+    add("--only", choices=["cluster", "sentinel", "group", "pair"], help="skip the seeds with other deployments")
     add("--mix-with", type=Path, metavar="BINARY", help="mix each deployment with this one, such as the last release")
     add("--logs", type=Path, help="where the logs of findings are kept (default: target/faults)")
     add("--requirements", action="store_true", help="only check that this machine has the rights and tools")
@@ -113,6 +113,8 @@ def arguments() -> argparse.Namespace:
         parser.error("--failures needs --lossless or --machines")
     if options.only == "pair" and not options.machines:
         parser.error("--only pair needs --machines")
+    if options.only == "group" and not (options.lossless or options.machines):
+        parser.error("--only group needs --lossless or --machines")
     if options.failures is not None and (options.failures < 1 or options.quick):
         parser.error("--failures must be at least 1, and --quick has its own")
     other_modes = other_kinds or options.operators or promises

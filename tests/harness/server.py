@@ -33,6 +33,11 @@ def plain_bus_directives(program: Path) -> tuple[str, ...]:
     return ("cluster-bus-port-protected-mode no",) if redis and (int(redis[1]), int(redis[2])) >= (8, 12) else ()
 
 
+@functools.cache
+def has_groups(program: Path) -> bool:
+    return b"group-members" in program.read_bytes()
+
+
 class Server:
     """Starts in a temporary folder on free ports, or with a given configuration file and its port."""
 

@@ -52,8 +52,7 @@ def _write_old_keys(deployment: Deployment, shard: Shard) -> None:
         wait_until_passes(lambda: ask(shard.hosts[0], "SAVE"))
 
 
-def form(stage: Stage) -> None:
-    """Starts all hosts, and gives each shard old keys, which its master has replicated and saved."""
+def _start_in_order(stage: Stage) -> None:
     deployment = stage.deployment
     for shard in deployment.shards:
         for host in shard.hosts:
@@ -73,6 +72,16 @@ def form(stage: Stage) -> None:
             all(known in ask(host, "INFO")[0] for host in deployment.sentinels), "the Sentinels do not meet"
         )
     )
+
+
+def form(stage: Stage) -> None:
+    """Starts all hosts, and gives each shard old keys, which its master has replicated and saved."""
+    deployment = stage.deployment
+    if deployment.is_group:
+        for host in deployment.hosts:
+            stage.hosts[host].start()
+    else:
+        _start_in_order(stage)
     wait_until_passes(lambda: check(stage))
     for shard in deployment.shards[1:] if deployment.is_unused else deployment.shards:
         _write_old_keys(deployment, shard)
@@ -150,7 +159,7 @@ def check(stage: Stage) -> dict[Shard, str]:
             for node, role in roles.items():
                 flags = set(view.get(node, [])) - {"myself"}
                 require(flags == {role}, f"{host} has the flags {sorted(flags)} for the {role} {node[:8]}")
-    for host in stage.present(deployment.sentinels):
+    for host in deployment.group_voters or stage.present(deployment.sentinels):
         words = ask(host, "SENTINEL", "MASTER", MASTER_NAME)
         address, state = (words[words.index(name) + 1] for name in ("ip", "flags"))
         is_right = (address, state) == (address_of(masters[deployment.shards[0]]), "master")

@@ -1,6 +1,7 @@
 """The hosts of a scenario, and their configuration.
 
 A host is one server or Sentinel. It has a machine of its own, unless its name has a suffix: a0@m0 and s0@m0 share m0.
+In a group, each server has a voter, and a host with the name of a Sentinel is the witness.
 """
 
 from dataclasses import dataclass
@@ -89,10 +90,14 @@ class Deployment:
     clones: tuple[str, ...] = ()
     # Whether the disks record each fsync, so that a power failure can undo all other writes.
     records_syncs: bool = False
+    # Whether the hosts are the three members of a group. With one replica, the third member is a witness.
+    is_group: bool = False
 
     @property
     def kind(self) -> str:
         """Its name for `--only`."""
+        if self.is_group:
+            return "group"
         return "cluster" if self.is_cluster else "sentinel" if self.sentinels else "pair"
 
     @property
@@ -116,15 +121,31 @@ class Deployment:
 
     @property
     def sentinels(self) -> list[str]:
-        return [] if self.is_cluster else list(SENTINELS)
+        """The hosts that have no data."""
+        return [] if self.is_cluster else list(SENTINELS[1 + self.replicas :] if self.is_group else SENTINELS)
 
     @property
     def hosts(self) -> list[str]:
         return self.servers + self.sentinels
 
+    @property
+    def group_voters(self) -> list[str]:
+        """The names under which clients reach the voters of a group. They are not hosts."""
+        machines = map(machine_of, self.hosts)
+        return list(map("@".join, zip(SENTINELS, machines, strict=True))) if self.is_group else []
+
     def config(self, host: str) -> list[str]:
-        common = [f"port {port_of(host)}", "bind 0.0.0.0", "protected-mode no"]
-        return common + (self._sentinel_config(host) if is_sentinel(host) else self._server_config(host))
+        common = ["bind 0.0.0.0", "protected-mode no"]
+        if self.is_group:
+            timeout = f"group-timeout {1000 * self.timeout_seconds}"
+            return [*common, *self._group_config(), timeout, *self._server_config(host)]
+        own = self._sentinel_config(host) if is_sentinel(host) else self._server_config(host)
+        return [f"port {port_of(host)}", *common, *own]
+
+    def _group_config(self) -> list[str]:
+        members = " ".join(f"{address_of(host)}:{SERVER_PORT}" for host in self.hosts)
+        witnesses = [f"group-witness {address_of(host)}:{SERVER_PORT}" for host in self.sentinels]
+        return [f"group-name {MASTER_NAME}", f"group-members {members}", *witnesses]
 
     def _sentinel_config(self, host: str) -> list[str]:
         return [
@@ -145,7 +166,7 @@ class Deployment:
             lines += ["cluster-enabled yes", f"cluster-node-timeout {1000 * self.timeout_seconds}"]
             # Each host stays in its shard.
             lines += [f"cluster-migration-barrier {len(self.servers)}"]
-        elif host != "a0" and host not in self.clones:
+        elif host != "a0" and host not in self.clones and not self.is_group:
             lines += [f"replicaof {address_of('a0')} {SERVER_PORT}"]
         if self.proxy:
             lines += [f"{'cluster' if self.is_cluster else 'replica'}-announce-ip {address_of(host)}"]
@@ -153,7 +174,7 @@ class Deployment:
 
     def describe(self, mixed_program: str) -> str:
         parts = [
-            f"{'cluster' if self.is_cluster else 'Sentinel group'} of {' '.join(self.hosts)}",
+            f"{'Sentinel group' if self.kind == 'sentinel' else self.kind} of {' '.join(self.hosts)}",
             f"timeout {self.timeout_seconds} s",
             self.persistence.value[-1],
             *self.directives,

@@ -37,7 +37,7 @@ class Host:
         self._process: Process | None = None
 
     def start(self, *options: str) -> None:
-        monitors = is_sentinel(self.name)
+        monitors = is_sentinel(self.name) and not self._deployment.is_group
         config = self.disk.directory / CONFIG_FILE
         resets_config = self._deployment.resets_sentinel_config if monitors else self._deployment.resets_config
         if resets_config or not config.exists():

@@ -8,6 +8,7 @@ from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from statistics import median
 
 from comparison import Results
 from faults.disk import build_library
@@ -15,6 +16,7 @@ from faults.runner import keep_logs, side_by_side
 from faults.sandbox import Order, Sandboxes
 from faults.schedule import Schedule
 from harness.process import ToolFailure
+from harness.server import has_groups
 from lossless import catalog, standalone, trial
 from lossless.catalog import Scenario
 from lossless.trial import Outcome, PipelinedTrial, Round, Trial
@@ -67,12 +69,13 @@ def _scenarios(mode: Mode, options: argparse.Namespace, first_seed: int) -> Iter
 
 
 def _totals(rounds: list[Round]) -> str:
-    excepted = sum(one.excepted for one in rounds)
+    excepted, pauses = sum(one.excepted for one in rounds), [one.pause_seconds for one in rounds]
     return (
         f"{len(rounds)} failures, {sum(one.has_failed_over for one in rounds)} with a failover,"
         f" {sum(bool(one.lost) for one in rounds)} with a loss;"
         f" {sum(len(one.lost) for one in rounds)} of {sum(one.acknowledged for one in rounds)} acknowledged writes lost"
         + (f", and {excepted} that the manual excepts" if excepted else "")
+        + (f"; median pause {median(pauses):.2f} s, longest {max(pauses):.2f} s" if pauses else "")
     )
 
 
@@ -94,7 +97,7 @@ def _report(job: Job, outcome: Outcome, options: argparse.Namespace) -> list[str
             if first := min(one.lost, key=lambda write: write.acknowledged, default=None):
                 lines.append(f"{one.failure}: {len(one.lost)} LOST, from {first.value} at {first.acknowledged:.2f} s")
             elif options.verbose:
-                lines.append(one.failure)
+                lines.append(f"{one.failure}: pause {one.pause_seconds:.2f} s")
         logs = {Path(name): text for name, text in outcome.logs.items()}
         lines.append(f"logs: {keep_logs(job.title, logs, options.logs)}")
         repeat = ["tests/compare/run", *job.repeat, "--binary", str(options.binary)]
@@ -112,7 +115,12 @@ def results(mode: Mode, options: argparse.Namespace, first_seed: int) -> Results
             standalone.run(other)
     programs, library = [options.ours, *options.others], build_library()
     rounds: dict[Program, list[Round]] = {program: [] for program in programs}
-    jobs = (Job(*scenario, program) for scenario in _scenarios(mode, options, first_seed) for program in programs)
+    jobs = (
+        Job(title, repeat, scenario, program)
+        for title, repeat, scenario in _scenarios(mode, options, first_seed)
+        for program in programs
+        if program is options.ours or not scenario.deployment.is_group or has_groups(program.path)
+    )
     with ThreadPoolExecutor(options.jobs) as pool, closing(Sandboxes()) as sandboxes:
 
         def run(job: Job) -> Outcome:

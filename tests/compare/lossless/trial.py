@@ -5,6 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import pairwise
 
 from faults import administration
 from faults.client import Client, ask
@@ -58,6 +59,8 @@ class Round:
     lost: list[Write]
     # The number of further lost writes, which the manual excepts from its promise.
     excepted: int
+    # The longest time in which a shard has acknowledged no write.
+    pause_seconds: float
 
 
 @dataclass
@@ -75,6 +78,7 @@ class Injector:
     def __init__(self, stage: Stage, awaits_protection: bool) -> None:
         self._stage, self._awaits_protection = stage, awaits_protection
         self.masters: dict[Shard, str] = {}
+        self._failure_start = 0.0
 
     def set_up(self) -> None:
         stage = self._stage
@@ -94,6 +98,7 @@ class Injector:
         faults = [with_hosts(fault, roles) for fault in failure]
         name = f"{' and '.join(map(str, faults))} (masters: {' '.join(self.masters.values())})"
         stage.journal.note(f"BEGIN {name}")
+        self._failure_start = stage.journal.now()
         for thread in [in_thread(partial(fault.perform, stage)) for fault in faults]:
             thread.join()
         stage.journal.note("END")
@@ -134,7 +139,13 @@ class Trial(Injector, ABC):
             write.host != before[shard] and not self._may_lose(write) for shard in writes for write in writes[shard]
         )
         acknowledged = sum(map(len, writes.values()))
-        return Round(self._kind_of(failure), name, has_failed_over, acknowledged, lost, len(missing) - len(lost))
+        excepted, pause = len(missing) - len(lost), max(map(self._longest_pause, writes.values()))
+        return Round(self._kind_of(failure), name, has_failed_over, acknowledged, lost, excepted, pause)
+
+    def _longest_pause(self, writes: list[Write]) -> float:
+        start = self._failure_start
+        moments = sorted(write.acknowledged for write in writes if write.acknowledged > start)
+        return max((later - earlier for earlier, later in pairwise([start, *moments])), default=0)
 
     @abstractmethod
     def _kind_of(self, failure: Failure) -> str:

@@ -39,9 +39,12 @@ class Machines(Deployment):
 
     @property
     def sentinels(self) -> list[str]:
-        return list(map("@".join, zip(SENTINELS, MACHINES, strict=True))) if self.has_sentinels else []
+        placed = list(map("@".join, zip(SENTINELS, MACHINES, strict=True)))
+        return placed[1 + self.replicas :] if self.is_group else placed if self.has_sentinels else []
 
     def config(self, host: str) -> list[str]:
+        if self.is_group:
+            return ["protected-mode no", *self._group_config(), *self.directives]
         lines, master = [f"port {port_of(host)}", "protected-mode no"], self.masters[0]
         if is_sentinel(host):
             return [*lines, f"sentinel monitor {MASTER_NAME} {address_of(master)} {port_of(master)} {QUORUM}"]
@@ -57,4 +60,6 @@ class Machines(Deployment):
 
 CLUSTER = Machines(is_cluster=True, replicas=1, timeout_seconds=15)
 SENTINEL_GROUP = Machines(is_cluster=False, replicas=1, has_sentinels=True)
+GROUP = Machines(is_cluster=False, replicas=2, timeout_seconds=5, is_group=True)
+GROUP_WITH_WITNESS = replace(GROUP, replicas=1)
 PAIR = Machines(is_cluster=False, replicas=1)

@@ -11,12 +11,14 @@ from faults.host import CONFIG_FILE, Host
 from faults.schedule import Fault
 from faults.stage import Stage
 
+STATE_FILES = ("nodes.conf*", "group-*.conf")
+
 
 class Files(Enum):
     """The files with which a machine boots."""
 
     SYNCED = "with its synced data"
-    # These include nodes.conf, and what the Sentinels have rewritten.
+    # These include nodes.conf, a voter's file, and what the Sentinels have rewritten.
     CONFIGURATION = "with only its configuration files"
     # The servers and Sentinels get their first configuration again.
     NONE = "with empty directories"
@@ -62,8 +64,8 @@ class PowerFailure(Fault):
         for name, (written, synced) in host.disk.lose_unsynced_data().items():
             stage.journal.note(f"{host.name} loses writes to {name}, which had {written} bytes and has {synced}")
         if self.files is Files.CONFIGURATION:
-            kept = [CONFIG_FILE, *(path.name for path in host.disk.directory.glob("nodes.conf*"))]
-            host.disk.delete("*", keeps=kept)
+            kept = [path.name for pattern in STATE_FILES for path in host.disk.directory.glob(pattern)]
+            host.disk.delete("*", keeps=[CONFIG_FILE, *kept])
         elif self.files is Files.NONE:
             host.disk.delete("*")
             host.has_lost_directory = True

@@ -3,20 +3,27 @@
 from faults import administration
 from faults.client import ask
 from faults.deployment import Shard, machine_of
+from faults.process_faults import End, Restart, Return
+from faults.schedule import Fault
 from faults.stage import Stage
 from faults.writer import Write
 from harness.waiting import require, wait_until_passes
-from lossless.catalog import Failure
+from lossless.catalog import KINDS, Failure
 from lossless.runner import Mode
 from lossless.trial import Round, Trial
 from machines import catalog
 from machines.power_failure import Files, PowerFailure
 
 
-def _files_after(failure: Failure) -> Files:
-    (fault,) = failure
-    assert isinstance(fault, PowerFailure)
-    return fault.files
+def _name_of(fault: Fault) -> str:
+    if isinstance(fault, PowerFailure):
+        return f"power failure, back {fault.files.value}"
+    if not isinstance(fault, Restart):
+        return KINDS[type(fault)]
+    if fault.returns is not Return.WITH_FILES:
+        return f"{fault.end.value}, back {fault.returns.value}"
+    is_quick = fault.end is End.KILL and fault.seconds <= catalog.RESTART_SECONDS
+    return f"{fault.end.value}, back within {catalog.RESTART_SECONDS} s" if is_quick else fault.end.value
 
 
 def _spread_masters(stage: Stage) -> dict[Shard, str]:
@@ -41,7 +48,8 @@ class MachineTrial(Trial):
             host.has_lost_directory = not awaits_protection
 
     def run_round(self, failure: Failure) -> Round:
-        may_lose_ids = _files_after(failure) is Files.NONE or not self._awaits_protection
+        is_emptied = any(isinstance(fault, PowerFailure) and fault.files is Files.NONE for fault in failure)
+        may_lose_ids = is_emptied or not self._awaits_protection
         if self._stage.deployment.is_cluster and may_lose_ids:
             # Without a majority of its masters, a cluster would need `cluster recover`.
             self._wait_for_masters(_spread_masters)
@@ -54,7 +62,9 @@ class MachineTrial(Trial):
         super()._require_protection()
 
     def _kind_of(self, failure: Failure) -> str:
-        return f"{self._stage.deployment.kind}, {_files_after(failure).value}"
+        (fault,), deployment = failure, self._stage.deployment
+        victim = "master" if fault.host in deployment.masters else "other member"
+        return ", ".join([deployment.kind, *([victim] if deployment.is_group else []), _name_of(fault)])
 
     def _missing(self, shard: Shard, writes: list[Write]) -> list[Write]:
         """Also checks the writes of earlier rounds, because most of the unsynced data is theirs."""
@@ -75,7 +85,7 @@ class MachineTrial(Trial):
     def _may_lose(self, write: Write) -> bool:
         """Whether a server under Sentinel has acknowledged the write after it booted without its data."""
         boots = self._stage.hosts[write.host].empty_boots
-        has_sentinels = bool(self._stage.deployment.sentinels)
+        has_sentinels = self._stage.deployment.kind == "sentinel"
         return has_sentinels and any(self._round_start < boot < write.acknowledged for boot in boots)
 
 
