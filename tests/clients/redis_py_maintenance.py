@@ -1,7 +1,6 @@
-"""The application of tests/compare/maintenance, as in maintenance.js."""
+"""The application of tests/compare/maintenance and tests/compare/failovers, as in maintenance.js."""
 
 import json
-import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -10,17 +9,18 @@ from typing import Any
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
 
-KEYS = [f"{{{tag}}}redis-py" for tag in "bfcgad"]
+from sentinels import MASTER_NAME, NODES, connect_to_master
+
+KEYS = [f"{{{tag}}}redis-py" for tag in ("a" if MASTER_NAME else "bfcgad")]
 PAUSE_SECONDS = 0.02
 STOP = Path("stop")
-PORTS = list(map(int, os.environ["PORTS"].split(",")))
 errors: list[str] = []
 stalls = [0.0]
 
 
 def connect() -> Any:
     """Each thread has its own client. A shared one can close other threads' connections when it refreshes its slots."""
-    return RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in PORTS])
+    return connect_to_master() if MASTER_NAME else RedisCluster(startup_nodes=[ClusterNode(*node) for node in NODES])
 
 
 def retry(client: Any, *command: str) -> Any:
@@ -28,22 +28,22 @@ def retry(client: Any, *command: str) -> Any:
         try:
             return client.execute_command(*command)
         except (RedisError, RedisClusterException) as error:
-            errors.append(f"{type(error).__name__}: {error}")
+            errors.append(f"{command[0]}: {type(error).__name__}: {error}")
             time.sleep(PAUSE_SECONDS)
 
 
 def produce(client: Any, key: str) -> int:
-    """Returns how many acknowledged increments are lost."""
+    """Returns how many acknowledged numbers are lost."""
     count = 0
     while not STOP.exists():
         began = time.monotonic()
-        retry(client, "INCR", f"{key}:count")
+        retry(client, "SADD", f"{key}:numbers", str(count))
         count += 1
         retry(client, "RPUSH", f"{key}:jobs", str(began))
         stalls.append(time.monotonic() - began)
         time.sleep(PAUSE_SECONDS)
     retry(client, "RPUSH", f"{key}:jobs", "end")
-    return max(0, count - int(retry(client, "GET", f"{key}:count") or 0))
+    return count - int(retry(client, "SCARD", f"{key}:numbers"))
 
 
 def work(client: Any, key: str) -> None:

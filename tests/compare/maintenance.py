@@ -10,9 +10,11 @@ import shlex
 import signal
 import sys
 import time
+from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from dataclasses import dataclass
 from pathlib import Path
 
 from harness.connection import HOST
@@ -82,49 +84,65 @@ EVENTS: dict[str, Callable[[Cluster], None]] = {
 }
 
 
+@dataclass(frozen=True)
+class Report:
+    errors: list[str]
+    lost: int
+    stall: float
+
+    @staticmethod
+    def total(reports: list["Report"]) -> "Report":
+        errors = [error for report in reports for error in report.errors]
+        return Report(errors, sum(report.lost for report in reports), max(report.stall for report in reports))
+
+    def show(self, client: str) -> None:
+        print(f"    {client:10} {len(self.errors):3} errors, {self.lost} writes lost, longest stall {self.stall:.2f} s")
+        for error, count in sorted(Counter(error[:160] for error in self.errors).items()):
+            print(f"        {count} x {error}")
+        sys.stdout.flush()
+
+
 class Application:
     """A client program. It creates the file `ready`, runs until the file `stop` exists, and then writes `report`."""
 
-    def __init__(self, cleanup: ExitStack, library: str, cluster: Cluster) -> None:
-        self.library, self._folder = library, temporary_folder(cleanup)
-        ports = ",".join(str(node.port) for node in cluster.nodes)
-        env = os.environ | {"NODE_PATH": NODE_MODULES, "PORTS": ports}
-        self._process = Process(LIBRARIES[library], self._folder, self._folder / "log", env)
+    def __init__(self, cleanup: ExitStack, library: str, env: dict[str, str]) -> None:
+        """`env` has the PORTS of a cluster, or those of Sentinels with MASTER_NAME, PASSWORD and PROTOCOL."""
+        self.library, self.folder = library, temporary_folder(cleanup)
+        env = os.environ | {"NODE_PATH": NODE_MODULES, "PYTHONDONTWRITEBYTECODE": "1"} | env
+        self._process = Process(LIBRARIES[library], self.folder, self.folder / "log", env)
         cleanup.callback(self._process.kill)
 
     def wait_for(self, file: str) -> None:
-        path = self._folder / file
+        path = self.folder / file
         wait_until(f"{self.library} writes {file}", lambda: path.exists() or self._process.poll() is not None)
-        require(path.exists(), (self._folder / "log").read_text())
+        require(path.exists(), (self.folder / "log").read_text())
 
     def stop(self) -> None:
-        (self._folder / "stop").touch()
+        (self.folder / "stop").touch()
 
-    def report(self) -> bool:
-        """Prints the result, and returns whether it is good."""
-        self._process.wait()
+    def report(self) -> Report:
+        wait_until(f"{self.library} ends", lambda: self._process.poll() is not None)
         self.wait_for("report")
-        result = json.loads((self._folder / "report").read_text())
-        errors, stall, lost = result["errors"], result["stall"], result["lost"]
-        print(f"    {self.library:10} {len(errors):3} errors, {lost} writes lost, longest stall {stall:.2f} s")
-        for error in sorted(set(errors)):
-            print(f"        {errors.count(error)} x {error}")
-        return not errors and not lost and stall <= LONGEST_STALL_SECONDS
+        return Report(**json.loads((self.folder / "report").read_text()))
 
 
 def compare(program: Path, event: str, options: argparse.Namespace) -> bool:
     print(f"{program}, {event}", flush=True)
     with ExitStack() as cleanup:
         cluster = Cluster(cleanup, program.absolute(), options.balas.absolute())
-        applications = [Application(cleanup, library, cluster) for library in LIBRARIES]
+        env = {"PORTS": ",".join(str(node.port) for node in cluster.nodes)}
+        applications = [Application(cleanup, library, env) for library in LIBRARIES]
         for application in applications:
             application.wait_for("ready")
         EVENTS[event](cluster)
         time.sleep(AFTERMATH_SECONDS)
         for application in applications:
             application.stop()
-        results = [application.report() for application in applications]
-    return all(results)
+        reports = {application.library: application.report() for application in applications}
+    for library, report in reports.items():
+        report.show(library)
+    total = Report.total(list(reports.values()))
+    return not total.errors and not total.lost and total.stall <= LONGEST_STALL_SECONDS
 
 
 def main() -> int:

@@ -42,8 +42,8 @@ class Server:
     """Starts in a temporary folder on free ports, or with a given configuration file and its port."""
 
     def __init__(self, cleanup: ExitStack, program: Path, config: Path, port: int, *arguments: str) -> None:
-        self.folder, self.port = config.parent, port
-        self._cleanup, self._log = cleanup, temporary_folder(cleanup) / "log"
+        self._config, self.folder, self.port = config, config.parent, port
+        self._cleanup, self.log = cleanup, temporary_folder(cleanup) / "log"
         self._command = [str(program), config.name, *arguments]
         self.start()
         self.wait_until_loaded()
@@ -57,7 +57,7 @@ class Server:
 
     def start(self, *arguments: str) -> None:
         """Returns when the server listens. It may still be loading."""
-        self.process = Process([*self._command, *arguments], self.folder, self._log)
+        self.process = Process([*self._command, *arguments], self.folder, self.log)
         self._cleanup.callback(self.process.kill)
         wait_until("the server listens", lambda: self.process.poll() is not None or self._listens(), 0.005)
         self.require_running()
@@ -68,6 +68,8 @@ class Server:
 
     def wait_until_loaded(self) -> None:
         with closing(self.connect()) as connection:
+            if password := re.search(r"^requirepass (\w+)$", self._config.read_text(), re.MULTILINE):
+                connection.call("AUTH", password[1])
             wait_until("the server has loaded", lambda: connection.info().get("loading") != "1", 0.02)
 
     def connect(self) -> Connection:
@@ -75,7 +77,7 @@ class Server:
 
     def require_running(self) -> None:
         if self.process.poll() is not None:
-            end_of_log = " | ".join(self._log.read_text(errors="replace").splitlines()[-3:])
+            end_of_log = " | ".join(self.log.read_text(errors="replace").splitlines()[-3:])
             raise ServerFailure(f"the server has ended: {end_of_log}")
 
 

@@ -8,9 +8,11 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+from harness.connection import HOST
 from harness.waiting import Failure
 from main import default_binary
-from one_address.group import Event, Group
+from monitored import Event
+from one_address.proxied import Proxied
 from one_address.workers import COMMANDS, Queue
 from program import Program
 
@@ -22,7 +24,7 @@ MISLED = "clients sent to an old master"
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/compare/queues", description=__doc__)
     add = parser.add_argument
-    names = ", ".join(event.value for event in Event)
+    names = ", ".join(event.value for event in Event if event is not Event.ISOLATE)
     add("events", nargs="*", type=Event, default=[Event.PLANNED, Event.CRASH], help=f"{names} (default: planned crash)")
     add("--binary", type=Path, default=default_binary(), help="by default $BALAS_BIN, or the newest optimised build")
     add("--rounds", type=int, default=10, help="how often each event happens (default: 10)")
@@ -33,7 +35,10 @@ def arguments() -> argparse.Namespace:
     )
     add("--sentinel", type=Path, metavar="BINARY", help="another program for the Sentinels of Balas")
     add("--beside", type=Path, metavar="BINARY", help="also run this stock server, with the usual settings of HAProxy")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if Event.ISOLATE in options.events:
+        parser.error("isolate needs the network namespace of tests/compare/failovers")
+    return options
 
 
 def run(program: Program, sentinel: Path, event: Event, options: argparse.Namespace) -> Counter[str]:
@@ -41,8 +46,8 @@ def run(program: Program, sentinel: Path, event: Event, options: argparse.Namesp
     print(f"{program.name}, {event.value}, {options.rounds} times", flush=True)
     costs: Counter[str] = Counter()
     with ExitStack() as cleanup:
-        group = Group(cleanup, program, sentinel.absolute())
-        queues = [Queue(cleanup, name, group.port) for name in COMMANDS]
+        group = Proxied(cleanup, program, sentinel.absolute())
+        queues = [Queue(cleanup, name, {"REDIS_URL": f"redis://{HOST}:{group.port}"}) for name in COMMANDS]
         for queue in queues:
             if not queue.runs_new_job() or queue.drain():
                 raise Failure(queue.restart())

@@ -1,0 +1,172 @@
+"""Runs client libraries and queues, with their Sentinel support and default options, through failovers of a group.
+
+The exit code is 1 if a client of the group loses an acknowledged write or does not continue, or if a planned failover
+costs an error. Requires: `ip`, `nft`, and an unused network namespace.
+"""
+
+import argparse
+import shutil
+import signal
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from harness.process import run
+from harness.server import has_groups
+from harness.waiting import Failure, wait_until
+from maintenance import LIBRARIES, Application, Report
+from monitored import NAME, Event, Group, Monitored, Sentinels
+from one_address.workers import COMMANDS, Queue
+from program import Program
+
+EVENTS = [Event.PLANNED, Event.SIGTERM, Event.CRASH, Event.FREEZE, Event.ISOLATE]
+# Before the event, so that idle workers are blocked and busy ones have jobs.
+SETTLE_SECONDS = 2
+# The old master stays away for this long after its replacement, so that a client that waits for it stands out.
+AWAY_SECONDS = 10
+# The clients keep running for this long after its return, so that late errors count.
+AFTERMATH_SECONDS = 3
+# By default, BullMQ runs a job whose delivery was cut off after up to a minute.
+DRAIN_SECONDS = 70
+PASSWORD = "sesame"
+
+
+class Clients:
+    """All of them list the first master's voter first."""
+
+    def __init__(self, cleanup: ExitStack, deployment: Monitored, options: argparse.Namespace) -> None:
+        env = {
+            "PORTS": ",".join(map(str, deployment.voter_ports)),
+            "MASTER_NAME": NAME,
+            "PASSWORD": deployment.password,
+            "PROTOCOL": options.protocol or "",
+            # Otherwise, the time to connect would not count as a stall.
+            "TIMES_STARTUP": "yes" if options.late else "",
+        }
+        names = options.client or [*LIBRARIES, *COMMANDS]
+        self._applications = [Application(cleanup, name, env) for name in names if name in LIBRARIES]
+        self._queues = [Queue(cleanup, name, env) for name in names if name in COMMANDS]
+
+    def wait_until_running(self) -> None:
+        for application in self._applications:
+            application.wait_for("ready")
+        for queue in self._queues:
+            if not queue.runs_new_job():
+                raise Failure(queue.restart())
+
+    def begin_measuring(self) -> None:
+        self._begin = time.time()
+        for queue in self._queues:
+            queue.produce()
+
+    def _finish_queue(self, queue: Queue) -> Report:
+        restarts = []
+        if not queue.runs_new_job():
+            restarts.append(queue.restart())
+            queue.runs_new_job()
+        stall = queue.longest_stall(self._begin)
+        lost = queue.drain(DRAIN_SECONDS)
+        return Report(queue.errors() + restarts, lost, stall)
+
+    def finish(self) -> dict[str, Report]:
+        with ThreadPoolExecutor() as pool:
+            queues = {queue.name: pool.submit(self._finish_queue, queue) for queue in self._queues}
+            for application in self._applications:
+                application.stop()
+            reports = {application.library: application.report() for application in self._applications}
+            return reports | {name: future.result() for name, future in queues.items()}
+
+    def keep_logs(self, folder: Path) -> None:
+        for application in self._applications:
+            shutil.copytree(application.folder, folder / application.library, dirs_exist_ok=True)
+        for queue in self._queues:
+            shutil.copytree(queue.folder, folder / queue.name, dirs_exist_ok=True)
+
+
+def start(cleanup: ExitStack, program: Path, is_group: bool, password: str) -> Monitored:
+    deployment: Monitored
+    if is_group:
+        deployment = Group(cleanup, program, password)
+    else:
+        deployment = Sentinels(cleanup, Program(program.name, program, is_balas=False), program, password)
+    wait_until("the deployment is ready", deployment.is_ready)
+    return deployment
+
+
+def keep_logs(deployment: Monitored, clients: Clients, folder: Path) -> None:
+    clients.keep_logs(folder)
+    for server in deployment.servers:
+        shutil.copy(server.log, folder / f"{server.port}.log")
+
+
+def measure(
+    program: Path, event: Event, is_group: bool, logs: Path | None, options: argparse.Namespace
+) -> dict[str, Report]:
+    with ExitStack() as cleanup:
+        deployment = start(cleanup, program.absolute(), is_group, "" if options.no_password else PASSWORD)
+
+        def start_clients() -> Clients:
+            clients = Clients(cleanup, deployment, options)
+            if logs:
+                cleanup.callback(keep_logs, deployment, clients, logs)
+            return clients
+
+        if not options.late:
+            clients = start_clients()
+            clients.wait_until_running()
+            time.sleep(SETTLE_SECONDS)
+            clients.begin_measuring()
+        with deployment.replaced_master(event):
+            if options.late:
+                clients = start_clients()
+                clients.begin_measuring()
+            time.sleep(AWAY_SECONDS)
+        wait_until("the old master is a replica", deployment.is_whole)
+        time.sleep(AFTERMATH_SECONDS)
+        return clients.finish()
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="tests/compare/failovers", description=__doc__)
+    add = parser.add_argument
+    add("balas", type=Path, help="runs as a group. A program without groups runs under Sentinels")
+    add("others", type=Path, nargs="*", help="servers to run under their own Sentinels, only for comparison")
+    names = ", ".join(event.value for event in Event)
+    add("--event", type=Event, action="append", help=f"run only this event: {names}")
+    add("--client", choices=[*LIBRARIES, *COMMANDS], action="append", help="run only this client")
+    add("--rounds", type=int, default=1, help="how often each event happens (default: 1)")
+    add("--late", action="store_true", help="start the clients after the failover, while the old master is away")
+    add("--protocol", choices=["2", "3"], help="use this version of RESP instead of each library's default")
+    add("--no-password", action="store_true", help="run without `requirepass`")
+    add("--logs", type=Path, help="keep the logs of servers and clients in this folder")
+    return parser.parse_args()
+
+
+def main() -> int:
+    options = arguments()
+    # These clean up, as Ctrl-C does.
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, signal.default_int_handler)
+    run("ip", "link", "set", "lo", "up")
+    findings = set()
+    for event in options.event or EVENTS:
+        for index, program in enumerate([options.balas, *options.others]):
+            is_group = index == 0 and has_groups(program)
+            rounds = []
+            for count in range(1, options.rounds + 1):
+                logs = options.logs and options.logs / f"{event.value}-{index}-{count}"
+                rounds.append(measure(program, event, is_group, logs, options))
+            print(f"{program} {'as a group' if is_group else 'under Sentinels'}, {event.value}, {len(rounds)} times")
+            for name in rounds[0]:
+                total = Report.total([reports[name] for reports in rounds])
+                total.show(name)
+                if is_group and (total.lost or (total.errors and event.is_lossless)):
+                    findings.add(f"{name} ({event.value})")
+    print(f"NOTICED: {', '.join(sorted(findings))}" if findings else "ok")
+    return 1 if findings else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
