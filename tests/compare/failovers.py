@@ -29,7 +29,7 @@ AWAY_SECONDS = 10
 # The clients keep running for this long after its return, so that late errors count.
 AFTERMATH_SECONDS = 3
 # By default, BullMQ runs a job whose delivery was cut off after up to a minute.
-DRAIN_SECONDS = 70
+BULLMQ_DRAIN_SECONDS = 70
 PASSWORD = "sesame"
 
 
@@ -67,7 +67,7 @@ class Clients:
             restarts.append(queue.restart())
             queue.runs_new_job()
         stall = queue.longest_stall(self._begin)
-        lost = queue.drain(DRAIN_SECONDS)
+        lost = queue.drain(BULLMQ_DRAIN_SECONDS) if queue.name == "BullMQ" else queue.drain()
         return Report(queue.errors() + restarts, lost, stall)
 
     def finish(self) -> dict[str, Report]:

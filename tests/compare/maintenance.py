@@ -6,6 +6,7 @@ The exit code is 1 if a client of the first server gets an error, loses a write,
 import argparse
 import json
 import os
+import re
 import shlex
 import signal
 import sys
@@ -97,7 +98,8 @@ class Report:
 
     def show(self, client: str) -> None:
         print(f"    {client:10} {len(self.errors):3} errors, {self.lost} writes lost, longest stall {self.stall:.2f} s")
-        for error, count in sorted(Counter(error[:160] for error in self.errors).items()):
+        kinds = Counter(re.sub(rf"{HOST}:\d+", "ADDRESS", error)[:160] for error in self.errors)
+        for error, count in sorted(kinds.items()):
             print(f"        {count} x {error}")
         sys.stdout.flush()
 
