@@ -68,7 +68,7 @@ class Server:
 
     def wait_until_loaded(self) -> None:
         with closing(self.connect()) as connection:
-            if password := re.search(r"^requirepass (\w+)$", self._config.read_text(), re.MULTILINE):
+            if password := re.search(r'^requirepass "?(\w+)', self._config.read_text(), re.MULTILINE):
                 connection.call("AUTH", password[1])
             wait_until("the server has loaded", lambda: connection.info().get("loading") != "1", 0.02)
 
