@@ -68,6 +68,8 @@ async function work(send, key) {
 
 async function main() {
   const keys = TAGS.map((tag) => `{${tag}}${library}`);
+  // Loading a library is no stall.
+  require(library === "ioredis" ? "ioredis" : "redis");
   const began = Date.now();
   // A blocking command needs a client of its own.
   const [shared, ...own] = await Promise.all([null, ...keys].map(connect));

@@ -1,10 +1,11 @@
 """Runs client libraries and queues, with their Sentinel support and default options, through failovers of a group.
 
-The exit code is 1 if a client of the group loses an acknowledged write or does not continue, or if a planned failover
-costs an error. Requires: `ip`, `nft`, and an unused network namespace.
+The exit code is 1 if a client of the group loses an acknowledged write or waits for the old master's return, or if a
+planned failover costs an error. Requires: `ip`, `nft`, and an unused network namespace.
 """
 
 import argparse
+import math
 import shutil
 import signal
 import sys
@@ -70,13 +71,19 @@ class Clients:
         lost = queue.drain(BULLMQ_DRAIN_SECONDS) if queue.name == "BullMQ" else queue.drain()
         return Report(queue.errors() + restarts, lost, stall)
 
+    @staticmethod
+    def _finish_application(application: Application) -> Report:
+        application.stop()
+        try:
+            return application.report()
+        except Failure as failure:
+            return Report([f"has not finished: {''.join(str(failure).splitlines()[-1:])}"], 0, math.inf)
+
     def finish(self) -> dict[str, Report]:
-        with ThreadPoolExecutor() as pool:
-            queues = {queue.name: pool.submit(self._finish_queue, queue) for queue in self._queues}
-            for application in self._applications:
-                application.stop()
-            reports = {application.library: application.report() for application in self._applications}
-            return reports | {name: future.result() for name, future in queues.items()}
+        with ThreadPoolExecutor(len(LIBRARIES) + len(COMMANDS)) as pool:
+            reports = {one.library: pool.submit(self._finish_application, one) for one in self._applications}
+            reports |= {queue.name: pool.submit(self._finish_queue, queue) for queue in self._queues}
+        return {name: report.result() for name, report in reports.items()}
 
     def keep_logs(self, folder: Path) -> None:
         for application in self._applications:
@@ -128,6 +135,12 @@ def measure(
         return clients.finish()
 
 
+def is_finding(report: Report, event: Event) -> bool:
+    # Without a timeout of its own, a client cannot notice that a process has stopped.
+    has_waited = report.stall >= (math.inf if event is Event.FREEZE else AWAY_SECONDS)
+    return bool(report.lost or has_waited or (report.errors and event.is_lossless))
+
+
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/compare/failovers", description=__doc__)
     add = parser.add_argument
@@ -162,7 +175,7 @@ def main() -> int:
             for name in rounds[0]:
                 total = Report.total([reports[name] for reports in rounds])
                 total.show(name)
-                if is_group and (total.lost or (total.errors and event.is_lossless)):
+                if is_group and is_finding(total, event):
                     findings.add(f"{name} ({event.value})")
     print(f"NOTICED: {', '.join(sorted(findings))}" if findings else "ok")
     return 1 if findings else 0
