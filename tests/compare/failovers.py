@@ -31,6 +31,7 @@ AWAY_SECONDS = 10
 AFTERMATH_SECONDS = 3
 # By default, BullMQ runs a job whose delivery was cut off after up to a minute.
 BULLMQ_DRAIN_SECONDS = 70
+SUPERVISOR_SECONDS = 0.5
 PASSWORD = "sesame"
 
 
@@ -49,6 +50,7 @@ class Clients:
         names = options.client or [*LIBRARIES, *COMMANDS]
         self._applications = [Application(cleanup, name, env) for name in names if name in LIBRARIES]
         self._queues = [Queue(cleanup, name, env) for name in names if name in COMMANDS]
+        self._restarts: dict[str, list[str]] = {queue.name: [] for queue in self._queues}
 
     def wait_until_running(self) -> None:
         for application in self._applications:
@@ -62,8 +64,16 @@ class Clients:
         for queue in self._queues:
             queue.produce()
 
+    def run_for(self, seconds: float) -> None:
+        """Restarts the workers that exit, as a supervisor would."""
+        for _ in range(round(seconds / SUPERVISOR_SECONDS)):
+            time.sleep(SUPERVISOR_SECONDS)
+            for queue in self._queues:
+                if queue.has_exited():
+                    self._restarts[queue.name].append(queue.restart())
+
     def _finish_queue(self, queue: Queue) -> Report:
-        restarts = []
+        restarts = self._restarts[queue.name]
         if not queue.runs_new_job():
             restarts.append(queue.restart())
             queue.runs_new_job()
@@ -129,9 +139,9 @@ def measure(
             if options.late:
                 clients = start_clients()
                 clients.begin_measuring()
-            time.sleep(AWAY_SECONDS)
+            clients.run_for(AWAY_SECONDS)
         wait_until("the old master is a replica", deployment.is_whole)
-        time.sleep(AFTERMATH_SECONDS)
+        clients.run_for(AFTERMATH_SECONDS)
         return clients.finish()
 
 

@@ -66,6 +66,9 @@ class Queue:
         gaps = pairwise([begin, *(moment for moment in moments if moment > begin)])
         return max((later - earlier for earlier, later in gaps), default=math.inf)
 
+    def has_exited(self) -> bool:
+        return self._worker.poll() is not None
+
     def produce(self) -> None:
         (self.folder / "on").touch()
 
@@ -77,12 +80,12 @@ class Queue:
             return max(self.jobs("done"), default=0) > last + 1
 
         with suppress(Failure):
-            wait_until_passes(lambda: require(has_run() or self._worker.poll() is not None, "no job runs"))
+            wait_until_passes(lambda: require(has_run() or self.has_exited(), "no job runs"))
         return has_run()
 
     def restart(self) -> str:
         """Does what a supervisor or an operator would do. Returns what had happened to the worker."""
-        state = "got no job" if self._worker.poll() is None else "has exited"
+        state = "has exited" if self.has_exited() else "got no job"
         self._worker.kill()
         self._producer.kill()
         lines = self._lines("worker.log") or self._lines("errors")
