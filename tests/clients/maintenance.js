@@ -60,7 +60,7 @@ async function produce(send, key) {
 
 async function work(send, key) {
   for (;;) {
-    const job = (await retry(send, "BLPOP", `${key}:jobs`, "5"))?.[1];
+    const job = (await retry(send, "BLPOP", `${key}:jobs`, "2"))?.[1];
     if (job === "end" || (!job && fs.existsSync("stop"))) return;
     if (job) stallMs = Math.max(stallMs, Date.now() - Number(job));
   }

@@ -48,7 +48,7 @@ def produce(client: Any, key: str) -> int:
 
 def work(client: Any, key: str) -> None:
     while True:
-        popped = retry(client, "BLPOP", f"{key}:jobs", "5")
+        popped = retry(client, "BLPOP", f"{key}:jobs", "2")
         if popped and popped[1] != b"end":
             stalls.append(time.monotonic() - float(popped[1]))
         elif STOP.exists():
