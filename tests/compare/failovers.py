@@ -1,11 +1,13 @@
 """Runs client libraries and queues, with their Sentinel support and default options, through failovers of a group.
 
 The exit code is 1 if a client of the group loses an acknowledged write or waits for the old master's return, or if a
-planned failover costs an error. Requires: `ip`, `nft`, and an unused network namespace.
+planned failover costs an error. README.md lists the exceptions.
+Requires: `ip`, `nft`, and an unused network namespace.
 """
 
 import argparse
 import math
+import re
 import shutil
 import signal
 import sys
@@ -18,7 +20,7 @@ from harness.process import run
 from harness.server import has_groups
 from harness.waiting import Failure, wait_until
 from maintenance import LIBRARIES, Application, Report
-from monitored import NAME, Event, Group, Monitored, Sentinels
+from monitored import NAME, TIMEOUT_MS, Event, Group, Monitored, Sentinels
 from one_address.workers import COMMANDS, Queue
 from program import Program
 
@@ -33,6 +35,7 @@ AFTERMATH_SECONDS = 3
 BULLMQ_DRAIN_SECONDS = 70
 SUPERVISOR_SECONDS = 0.5
 PASSWORD = "sesame"
+CLOSED = re.compile("Connection (closed by server|reset by peer)")
 
 
 class Clients:
@@ -74,10 +77,10 @@ class Clients:
 
     def _finish_queue(self, queue: Queue) -> Report:
         restarts = self._restarts[queue.name]
-        if not queue.runs_new_job():
+        if not (is_running := queue.runs_new_job()):
             restarts.append(queue.restart())
-            queue.runs_new_job()
-        stall = queue.longest_stall(self._begin)
+            is_running = queue.runs_new_job()
+        stall = queue.longest_stall(self._begin) if is_running else math.inf
         lost = queue.drain(BULLMQ_DRAIN_SECONDS) if queue.name == "BullMQ" else queue.drain()
         return Report(queue.errors() + restarts, lost, stall)
 
@@ -145,10 +148,16 @@ def measure(
         return clients.finish()
 
 
-def is_finding(report: Report, event: Event) -> bool:
+def is_finding(client: str, report: Report, event: Event, is_late: bool) -> bool:
+    if client in ("Celery", "RQ"):
+        # Their workers can exit or drop the current job whenever a connection closes, so they only have to continue.
+        return report.stall == math.inf
+    # redis-py repeats no command on a connection from a Sentinel, so a close fails the command that is in flight.
+    errors = [error for error in report.errors if not (client == "redis-py" and CLOSED.search(error))]
+    away_seconds = AWAY_SECONDS + (TIMEOUT_MS / 1000 if event is Event.ISOLATE and not is_late else 0)
     # Without a timeout of its own, a client cannot notice that a process has stopped.
-    has_waited = report.stall >= (math.inf if event is Event.FREEZE else AWAY_SECONDS)
-    return bool(report.lost or has_waited or (report.errors and event.is_lossless))
+    has_waited = report.stall >= (math.inf if event is Event.FREEZE else away_seconds)
+    return bool(report.lost or has_waited or (errors and event.is_lossless))
 
 
 def arguments() -> argparse.Namespace:
@@ -185,7 +194,7 @@ def main() -> int:
             for name in rounds[0]:
                 total = Report.total([reports[name] for reports in rounds])
                 total.show(name)
-                if is_group and is_finding(total, event):
+                if is_group and is_finding(name, total, event, options.late):
                     findings.add(f"{name} ({event.value})")
     print(f"NOTICED: {', '.join(sorted(findings))}" if findings else "ok")
     return 1 if findings else 0
