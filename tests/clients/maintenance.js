@@ -68,13 +68,9 @@ async function work(send, key) {
 
 async function main() {
   const keys = TAGS.map((tag) => `{${tag}}${library}`);
-  // Loading a library is no stall.
-  require(library === "ioredis" ? "ioredis" : "redis");
-  const began = Date.now();
   // A blocking command needs a client of its own.
   const [shared, ...own] = await Promise.all([null, ...keys].map(connect));
   for (const send of [shared, ...own]) await Promise.all(keys.map((key) => send("GET", key)));
-  if (process.env.TIMES_STARTUP) stallMs = Date.now() - began;
   const workers = keys.map((key, n) => work(own[n], key));
   const producers = keys.map((key) => produce(shared, key));
   fs.writeFileSync("ready", "");

@@ -47,13 +47,13 @@ class Clients:
             "MASTER_NAME": NAME,
             "PASSWORD": deployment.password,
             "PROTOCOL": options.protocol or "",
-            # Otherwise, the time to connect would not count as a stall.
-            "TIMES_STARTUP": "yes" if options.late else "",
         }
         names = options.client or [*LIBRARIES, *COMMANDS]
         self._applications = [Application(cleanup, name, env) for name in names if name in LIBRARIES]
         self._queues = [Queue(cleanup, name, env) for name in names if name in COMMANDS]
         self._restarts: dict[str, list[str]] = {queue.name: [] for queue in self._queues}
+        self._unconnected: list[Application] = []
+        self._begin = time.time()
 
     def wait_until_running(self) -> None:
         for application in self._applications:
@@ -84,9 +84,13 @@ class Clients:
         lost = queue.drain(BULLMQ_DRAIN_SECONDS) if queue.name == "BullMQ" else queue.drain()
         return Report(queue.errors() + restarts, lost, stall)
 
-    @staticmethod
-    def _finish_application(application: Application) -> Report:
+    def note_unconnected(self) -> None:
+        self._unconnected = [one for one in self._applications if not (one.folder / "ready").exists()]
+
+    def _finish_application(self, application: Application) -> Report:
         application.stop()
+        if application in self._unconnected:
+            return Report(["has not connected while the old master was away"], 0, math.inf)
         try:
             return application.report()
         except Failure as failure:
@@ -143,6 +147,7 @@ def measure(
                 clients = start_clients()
                 clients.begin_measuring()
             clients.run_for(AWAY_SECONDS)
+            clients.note_unconnected()
         wait_until("the old master is a replica", deployment.is_whole)
         clients.run_for(AFTERMATH_SECONDS)
         return clients.finish()
