@@ -101,7 +101,7 @@ def balas_session_group() -> Iterator[Group]:
 
 @pytest.fixture(scope="session")
 def balas_session_sentinel() -> Iterator[SentinelGroup]:
-    """A Sentinel group for the whole run, which is not reset between tests."""
+    """A Sentinel deployment for the whole run, which is not reset between tests."""
     with SentinelGroup() as deployment:
         yield deployment
 

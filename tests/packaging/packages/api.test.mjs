@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { test } from "node:test";
-import { BalasError, Cluster, SentinelGroup, Server } from "balas";
+import { BalasError, Cluster, Group, SentinelGroup, Server } from "balas";
 import { FlowProducer, QueueEvents, Worker } from "bullmq";
 import Redis from "ioredis";
 
@@ -41,7 +41,20 @@ test("a cluster", async () => {
   await cluster.stop();
 });
 
-test("a Sentinel group, which does not keep Node.js running", async () => {
+test("a group, whose members fail with their voters", async (t) => {
+  const group = await Group.start();
+  const sentinels = group.sentinels.map(({ host, port }) => ({ host, port }));
+  const client = new Redis({ sentinels, name: group.masterName }).on("error", () => {});
+  t.after(() => client.disconnect());
+  t.after(() => group.stop());
+  await client.set("key", "kept");
+  await (await group.master()).kill();
+  await group.waitReady();
+  assert.equal(await client.get("key"), "kept");
+  assert.equal(await group.sentinels[0].state(), "stopped");
+});
+
+test("a Sentinel deployment, which does not keep Node.js running", async () => {
   const group = await SentinelGroup.start({ replicas: 1 });
   assert.deepEqual([group.masterName, group.sentinels.length], ["mymaster", 3]);
   assert.equal(await group.failover(), group.nodes[1]);
