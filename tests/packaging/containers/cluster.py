@@ -123,7 +123,8 @@ class Cluster(Deployment):
             containers = [self.container(name) for name in NODES]
             self.engine.stop(*containers)
             for name, node in nodes.items():
-                self.restore(name, Path(folder, node.shard))
+                if node.slots:
+                    self.restore(name, Path(folder, node.shard))
         self.engine.run("start", *containers)
         self.wait_until_whole()
         expect("a key from after the backup", self.cli("node-1", "-c", "exists", "later"), "0")

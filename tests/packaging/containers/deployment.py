@@ -138,6 +138,7 @@ class Deployment:
         options = ["--rm", "-i", "--user", "redis", "--volumes-from", self.container(service)]
         script = (
             "cat >new.rdb && redis-check-rdb new.rdb && rm -rf appendonlydir dump.rdb.journal && mv new.rdb dump.rdb"
+            " && touch this-backup-is-right"
         )
         self.engine.run("run", *options, self.engine.image, "sh", "-c", script, stdin=file.read_bytes())
 

@@ -108,8 +108,7 @@ class Group(Deployment):
             expect("FLUSHALL", self.cli(master, "flushall"), "OK")
             expect("SET", self.cli(master, "set", "later", "1"), "OK")
             self.engine.stop(*containers)
-            for server in SERVERS:
-                self.restore(server, backup)
+            self.restore(master, backup)
         self.engine.run("start", *reversed(containers))
         self.wait_until_whole()
         expect("a key from after the backup", self.cli(self.master(), "exists", "later"), "0")
