@@ -42,6 +42,7 @@ fn sentinels_restart_first_and_the_master_hands_over() {
     for kind in BOTH {
         let mut group = Group::start(&[Kind::Balas; 2], &[kind; 3], &[]);
         group.servers[0].ok(&["SET", "b", "kept"]);
+        group.servers[1].ok(&["CONFIG", "REWRITE"]);
         let order = restart_all(group.sentinels[0].port, |mode, port, _| {
             if mode == "sentinel" {
                 return sentinel::restart_as(at(&mut group.sentinels, port), kind);
