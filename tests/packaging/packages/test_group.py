@@ -2,19 +2,18 @@
 
 import pytest
 from balas import Group
-from redis import Sentinel
+from test_nodes import KEY, call
 
 
-@pytest.mark.balas_group(password="secret", settings={"group-name": "jobs", "group-timeout": 2000})
+@pytest.mark.balas_group(settings={"group-name": "jobs", "group-timeout": 2000})
 @pytest.mark.parametrize(("fault", "repair"), [("kill", "restart"), ("pause", "resume"), ("isolate", "heal")])
-def test_a_client_follows_each_fault(balas_group: Group, fault: str, repair: str) -> None:
-    login = {"password": "secret", "socket_timeout": 1}
-    sentinel = Sentinel([(node.host, node.port) for node in balas_group.sentinels], sentinel_kwargs=login, **login)
+def test_a_fault_of_a_voter_affects_its_member(balas_group: Group, fault: str, repair: str) -> None:
     old = balas_group.master()
-    sentinel.master_for("jobs").set("key", fault)
-    getattr(balas_group.sentinels[0], fault)()
+    call(old, "SET", KEY, fault)
+    getattr(balas_group.sentinels[balas_group.nodes.index(old)], fault)()
     balas_group.wait_ready()
-    assert balas_group.master() != old
-    assert sentinel.master_for(balas_group.master_name).get("key") == fault.encode()
+    new = balas_group.master()
+    assert new != old
+    assert call(new, "GET", KEY) == fault
     getattr(old, repair)()
     assert old in balas_group.replicas()
