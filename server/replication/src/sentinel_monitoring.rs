@@ -65,17 +65,7 @@ impl Replication {
     pub(crate) fn logs_in_with_own_password(&self, settings: &Settings) -> bool {
         settings.masterauth.is_empty()
             && !settings.requirepass.is_empty()
-            && (self.recovery().shares_password() || self.follows_member(settings))
-    }
-
-    /// Whether this server is in a group, and replicates no server outside it. All members have the same password.
-    fn follows_member(&self, settings: &Settings) -> bool {
-        let members = settings.group_members.to_ascii_lowercase();
-        let mut members = members.split(' ').filter_map(Address::parse);
-        settings.member_address.is_some()
-            && self
-                .master()
-                .is_none_or(|(host, port)| members.any(|member| (&member.host, member.port) == (&host, port)))
+            && (self.recovery().shares_password() || settings.member_address.is_some())
     }
 }
 
@@ -129,6 +119,13 @@ impl SentinelWatchHandle<'_> {
         if !self.watch.lock().is_member() {
             self.change(|watch| watch.join(group));
         }
+    }
+
+    /// Whether this is a member of a group that is connected to its master.
+    pub fn follows_group(&self) -> bool {
+        self.replication.is_replica()
+            && self.replication.link_state() == LinkState::Up
+            && self.watch.lock().is_member()
     }
 
     /// Returns the lineage of a member that has not joined its group, from which voters choose the first master.

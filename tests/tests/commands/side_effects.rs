@@ -100,7 +100,7 @@ const COUNTED: &[(&str, &[&str])] = &[
         &[
             "CONFIG SET maxmemory 1",
             "MULTI",
-            "GET a",
+            "SET a 1",
             "EXEC",
             "MULTI",
             "DISCARD",

@@ -29,6 +29,15 @@ fn a_running_server_becomes_a_group_and_takes_its_data_back() {
 }
 
 #[test]
+fn a_member_logs_in_to_an_outsider_with_its_own_password() {
+    let single = Server::start_for_replication(Kind::Balas, &["requirepass secret"]);
+    let mut members =
+        Members::new(3, &["requirepass secret", &format!("replicaof 127.0.0.1 {}", single.port)]);
+    members.servers[0].restart();
+    wait_until("it has synced", SOON, || members.server(0).ask(&["ROLE"]).contains("connected"));
+}
+
+#[test]
 fn servers_that_were_stopped_around_a_failover_form_a_group() {
     let mut members = Members::start(&["appendonly yes"]);
     members.server(0).ok(&["SET", "key", "old"]);

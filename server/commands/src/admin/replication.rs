@@ -23,8 +23,15 @@ fn replicaof(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if server.replication.failover().is_under_way() {
         return Err(ReplyError::fixed("ERR REPLICAOF not allowed while failing over."));
     }
+    let is_promotion = host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one");
+    let follows_group = || server.replication.watched().is_some_and(|watched| watched.follows_group());
+    if is_promotion && !cx.session.is(SessionFlags::SENTINEL) && follows_group() {
+        return Err(ReplyError::fixed(
+            "ERR This member's group has a master, and would discard the writes of a second one. Use 'balas sentinel failover'",
+        ));
+    }
     server.replication.watched().inspect(|watched| watched.note_login(cx.session));
-    if host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
+    if is_promotion {
         if server.data.is_replica() {
             server.replication.promote(cx.proof());
             log::notice(&format!("MASTER MODE enabled (user request from '{}')", client_line(cx)));
