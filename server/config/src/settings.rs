@@ -99,9 +99,9 @@ pub enum JournalState {
 
 impl Settings {
     pub fn from_values(values: &ParamValues) -> Settings {
-        let settings =
-            Settings { member_address: values.member_address.clone(), ..Settings::from_rows(&values.rows) };
-        settings.completed(values.implied)
+        let mut settings = Settings::from_rows(&values.rows).completed(values.implied);
+        settings.member_address.clone_from(&values.member_address);
+        settings
     }
 
     /// Computes the fields that have no row.

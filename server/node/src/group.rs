@@ -52,8 +52,9 @@ impl Server {
     /// Makes this server a member, and creates its voter. A witness becomes the voter itself.
     ///
     /// Requires: the configuration of a witness comes from [`voter_values`].
+    #[inline(never)]
     pub fn join_group(&mut self, member: GroupMember) {
-        self.membership = Some(member.membership.clone());
+        self.membership = Some(Arc::new(member.membership.clone()));
         if member.membership.is_witness() {
             return self.become_voter(member, None);
         }

@@ -49,7 +49,7 @@ pub struct Server {
     /// `None` unless this is a Sentinel, or the voter of a group.
     pub sentinel: Option<Arc<Sentinel>>,
     /// Set in a member of a group, and in its voter.
-    pub membership: Option<sentinel::Membership>,
+    pub membership: Option<Arc<sentinel::Membership>>,
     /// The voter that runs beside this member of a group.
     pub voter: Option<Arc<Server>>,
     pub shutdown: ShutdownCoordinator,

@@ -161,6 +161,7 @@ impl ParsedConfig {
     }
 
     /// Finds this server in `group-members`. Returns `None` if it has no group.
+    #[inline(never)]
     pub fn membership(&self) -> Result<Option<sentinel::Membership>, ConfigError> {
         let settings = Settings::from_values(&self.values);
         let found = match self.mode {

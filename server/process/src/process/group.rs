@@ -1,4 +1,6 @@
 //! The start of a group's member: finds it in `group-members`, reads its voter's file, and runs the voter.
+//!
+//! These steps are not inlined, because every server must start with a small stack.
 
 use super::{failed, spawn, start_sentinel};
 use crate::net::{IoPool, accept_forever};
@@ -86,7 +88,8 @@ fn is_own_host(settings: &Settings, host: &str) -> bool {
 }
 
 /// Reads the voter's file, and sets the role in `values` accordingly. Requires: the working directory is `dir`.
-pub(super) fn prepare(membership: Membership, values: &mut ParamValues) -> io::Result<GroupMember> {
+#[inline(never)]
+pub(super) fn prepare(membership: Membership, values: &mut ParamValues) -> io::Result<Box<GroupMember>> {
     let name = membership.file_name();
     check_writable(Path::new(&name))
         .map_err(failed(&format!("Can't write the voter's file {name} in dir")))?;
@@ -108,10 +111,11 @@ pub(super) fn prepare(membership: Membership, values: &mut ParamValues) -> io::R
     if membership.is_witness() {
         *values = node::voter_values(values.clone());
     }
-    Ok(GroupMember { membership, state })
+    Ok(Box::new(GroupMember { membership, state }))
 }
 
 /// Binds the ports of the server's voter, if it has one, and starts its threads.
+#[inline(never)]
 pub(super) fn start_voter(server: &Arc<Server>) -> io::Result<()> {
     let Some(voter) = server.voter.clone() else { return Ok(()) };
     let (listeners, poll) = ClientListeners::bind(&voter.settings())?;

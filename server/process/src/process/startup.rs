@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub struct StartupConfig {
     pub(super) config: Config,
     sentinel: Option<sentinel::SentinelConf>,
-    member: Option<GroupMember>,
+    member: Option<Box<GroupMember>>,
     /// The words of the `user` and `role` lines.
     users: Vec<Vec<String>>,
 }
@@ -72,11 +72,10 @@ impl StartupConfig {
     pub(super) fn into_server(self) -> io::Result<Arc<Server>> {
         let settings = self.config.settings_shared();
         seed_hash(&settings);
-        let mut server = Server::new(self.config, self.sentinel)?;
+        let mut server = Arc::new(Server::new(self.config, self.sentinel)?);
         if let Some(member) = self.member {
-            server.join_group(member);
+            Arc::get_mut(&mut server).expect("it is not shared yet").join_group(*member);
         }
-        let server = Arc::new(server);
         server.acl.load_at_start(&settings, &self.users).map_err(io::Error::other)?;
         Ok(server)
     }
