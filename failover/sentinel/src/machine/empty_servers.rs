@@ -9,12 +9,14 @@ impl MonitoredMaster {
     pub(super) fn would_erase_data(&self, cx: &Cx<'_>, candidate: &MonitoredServer) -> bool {
         let info = &candidate.info;
         // A dataset in the master's own history is empty because its keys were deleted.
-        let has_data = info.has_keys || self.histories.contains(info.replid.as_ref());
+        let is_foreign = self.has_foreign_data() && candidate.is_same_process(&self.server);
+        let has_data = info.has_keys && !is_foreign || self.histories.contains(info.replid.as_ref());
         if has_data || info.watch_state.is_some_and(|state| state.is_stopped_cache) {
             return false;
         }
         let is_known_empty = |server: &MonitoredServer| {
-            server.is_current() && !server.info.is_loading && !server.info.has_keys
+            let is_empty = !server.info.has_keys || is_foreign && server.is_same_process(candidate);
+            server.is_current() && !server.info.is_loading && is_empty
         };
         let mut servers = self.replicas.values().map(|replica| &replica.server).chain([&self.server]);
         !servers.all(is_known_empty) || self.awaits_unknown_source(cx, candidate)

@@ -256,6 +256,8 @@ impl PeerMasterView {
 #[derive(Debug)]
 pub(super) struct MonitoredMaster {
     pub profile: MasterProfile,
+    /// Whether the servers are the members of a group.
+    pub is_group: bool,
     pub config_epoch: Epoch,
     /// Whether the state was loaded from a sentinel.conf that this Sentinel saved, and so reflects earlier failovers.
     pub has_saved_state: bool,

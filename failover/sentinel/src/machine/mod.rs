@@ -175,6 +175,7 @@ impl SentinelMachine {
         }
         let master = MonitoredMaster {
             profile: MasterProfile { name: conf.name.clone(), address: conf.address, options: conf.options },
+            is_group: self.shared.voter.is_some(),
             config_epoch: conf.config_epoch,
             has_saved_state: conf.is_saved,
             vote: LeaderVote { epoch: conf.leader_epoch, leader: None },

@@ -109,6 +109,9 @@ impl MonitoredMaster {
     /// Compares a replica's data with that of the configured master, which runs as a replica. `Greater` means that the
     /// replica's data is newer. Offsets decide if a history is unknown, or if the master has lost data.
     pub(super) fn compare_with_master(&self, replica: &MonitoredReplica) -> Ordering {
+        if self.has_foreign_data() && replica.server.info.has_keys {
+            return Ordering::Greater;
+        }
         let by_offset = replica.offset.cmp(&self.server.info.offset);
         if !self.server.info.has_keys || replica.server.info.master_lost_data {
             return by_offset;

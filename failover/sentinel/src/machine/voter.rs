@@ -234,6 +234,7 @@ impl SentinelMachine {
         machine.shared.voter =
             Some(Voter { membership, is_joining, started_ms, polled_ms: None, peers, problem: None });
         machine.shared.catch_up_until_ms = None;
+        machine.masters.values_mut().for_each(|master| master.is_group = true);
         machine.configure_voter(cx, VoterSettings::default());
         machine
     }
@@ -364,6 +365,14 @@ impl MonitoredMaster {
             && self.vote.leader.as_ref().is_some_and(|leader| *leader != shared.my_id)
             && self.voted_ms.is_some_and(|at_ms| cx.steady_ms - at_ms < VOTE_BINDS_MS);
         shared.voter.is_some() && awaits_result || self.is_in_doubt(cx, shared)
+    }
+
+    /// Returns whether the master on record has started without its voter's file, and with data that the group does not know.
+    pub(super) fn has_foreign_data(&self) -> bool {
+        let info = &self.server.info;
+        self.is_group
+            && info.master.as_ref() == Some(&self.profile.address)
+            && !self.histories.contains(info.replid.as_ref())
     }
 
     /// Returns whether a member has no master yet, which it shows by following its own address.
