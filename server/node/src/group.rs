@@ -68,7 +68,7 @@ impl Server {
         let mut voter = Server::standalone(&shared, self.tls.clone(), self.acl.clone(), random::hex(40), 1);
         voter.membership.clone_from(&self.membership);
         voter.become_voter(member, Some(self.replication.clone()));
-        self.voter = Some(Arc::new(voter));
+        self.voter = Some(voter.into());
     }
 
     pub fn is_voter(&self) -> bool {

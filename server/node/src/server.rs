@@ -66,7 +66,7 @@ impl Server {
     /// cannot be read or written.
     ///
     /// In Sentinel mode, `sentinel_conf` holds the `sentinel` lines of the configuration file.
-    pub fn new(config: Config, sentinel_conf: Option<sentinel::SentinelConf>) -> io::Result<Server> {
+    pub fn new(config: Config, sentinel_conf: Option<sentinel::SentinelConf>) -> io::Result<Box<Server>> {
         let settings = config.settings_shared();
         let tls = Arc::new(ReloadableTlsContext::default());
         tls.configure(&settings.tls)
@@ -75,7 +75,7 @@ impl Server {
         let shared = new_shared(Arc::new(config), MAX_IO_THREADS);
         let mut server = Server::standalone(&shared, tls, acl, random::hex(40), MAX_IO_THREADS);
         server.stats.track_times(settings.latency_tracking);
-        let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = server;
+        let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = *server;
         if settings.cluster_enabled {
             let cluster = Arc::new(Cluster::open(
                 &shared,
@@ -111,22 +111,22 @@ impl Server {
         let twin = Server::standalone(&shared, tls.clone(), acl.clone(), run_id.clone(), 1);
         twin.data.loading().end(twin.gate.enter_exclusive().proof());
         twin.replication.copy_good_replicas(&self.replication);
-        Server { started_ms: self.started_ms, ..twin }
+        Server { started_ms: self.started_ms, ..*twin }
     }
 
-    /// Creates a server that is neither a cluster node nor a Sentinel.
+    /// Creates a server that is neither a cluster node nor a Sentinel. It is boxed, because copies of it would fill a small stack.
     pub(crate) fn standalone(
         shared: &SharedHandles,
         tls: Arc<ReloadableTlsContext>,
         acl: Arc<Acl>,
         run_id: String,
         max_threads: usize,
-    ) -> Server {
+    ) -> Box<Server> {
         let data = Arc::new(Dataset::new(shared, &run_id));
         let started_ms = clock::now_ms();
         let scripts = Arc::new(ScriptingState::default());
         let disk = Arc::new(Disk::new(shared, data.clone(), scripts.clone(), started_ms));
-        Server {
+        Box::new(Server {
             replication: Arc::new(Replication::new(
                 shared,
                 data.clone(),
@@ -160,7 +160,7 @@ impl Server {
             started_ms,
             listeners: OnceLock::new(),
             http_listeners: HttpListeners::default(),
-        }
+        })
     }
 
     /// Changes the number of IO threads in use.

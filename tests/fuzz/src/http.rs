@@ -22,7 +22,8 @@ static ADDRESS: LazyLock<SocketAddr> = LazyLock::new(|| {
         ("auth-delay-max", "0"),
     ];
     directives.iter().for_each(|(name, value)| values.preset(name, value));
-    let server = Arc::new(Server::new(Config::new(values, None), None).expect("the settings are valid"));
+    let server: Arc<Server> =
+        Server::new(Config::new(values, None), None).expect("the settings are valid").into();
     server.acl.load_at_start(&server.settings(), &[]).expect("there are no further users");
     server.http_listeners.listen_to(&server.settings()).expect("the port is free");
     web::start_if_needed(&server).expect("a thread");

@@ -101,7 +101,10 @@ pub fn reason_for_replies(peer: Kind, step: &Step, stock: &Value, balas: &Value)
 fn differ_in_counters(stock: &Value, balas: &Value) -> bool {
     let (Value::List(_, x), Value::List(_, y)) = (stock, balas) else { return stock == balas };
     let lag = |items: &[Value]| {
-        items.chunks_exact(2).find(|pair| pair[0].bytes() == Some(b"lag"))?[1].to_string().parse::<i64>().ok()
+        items.as_chunks::<2>().0.iter().find(|pair| pair[0].bytes() == Some(b"lag"))?[1]
+            .to_string()
+            .parse::<i64>()
+            .ok()
     };
     if lag(y) == Some(0) || lag(x).is_some_and(i64::is_negative) {
         return without_fields(stock, &super::COUNTERS) == without_fields(balas, &super::COUNTERS);

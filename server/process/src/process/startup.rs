@@ -72,12 +72,12 @@ impl StartupConfig {
     pub(super) fn into_server(self) -> io::Result<Arc<Server>> {
         let settings = self.config.settings_shared();
         seed_hash(&settings);
-        let mut server = Arc::new(Server::new(self.config, self.sentinel)?);
+        let mut server = Server::new(self.config, self.sentinel)?;
         if let Some(member) = self.member {
-            Arc::get_mut(&mut server).expect("it is not shared yet").join_group(*member);
+            server.join_group(*member);
         }
         server.acl.load_at_start(&settings, &self.users).map_err(io::Error::other)?;
-        Ok(server)
+        Ok(server.into())
     }
 }
 
