@@ -75,10 +75,21 @@ impl Server {
         let shared = new_shared(Arc::new(config), MAX_IO_THREADS);
         let mut server = Server::standalone(&shared, tls, acl, random::hex(40), MAX_IO_THREADS);
         server.stats.track_times(settings.latency_tracking);
-        let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = *server;
-        if settings.cluster_enabled {
+        server.take_mode(&shared, sentinel_conf)?;
+        Ok(server)
+    }
+
+    /// Adds the parts of a cluster node or a Sentinel. Their space is not on the stack while the other parts are built.
+    #[inline(never)]
+    fn take_mode(
+        &mut self,
+        shared: &SharedHandles,
+        sentinel_conf: Option<sentinel::SentinelConf>,
+    ) -> io::Result<()> {
+        let Server { ref data, ref acl, ref tls, ref disk, ref replication, .. } = *self;
+        if shared.config.settings().cluster_enabled {
             let cluster = Arc::new(Cluster::open(
-                &shared,
+                shared,
                 data.clone(),
                 disk.clone(),
                 tls.clone(),
@@ -86,21 +97,21 @@ impl Server {
                 acl.clone(),
             )?);
             disk.snapshots().set_open_slot_keeper(Arc::<Cluster>::downgrade(&cluster));
-            server.cluster = Some(cluster.clone());
-            server.searches =
-                Arc::new(SearchService::new(&shared, data.clone(), tls.clone(), server.cluster.clone()));
-            server.stalls = StallDetector::new(&shared, data.clone(), disk.clone(), server.cluster.clone());
+            self.cluster = Some(cluster.clone());
+            self.searches =
+                Arc::new(SearchService::new(shared, data.clone(), tls.clone(), self.cluster.clone()));
+            self.stalls = StallDetector::new(shared, data.clone(), disk.clone(), self.cluster.clone());
             let disk = disk.clone();
             let replication = replication.clone();
             let migrations =
-                MigrationService::new(&shared, data.clone(), tls.clone(), disk, replication, cluster);
-            server.migrations = Some(Arc::new(migrations));
+                MigrationService::new(shared, data.clone(), tls.clone(), disk, replication, cluster);
+            self.migrations = Some(Arc::new(migrations));
         }
         if let Some(conf) = sentinel_conf {
-            server.sentinel =
-                Some(Arc::new(Sentinel::open(&shared, conf, data.clone(), acl.clone(), tls.clone())));
+            self.sentinel =
+                Some(Arc::new(Sentinel::open(shared, conf, data.clone(), acl.clone(), tls.clone())));
         }
-        Ok(server)
+        Ok(())
     }
 
     /// Creates a server with the same settings and users, but without keys, clients, threads or other nodes.
@@ -115,6 +126,7 @@ impl Server {
     }
 
     /// Creates a server that is neither a cluster node nor a Sentinel. It is boxed, because copies of it would fill a small stack.
+    #[inline(never)]
     pub(crate) fn standalone(
         shared: &SharedHandles,
         tls: Arc<ReloadableTlsContext>,
