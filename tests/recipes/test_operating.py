@@ -2,12 +2,14 @@
 
 from harness.waiting import wait_until
 from manual import blocks_of, section
-from support import GroupRecipe, Recipe
+from support import GroupRecipe, Node, Recipe
 
 # Stands in for the login at a machine, and for its service manager.
 SSH = """#!/bin/sh
 [ "$*" = "$BALAS_HOST sudo systemctl restart balas@$BALAS_PORT" ] && cd "$HOME/$BALAS_HOST-$BALAS_PORT" &&
-    balas cli -e shutdown && balas redis.conf --daemonize yes
+    balas cli -e shutdown &&
+    if [ -e sentinel.conf ]; then balas sentinel sentinel.conf --daemonize yes
+    else balas redis.conf --daemonize yes; fi
 """
 
 
@@ -77,6 +79,35 @@ class Sentinels(GroupRecipe):
         for sentinel in remaining:
             self.assertNotIn("10.0.0.4", (sentinel.directory / "sentinel.conf").read_text())
         self.follow(*section("docs/tasks/sentinel.md", "Reset a Sentinel"))
+
+
+class RollingRestarts(GroupRecipe):
+    def restart(self, title: str, nodes: list[Node]) -> None:
+        before = [self.info(node)["run_id"] for node in nodes]
+        (self.programs / "ssh").write_text(SSH)
+        (self.programs / "ssh").chmod(0o755)
+        self.follow(*section("docs/tasks/restarts.md", title))
+        self.assertFalse({self.info(node)["run_id"] for node in nodes} & set(before))
+
+    def test_sentinels(self) -> None:
+        master = self.server()
+        replica = self.prepare(2, settings="replicaof 10.0.0.1 6379")
+        self.start(replica)
+        self.wait_for(replica, master_link_status="up")
+        sentinels = [self.prepare_sentinel(machine) for machine in (1, 2, 3)]
+        for sentinel in sentinels:
+            self.must("balas sentinel sentinel.conf --daemonize yes", sentinel)
+        for sentinel in sentinels:
+            self.wait_for(sentinel, master0="name=mymaster,status=ok,address=10.0.0.1:6379,slaves=1,sentinels=3")
+        self.restart("Rolling restart with Sentinel", [master, replica, *sentinels])
+        self.assert_keys(replica)
+
+    def test_a_group(self) -> None:
+        settings = "group-name jobs\ngroup-members 10.0.0.1:6379 10.0.0.2:6379 10.0.0.3:6379"
+        members = [self.prepare(machine, settings=settings) for machine in (1, 2, 3)]
+        self.start(*members)
+        self.wait_for(members[0], role="master", failover_protection="full", connected_slaves="2")
+        self.restart("Rolling restart of a group", members)
 
 
 class OneServer(Recipe):
