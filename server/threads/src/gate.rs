@@ -225,7 +225,7 @@ mod tests {
                 while !gate.exclusive.is_locked() {
                     std::thread::yield_now();
                 }
-                sleep(Duration::from_millis(5));
+                sleep(Duration::from_millis(30));
                 drop(batch);
                 !*gate.enter(0)
             })
