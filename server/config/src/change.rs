@@ -73,7 +73,8 @@ impl<'c> ConfigChange<'c> {
         self.settings.get_or_init(|| {
             let mut settings = Settings::clone(&self.config.settings());
             self.rows.iter().for_each(|(row, value)| Settings::SETTERS[*row](&mut settings, value));
-            Arc::new(settings.completed(self.implied))
+            settings.complete(self.implied);
+            Arc::new(settings)
         })
     }
 

@@ -99,14 +99,15 @@ pub enum JournalState {
 
 impl Settings {
     pub fn from_values(values: &ParamValues) -> Settings {
-        let mut settings = Settings::from_rows(&values.rows).completed(values.implied);
+        let mut settings = Settings::from_rows(&values.rows);
+        settings.complete(values.implied);
         settings.member_address.clone_from(&values.member_address);
         settings
     }
 
     /// Computes the fields that have no row.
-    pub(crate) fn completed(self, implied: ImpliedValues) -> Settings {
-        let mut settings = self;
+    pub(crate) fn complete(&mut self, implied: ImpliedValues) {
+        let settings = self;
         settings.client_memory_limit_bytes =
             memory_limit(settings.maxmemory_clients, settings.maxmemory_bytes);
         settings.script_memory_limit_bytes =
@@ -127,7 +128,6 @@ impl Settings {
         let limits = limits.into_iter().filter_map(|limit| usize::try_from(limit).ok());
         settings.large_command_bytes = limits.min().unwrap_or(usize::MAX);
         settings.recorded_from_bytes = if settings.counts_slots() { 0 } else { settings.large_command_bytes };
-        settings
     }
 
     /// Returns a directive that conflicts with other settings, and the reason.

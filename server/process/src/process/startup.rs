@@ -25,7 +25,7 @@ pub struct StartupConfig {
 ///
 /// Requires: no other thread is running, because this may fork. A dry run never forks.
 pub fn prepare(start: StartupOptions) -> io::Result<StartupConfig> {
-    let settings = Settings::from_values(&start.loaded.values);
+    let settings = boxed_settings(&start.loaded.values);
     let hidden = title::hide_args(&start.secret_args);
     let dir = enter_dir(start.loaded.values.text("dir"))?;
     identity::set(settings.identity, settings.extended_redis_compatibility);
@@ -79,6 +79,12 @@ impl StartupConfig {
         server.acl.load_at_start(&settings, &self.users).map_err(io::Error::other)?;
         Ok(server.into())
     }
+}
+
+/// Keeps the settings off the stack, because a server must start with a small one.
+#[inline(never)]
+fn boxed_settings(values: &ParamValues) -> Box<Settings> {
+    Box::new(Settings::from_values(values))
 }
 
 fn open_log(settings: &Settings, is_sentinel: bool) -> io::Result<()> {
