@@ -1,7 +1,7 @@
-//! Who may run what on the voter of a group.
+//! Checks command permissions on the voter of a group.
 //!
-//! A voter has the users of its server, whose rules cannot name SENTINEL. So every user may find the master, and a user who may
-//! change the server's role may also take part in elections. The configuration of a voter belongs to its server.
+//! A voter shares its server's ACL users, whose rules cannot mention SENTINEL. Every user may therefore ask for the master.
+//! Votes and failovers require permission to run SLAVEOF. Commands that would reconfigure the voter are refused.
 
 use super::checks::CheckContext;
 use super::permissions::check_permission_now;
