@@ -357,14 +357,30 @@ impl Server {
 
     /// Stops the server cleanly, and returns its exit code. A master keeps its role, because this sends SIGINT.
     pub fn terminate(&mut self) -> Option<i32> {
-        self.signal("INT");
+        self.stop_with("INT")
+    }
+
+    /// Repeats the signal whenever a stock server has refused it, as it does during the AOF rewrite after a full sync.
+    fn stop_with(&mut self, signal: &str) -> Option<i32> {
+        let refusals = |server: &Server| match server.kind {
+            Kind::Balas => 0,
+            _ => server.log().matches("Errors trying to shut down").count(),
+        };
+        let mut seen = refusals(self);
+        self.signal(signal);
+        wait_until("the process ends", SOON, || {
+            let count = refusals(self);
+            if std::mem::replace(&mut seen, count) < count {
+                self.signal(signal);
+            }
+            self.process.as_mut().expect("the server is running").status().is_some()
+        });
         self.wait_for_exit()
     }
 
     /// As [`Server::terminate`], with SIGTERM. By default, a Balas master then hands over to a replica.
     pub fn sigterm(&mut self) -> Option<i32> {
-        self.signal("TERM");
-        self.wait_for_exit()
+        self.stop_with("TERM")
     }
 
     /// Waits until the process has ended. Returns its exit code, or `None` if a signal has killed it.
