@@ -26,7 +26,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
-use survey::{DeploymentSurvey, PollScope};
+use survey::{DeploymentSurvey, Needs};
 
 const SENTINEL_PORT: u16 = 26379;
 const SERVER_PORT: u16 = 6379;
@@ -333,7 +333,7 @@ pub(crate) fn server_in(dir: &DeploymentDir) -> Result<Address, Error> {
     }
     let Some(sentinel) = first.sentinel_address() else { return Ok(first.address()) };
     let logins = DeploymentCredentials::same(&dir.auth()?);
-    let group = DeploymentSurvey::of_sentinels(&sentinel, &logins, PollScope::FirstSentinel)?;
+    let group = DeploymentSurvey::read(&sentinel, &logins, Needs::empty())?.into_sentinels()?;
     match &group.first.views[..] {
         [view] => Ok(view.master_address()),
         _ => Err(Error::refused(&group.seed, "does not monitor exactly one master: pass an address")),

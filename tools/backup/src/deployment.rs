@@ -10,7 +10,7 @@ use protocol::Slot;
 use std::time::Duration;
 use survey::DeploymentKind;
 use survey::group::{self, ExpectedSeed, GroupStatus};
-use survey::sentinel::{address_of, has_flag};
+use survey::sentinel::{address_of, entries, has_flag};
 
 pub(crate) const ALL_SLOTS: SlotRange = SlotRange { first: 0, last: Slot::LAST.get() };
 
@@ -188,13 +188,13 @@ impl Deployment {
         let reply = Client::open_any(&self.seed, &self.logins.sentinels)?.request(&question)?;
         let is_able =
             |replica: &InfoReply| !has_flag(replica, "s_down") && replica.text("slave-priority") != "0";
-        Ok(reply.items().iter().map(InfoReply::from_pairs).filter(is_able).count())
+        Ok(entries(reply).into_iter().filter(is_able).count())
     }
 
     fn monitored_master(&self) -> Result<InfoReply, Error> {
         let reply =
             Client::open_any(&self.seed, &self.logins.sentinels)?.request(&["SENTINEL", "MASTERS"])?;
-        let masters: Vec<InfoReply> = reply.items().iter().map(InfoReply::from_pairs).collect();
+        let masters = entries(reply);
         let is_wanted = |master: &&InfoReply| match &self.master_name {
             Some(name) => master.text("name") == name,
             None => masters.len() == 1,

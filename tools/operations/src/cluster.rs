@@ -7,7 +7,7 @@ use common::Error;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use survey::migration::MigrationStatus;
-use survey::{DeploymentSurvey, NodeSample, PollScope};
+use survey::{DeploymentSurvey, Needs, NodeSample};
 
 /// The number of commands that are sent before their replies are read.
 const PIPELINE_MAX: usize = 1024;
@@ -240,7 +240,8 @@ impl ConnectedCluster {
     /// Discovers and connects to the nodes that `seed` knows. The seed's view may be stale, so nodes and addresses
     /// known only to other members are added.
     pub fn load(seed: &Address, auth: &ConnectConfig, required: Required) -> Result<ConnectedCluster, Error> {
-        let mut survey = DeploymentSurvey::of_cluster(seed, auth, PollScope::Change)?;
+        let logins = common::DeploymentCredentials::same(auth);
+        let mut survey = DeploymentSurvey::read(seed, &logins, Needs::CLUSTER | Needs::CONNECTIONS)?;
         let mut member_at = |address: &Address| match survey.take_connection(address)? {
             Some((client, facts)) => ConnectedNode::with_facts(client, facts, required),
             None => ConnectedNode::connect(address, auth),

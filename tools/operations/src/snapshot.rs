@@ -268,7 +268,8 @@ pub(crate) mod example {
         let info = InfoReply::parse(&format!("{usual} {role} {state}").replace(' ', "\n"));
         let settings =
             ["min-replicas-to-write", "min-sync-replicas"].map(|name| (name, info.text(name).to_owned()));
-        let config = settings.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+        let config =
+            survey::Fact::Known(settings.into_iter().filter(|(_, value)| !value.is_empty()).collect());
         let facts =
             Arc::new(NodeSample { cluster: Some(info.clone()), config, info, ..NodeSample::default() });
         ClusterMember { node, view, facts, client: (), planned: BTreeMap::new(), lanes: Vec::new() }

@@ -126,7 +126,10 @@ fn waiting_master<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
 /// keys appear on both nodes.
 fn atomic_migration<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
     cluster.members.iter().filter(|member| member.node.is_master()).find_map(|master| {
-        let entry = master.facts.migrations.first()?;
+        if let Some(reason) = master.facts.hidden_migration() {
+            return Some(format!("{} migrates slots, and does not list them: {reason}", master.node.address));
+        }
+        let entry = master.facts.migrations.known()?.first()?;
         let verb = if entry.is_export { "exports" } else { "imports" };
         Some(format!(
             "{} {verb} {} ({})",

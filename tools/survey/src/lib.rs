@@ -25,6 +25,7 @@ pub mod migration;
 mod protection;
 pub mod compression;
 pub mod setup;
+mod facts;
 mod details;
 mod in_sync;
 mod overview;
@@ -60,6 +61,7 @@ use target::{PollFailure, PollTarget, PollTargetsByAddress};
 
 pub use client::topology::SlotRange;
 pub use details::{ClientRow, CommandRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
+pub use facts::{Fact, Needs};
 pub use in_sync::{InSyncStatus, ReplicationMode, SyncReplicationInfo};
 pub use inspect::KEY_TRACKING_S;
 pub use layout::by_text;
@@ -72,7 +74,6 @@ pub use overview::{
     NodeOverview, NodeRole, NodeState, RunningMigration, Severity, ShardOverview,
 };
 pub use pool::on_thread_start;
-pub use probe::PollScope;
 pub use protection::{FailoverProtection, ProtectionCause, ProtectionLevel};
 pub use rates::{MONITORING_COMMANDS, REDIRECTS};
 pub use rules::node::NEARLY_FULL;
@@ -85,7 +86,7 @@ const TIMEOUT: Option<Duration> = Some(Duration::from_secs(3));
 /// cluster, or Sentinels with the servers that they monitor.
 pub struct DeploymentSurvey {
     seed: Address,
-    scope: PollScope,
+    needs: Needs,
     logins: DeploymentCredentials,
     clock: Stopwatch,
     pool: QueryPoolHandle,
@@ -109,16 +110,16 @@ impl DeploymentSurvey {
             // need it: each reply identifies its node, and connections stay open.
             auth.known_nodes = None;
         }
-        DeploymentSurvey::with_scope(seed, logins, PollScope::Live)
+        DeploymentSurvey::with_needs(seed, logins, Needs::OVERVIEW | Needs::CONNECTIONS)
     }
 
-    fn with_scope(seed: Address, logins: DeploymentCredentials, scope: PollScope) -> DeploymentSurvey {
+    fn with_needs(seed: Address, logins: DeploymentCredentials, needs: Needs) -> DeploymentSurvey {
         let mut discovery = DiscoveryState::default();
         let targets = PollTargetsByAddress::new();
         DeploymentSurvey {
-            layout: discovery.update(&seed, scope, &targets, 0),
+            layout: discovery.update(&seed, needs, &targets, 0),
             seed,
-            scope,
+            needs,
             logins,
             clock: Stopwatch::start(),
             pool: QueryPoolHandle::new(),
@@ -175,7 +176,7 @@ impl DeploymentSurvey {
             }
             self.receive(awaited, deadline_ms);
             self.layout =
-                self.discovery.update(&self.seed, self.scope, &self.targets, self.clock.elapsed_ms());
+                self.discovery.update(&self.seed, self.needs, &self.targets, self.clock.elapsed_ms());
         }
     }
 
@@ -193,14 +194,14 @@ impl DeploymentSurvey {
                 continue;
             }
             let target = self.targets.entry(address.clone()).or_insert_with(|| {
-                let logins = logins_for(&self.logins, self.scope, *address == self.seed, member);
+                let logins = logins_for(&self.logins, self.needs, *address == self.seed, member);
                 PollTarget::new(NodeSampler::new(address.clone(), logins, self.clock))
             });
             let Some(probe) = target.probe.take() else { continue };
             let is_chosen = member.is_some_and(|member| member.is_chosen(request));
             let is_answering = target.failure().is_none();
             let query = NodeQuery {
-                scope: self.scope,
+                needs: self.needs,
                 request: if is_chosen {
                     request.clone()
                 } else {
@@ -253,12 +254,12 @@ impl DeploymentSurvey {
 /// Returns the logins to try for a node. The seed of a live survey can be a server or a Sentinel.
 fn logins_for(
     logins: &DeploymentCredentials,
-    scope: PollScope,
+    needs: Needs,
     is_seed: bool,
     member: Option<&DiscoveredNode>,
 ) -> Vec<ConnectConfig> {
     let DeploymentCredentials { servers, sentinels } = logins.clone();
-    if is_seed && scope != PollScope::Live {
+    if is_seed && !needs.contains(Needs::OVERVIEW) {
         return vec![sentinels];
     }
     if is_seed && servers.command() != sentinels.command() {

@@ -164,6 +164,14 @@ impl NodeConnection {
         reply
     }
 
+    /// Like [`NodeConnection::call`], but sends CONFIG only if the user [may run it](NodeConnection::privileged).
+    pub fn call_guarded(&mut self, args: &[&str]) -> Result<Value, ClientError> {
+        match args[0] {
+            "CONFIG" => self.privileged(args)?.map_err(|refusal| ClientError::Reply(refusal.reason)),
+            _ => self.call(args),
+        }
+    }
+
     /// Runs a command and parses its reply as INFO-style `name:value` lines.
     pub fn info(&mut self, args: &[&str]) -> Result<InfoReply, ClientError> {
         Ok(InfoReply::parse(&self.call(args)?.text()))

@@ -43,7 +43,8 @@ fn add_reports(
         }
     };
     let lines = MigrationProgress::parse_all(&sample.info);
-    for entry in &sample.migrations {
+    let listed = sample.migrations.known().map_or(&[][..], Vec::as_slice);
+    for entry in listed {
         add(&entry.name, entry.is_export, &entry.peer, &entry.state, entry.slot_count());
     }
     lines.iter().for_each(|line| add(&line.name, line.is_export, &line.peer, &line.state, line.slots));
@@ -58,7 +59,7 @@ fn add_reports(
         }
     }
     let now_s = sample.info.number("server_time_usec").map(|us| us / 1_000_000);
-    for entry in sample.migrations.iter().filter(|entry| entry.state == GRANTED) {
+    for entry in listed.iter().filter(|entry| entry.state == GRANTED) {
         let migration = by_name.entry(entry.name.clone()).or_default();
         let waited_s = now_s.zip(entry.updated_unix_s).map(|(now_s, since_s)| now_s.saturating_sub(since_s));
         migration.hand_over_s = migration.hand_over_s.max(waited_s);
@@ -136,7 +137,7 @@ mod tests {
             };
             let sample = NodeSample {
                 info: InfoReply::parse("server_time_usec:100000000"),
-                migrations: vec![entry],
+                migrations: crate::Fact::Known(vec![entry]),
                 ..NodeSample::default()
             };
             problem(&join(&[("A", sample)]), &["C".into(), "B".into()])

@@ -1,8 +1,8 @@
 //! One-shot polling: queries each node once, with the user's timeouts, and waits for all replies.
 
+use super::facts::Needs;
 use super::layout::DiscoveredNode;
 use super::layout::sentinel::{SentinelGroup, no_sentinel};
-use super::probe::PollScope;
 use super::rates::{INTERVAL_MIN_MS, error_counts};
 use super::sample::NodeSample;
 use super::target::{PollTarget, answer};
@@ -13,7 +13,7 @@ use super::{
 use crate::compression::SavedMemory;
 use crate::setup::differences::SetupFinding;
 use client::topology::{ClusterNode, TopologyView};
-use client::{Address, Client, ConnectConfig, InfoReply};
+use client::{Address, Client, InfoReply};
 use common::clock::pause;
 use common::{Error, InterruptCounter};
 use std::sync::Arc;
@@ -23,21 +23,33 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 impl DeploymentSurvey {
-    /// Polls all nodes in `scope` once. Fails if the seed does not reply.
-    fn take(
+    /// Reads what a command needs from each node of a deployment. Fails if the seed does not reply.
+    pub fn read(
         seed: &Address,
-        logins: DeploymentCredentials,
-        scope: PollScope,
+        logins: &DeploymentCredentials,
+        needs: Needs,
     ) -> Result<DeploymentSurvey, Error> {
-        let mut survey = DeploymentSurvey::with_scope(seed.clone(), logins, scope);
-        survey.ask_all(&DetailSelection::default(), TIMEOUT);
-        answer(&survey.targets, seed)?;
+        let survey = DeploymentSurvey::with_needs(seed.clone(), logins.clone(), needs).ask_once(false)?;
+        if needs.contains(Needs::CLUSTER) {
+            survey.view_at(seed)?;
+        }
         Ok(survey)
+    }
+
+    fn ask_once(mut self, setup: bool) -> Result<DeploymentSurvey, Error> {
+        self.ask_all(&DetailSelection { setup, ..DetailSelection::default() }, TIMEOUT);
+        answer(&self.targets, &self.seed)?;
+        Ok(self)
+    }
+
+    /// Polls again if that is necessary to measure the rates of errors and evictions.
+    pub fn with_rates(self) -> Result<DeploymentSurvey, Error> {
+        if self.needs_rates() { self.again() } else { Ok(self) }
     }
 
     /// Whether any node has ever returned an error, rejected a connection or evicted a key. If so, a second poll is
     /// needed to tell whether this is still happening.
-    pub fn needs_rates(&self) -> bool {
+    fn needs_rates(&self) -> bool {
         let has_counted = |info: &InfoReply| {
             error_counts(info).next().is_some()
                 || ["evicted_keys", "rejected_connections"]
@@ -53,77 +65,33 @@ impl DeploymentSurvey {
         pause(INTERVAL_MIN_MS, &InterruptCounter::default())?;
         self.targets.values_mut().for_each(PollTarget::forget_answer);
         (self.discovery, self.layout) = (DiscoveryState::default(), DeploymentLayout::default());
-        self.ask_all(&DetailSelection::default(), TIMEOUT);
-        answer(&self.targets, &self.seed)?;
-        Ok(self)
+        self.ask_once(false)
     }
 
-    /// Polls all Sentinels in a group and the servers that they monitor, twice if necessary to measure the servers'
-    /// error and eviction rates. Also returns any configuration problems.
-    pub fn of_sentinels_with_rates(
-        seed: &Address,
-        logins: &DeploymentCredentials,
-    ) -> Result<(SentinelGroup, Vec<HealthProblem>), Error> {
-        let first = DeploymentSurvey::take(seed, logins.clone(), PollScope::Sentinels)?;
-        let survey = if first.needs_rates() { first.again()? } else { first };
-        let warnings = super::rules::setup::problems(&survey.layout, &survey.targets);
-        Ok((survey.layout.sentinel_group.ok_or_else(|| no_sentinel(seed))?, warnings))
+    /// Returns the replies of the Sentinels and their servers. Fails if the seed is not a Sentinel.
+    pub fn into_sentinels(self) -> Result<SentinelGroup, Error> {
+        self.layout.sentinel_group.ok_or_else(|| no_sentinel(&self.seed))
     }
 
-    /// Polls a Sentinel group. Requires: `scope` is `Sentinels` or `FirstSentinel`.
-    pub fn of_sentinels(
-        seed: &Address,
-        logins: &DeploymentCredentials,
-        scope: PollScope,
-    ) -> Result<SentinelGroup, Error> {
-        DeploymentSurvey::take(seed, logins.clone(), scope)?
-            .layout
-            .sentinel_group
-            .ok_or_else(|| no_sentinel(seed))
+    /// Also returns a problem if the node list may be incomplete. Requires: [`Needs::OVERVIEW`].
+    pub fn into_overview(mut self) -> (DeploymentOverview, Option<HealthProblem>) {
+        (self.overview(&DetailSelection::default()), self.layout.doubt)
     }
 
-    /// Surveys any kind of deployment. Also returns a problem if the node list may be incomplete.
-    pub fn of_any(
-        seed: &Address,
-        logins: &DeploymentCredentials,
-    ) -> Result<(DeploymentOverview, Option<HealthProblem>), Error> {
-        let mut survey = DeploymentSurvey::take(seed, logins.clone(), PollScope::Live)?;
-        Ok((survey.overview(&DetailSelection::default()), survey.layout.doubt))
+    /// Returns the differences between the nodes' setups.
+    pub fn setup_problems(&self) -> Vec<HealthProblem> {
+        super::rules::setup::problems(&self.layout, &self.targets)
     }
 
-    /// Like [`DeploymentSurvey::of_any`], but also describes the nodes that need more memory than their master because
-    /// they compress less.
-    pub fn of_any_with_shortages(
-        seed: &Address,
-        logins: &DeploymentCredentials,
-    ) -> Result<(DeploymentOverview, Option<HealthProblem>, Vec<SetupFinding>), Error> {
-        let mut survey = DeploymentSurvey::take(seed, logins.clone(), PollScope::Live)?;
+    /// Describes the nodes that need more memory than their master because they compress less.
+    pub fn compression_shortages(&mut self) -> Result<Vec<SetupFinding>, Error> {
         // The nodes' directives matter only for compressed lists, and reading a setup takes further permissions.
         let has_lists = |info: &InfoReply| SavedMemory::of(info).list_bytes > 0;
-        if survey.targets.values().filter_map(PollTarget::current).any(|sample| has_lists(&sample.info)) {
-            survey = DeploymentSurvey::with_scope(seed.clone(), logins.clone(), PollScope::Live);
-            survey.ask_all(&DetailSelection { setup: true, ..DetailSelection::default() }, TIMEOUT);
-            answer(&survey.targets, seed)?;
+        if self.targets.values().filter_map(PollTarget::current).any(|sample| has_lists(&sample.info)) {
+            *self = DeploymentSurvey::with_needs(self.seed.clone(), self.logins.clone(), self.needs)
+                .ask_once(true)?;
         }
-        let shortages = super::rules::compression::findings(&survey.layout, &survey.targets);
-        Ok((survey.overview(&DetailSelection::default()), survey.layout.doubt, shortages))
-    }
-
-    /// Polls a standalone server, twice if necessary to measure its error and eviction rates.
-    pub fn of_server(address: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
-        let survey = DeploymentSurvey::take(address, DeploymentCredentials::same(auth), PollScope::Live)?;
-        if survey.needs_rates() { survey.again() } else { Ok(survey) }
-    }
-
-    /// Polls a cluster. Requires: `scope` is `Cluster` or `Change`.
-    pub fn of_cluster(
-        seed: &Address,
-        auth: &ConnectConfig,
-        scope: PollScope,
-    ) -> Result<DeploymentSurvey, Error> {
-        let survey = DeploymentSurvey::take(seed, DeploymentCredentials::same(auth), scope)?;
-        survey.view_at(seed)?;
-        Ok(survey)
+        Ok(super::rules::compression::findings(&self.layout, &self.targets))
     }
 
     /// Returns the seed node's CLUSTER NODES view.
@@ -152,7 +120,7 @@ impl DeploymentSurvey {
 
     /// Returns the problems of a cluster or a standalone server, the most severe first.
     ///
-    /// Requires: the scope is `Cluster` or `Live`.
+    /// Requires: [`Needs::OVERVIEW`], or [`Needs::CLUSTER`] with [`Needs::HEALTH`].
     pub fn problems(&self) -> Vec<HealthProblem> {
         if let Some(problem) = super::rules::outsider::problem(self) {
             return vec![problem];

@@ -9,6 +9,7 @@ use super::rates::{CommandCounts, CounterHistory, CounterSnapshot, LatencyHistog
 use super::required_commands::RequiredCommandReport;
 use super::sample::{MIGRATION_SIGNS, NodeSample};
 use super::sentinel::{SentinelCapabilities, SentinelReplies};
+use crate::facts::{Fact, Needs};
 use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
 use client::{Address, ClientError, ConnectConfig, InfoReply, Value};
@@ -25,28 +26,11 @@ const DASHBOARD_PAUSE_MS: u64 = 10_000;
 /// How often a live survey reads node configurations. All are read in the same poll, so that they are comparable.
 const SETUP_PERIOD_MS: u64 = 10_000;
 
-/// The server settings that affect a Sentinel failover.
 const FAILOVER_SETTINGS: [&str; 4] =
     ["requirepass", "masterauth", "min-replicas-to-write", "min-sync-replicas"];
 
-/// Which nodes a survey queries, and what it collects. All scopes except `Live` poll once and trust the topology
-/// reported by the seed (the first node queried).
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum PollScope {
-    /// Repeatedly polls any kind of deployment for everything that the user is allowed to read.
-    Live,
-    /// Reads what a change to a cluster depends on, and keeps the connections for that change.
-    Change,
-    /// Like `Change`, but also reads what the health rules need, using each node's client-facing address.
-    Cluster,
-    /// One Sentinel, and the servers that it monitors.
-    FirstSentinel,
-    /// Like `FirstSentinel`, plus all other Sentinels.
-    Sentinels,
-}
-
 pub struct NodeQuery {
-    pub scope: PollScope,
+    pub needs: Needs,
     pub request: DetailSelection,
     pub starts_key_tracking: bool,
     /// How long the CLUSTER NODES reply is cached. It is refreshed sooner if INFO or CLUSTER INFO shows a change.
@@ -108,28 +92,24 @@ impl NodeSampler {
     }
 
     fn ask_once(&mut self, query: &NodeQuery) -> Result<NodeSample, ClientError> {
-        let mut outcome = match query.scope {
-            PollScope::Live => self.live_sample(query),
-            PollScope::Change | PollScope::Cluster => self.cluster_sample(query.scope),
-            PollScope::FirstSentinel | PollScope::Sentinels => self.failover_sample(query.scope),
-        };
+        let (needs, mut outcome) = (query.needs, self.sample(query));
         if let Ok(sample @ NodeSample { error: None, .. }) = &mut outcome
-            && matches!(query.scope, PollScope::Live | PollScope::Cluster | PollScope::Sentinels)
+            && needs.intersects(Needs::OVERVIEW | Needs::HEALTH)
             // Skip reading the configuration if even INFO was denied, because further commands would only fill the ACL
             // log.
             && !sample.info.text("run_id").is_empty()
         {
-            let failure = self.add_setup(sample, query.scope != PollScope::Live || query.request.setup);
+            let failure = self.add_setup(sample, needs.contains(Needs::HEALTH) || query.request.setup);
             sample.notes.extend(preserved_files_note(&sample.info));
             // A single poll has no second chance, so its reader must not take the missing setup for one without problems.
-            if let Some(error) = failure.filter(|_| query.scope != PollScope::Live) {
+            if let Some(error) = failure.filter(|_| needs.contains(Needs::HEALTH)) {
                 outcome = Err(error);
             }
         }
         // Keep the connection only if later polls or operations will use it. Keep it after BUSY too, because a busy
         // node would not accept a new login.
-        let is_needed = matches!(query.scope, PollScope::Live | PollScope::Change);
-        if !is_needed || outcome.as_ref().is_err_and(|error| error.code() != "BUSY") {
+        if !needs.contains(Needs::CONNECTIONS) || outcome.as_ref().is_err_and(|error| error.code() != "BUSY")
+        {
             self.link.close();
             self.view = None;
             self.setup = None;
@@ -172,36 +152,45 @@ impl NodeSampler {
         failure
     }
 
-    fn cluster_sample(&mut self, scope: PollScope) -> Result<NodeSample, ClientError> {
-        let (address, link) = (self.link.address.clone(), &mut self.link);
-        let mut sample = NodeSample::of_cluster_node(&address, &mut |words| match words[0] {
-            "CONFIG" => link.privileged(words)?.map_err(|refusal| ClientError::Reply(refusal.reason)),
-            _ => link.call(words),
-        })?;
-        self.measure(&mut sample);
-        let view = sample.view.as_mut().and_then(Arc::get_mut);
-        if let Some(view) = view.filter(|_| scope == PollScope::Cluster && sample.error.is_none()) {
-            view.complete(&mut self.link, &sample.info)?;
+    /// Reads the facts that the query needs and that apply to this kind of node.
+    fn sample(&mut self, query: &NodeQuery) -> Result<NodeSample, ClientError> {
+        let needs = |needs| query.needs.contains(needs);
+        if needs(Needs::OVERVIEW) && !self.link.is_connected() {
+            self.link.greet()?;
         }
-        Ok(sample)
-    }
-
-    /// Queries a Sentinel or a monitored server for the data needed to check failover readiness.
-    fn failover_sample(&mut self, scope: PollScope) -> Result<NodeSample, ClientError> {
-        let info = self.link.info(&["INFO"])?;
-        let mut sample = NodeSample { kind: DeploymentKind::of(&info), info, ..NodeSample::default() };
-        if sample.kind == DeploymentKind::Sentinel {
+        let (address, own_commands) = (self.link.address.clone(), self.link.commands);
+        let mut sample = NodeSample::default();
+        if needs(Needs::CLUSTER) {
+            sample = NodeSample::of_cluster_node(&address, &mut |words| self.link.call_guarded(words))?;
+        } else {
+            sample.info = if needs(Needs::OVERVIEW) {
+                self.info(&mut sample.notes)?
+            } else {
+                self.link.info(&["INFO"])?
+            };
+            sample.kind = DeploymentKind::of(&sample.info);
+        }
+        let mut counters = CounterSnapshot { own_commands, ..self.counters(&sample.info) };
+        if needs(Needs::OVERVIEW) {
+            self.add_overview(&mut sample, &mut counters, query)?;
+        } else if sample.kind == DeploymentKind::Sentinel {
             let answer = sample.sentinel.insert(SentinelReplies::ask(&mut self.link, &sample.info)?);
-            if scope == PollScope::Sentinels {
+            if needs(Needs::HEALTH) {
                 answer.abilities = SentinelCapabilities::ask(&mut self.link, &sample.info)?;
             }
-            return Ok(sample);
+        } else if needs(Needs::FAILOVER) {
+            sample.read_settings(&FAILOVER_SETTINGS, &mut |words| self.link.call_guarded(words))?;
+            if needs(Needs::HEALTH) {
+                sample.needs = RequiredCommandReport::of_server(&mut self.link, &sample.info)?;
+            }
+        } else if let Some(view) = sample.view.as_mut().and_then(Arc::get_mut)
+            && needs(Needs::HEALTH)
+            && sample.error.is_none()
+        {
+            view.complete(&mut self.link, &sample.info)?;
         }
-        self.measure(&mut sample);
-        self.read_settings(&mut sample, &FAILOVER_SETTINGS)?;
-        if scope == PollScope::Sentinels {
-            sample.needs = RequiredCommandReport::of_server(&mut self.link, &sample.info)?;
-        }
+        self.history.push(counters);
+        (sample.metrics, sample.recent) = (self.history.metrics(), self.history.recent());
         Ok(sample)
     }
 
@@ -218,37 +207,17 @@ impl NodeSampler {
         }
     }
 
-    /// Computes metrics for a one-shot survey, using the previous INFO for rates if there is one.
-    fn measure(&mut self, sample: &mut NodeSample) {
-        self.history.push(self.counters(&sample.info));
-        (sample.metrics, sample.recent) = (self.history.metrics(), self.history.recent());
-    }
-
-    fn read_settings(&mut self, sample: &mut NodeSample, names: &[&'static str]) -> Result<(), ClientError> {
-        for &name in names {
-            match self.link.privileged(&["CONFIG", "GET", name]) {
-                Ok(Ok(reply)) => sample.config.extend(field(&reply, name).map(|value| (name, value.text()))),
-                Ok(Err(_)) | Err(ClientError::Reply(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
-    fn live_sample(&mut self, query: &NodeQuery) -> Result<NodeSample, ClientError> {
-        if !self.link.is_connected() {
-            self.link.greet()?;
-        }
-        let mut sample = NodeSample::default();
-        let own_commands = self.link.commands;
-        sample.info = self.info(&mut sample.notes)?;
-        sample.at_ms = self.link.now_ms();
-        sample.kind = DeploymentKind::of(&sample.info);
-        let mut counters = CounterSnapshot { own_commands, ..self.counters(&sample.info) };
+    fn add_overview(
+        &mut self,
+        sample: &mut NodeSample,
+        counters: &mut CounterSnapshot,
+        query: &NodeQuery,
+    ) -> Result<(), ClientError> {
+        sample.at_ms = counters.at_ms;
         sample.dashboard = self.dashboard(&sample.info)?;
         let mut commands = None;
         if sample.kind == DeploymentKind::Sentinel {
-            self.add_sentinel(&mut sample)?;
+            self.add_sentinel(sample)?;
         } else {
             if query.request.p99 {
                 match self.link.optional(&["LATENCY", "HISTOGRAM"])? {
@@ -261,17 +230,15 @@ impl NodeSampler {
                 counters.commands = reply.as_ref().ok().map(|reply| CommandCounts::parse_all(&reply.text()));
                 commands = Some(reply);
             }
-            self.add_server(&mut sample, query)?;
+            self.add_server(sample, query)?;
         }
         if query.request.commands {
             self.command_history.push(counters.clone());
         } else {
             self.command_history.forget_if_older(sample.at_ms.saturating_sub(UNREQUESTED_MS));
         }
-        self.history.push(counters);
-        (sample.metrics, sample.recent) = (self.history.metrics(), self.history.recent());
         sample.commands = commands.map(|reply| reply.map(|_| self.command_history.commands()));
-        Ok(sample)
+        Ok(())
     }
 
     fn dashboard(&mut self, info: &InfoReply) -> Result<InfoReply, ClientError> {
@@ -308,10 +275,11 @@ impl NodeSampler {
             }
             // CLUSTER GETSLOTMIGRATIONS also lists up to a thousand finished migrations, so send it only if INFO
             // indicates a running one. Valkey's INFO can lag by a second.
-            if MIGRATION_SIGNS.iter().any(|name| sample.info.number(name) > Some(0))
-                && let Ok(reply) = self.link.optional(&["CLUSTER", "GETSLOTMIGRATIONS"])?
-            {
-                sample.migrations = MigrationStatus::running(&reply);
+            if MIGRATION_SIGNS.iter().any(|name| sample.info.number(name) > Some(0)) {
+                sample.migrations = match self.link.optional(&["CLUSTER", "GETSLOTMIGRATIONS"])? {
+                    Ok(reply) => Fact::Known(MigrationStatus::running(&reply)),
+                    Err(refusal) => Fact::Refused(refusal.reason),
+                };
             }
             match self.cluster_view(sample, query.view_pause_ms)? {
                 Ok(view) => sample.view = view,
@@ -390,7 +358,9 @@ fn preserved_files_note(info: &InfoReply) -> Option<String> {
     let size = bytes(info.number("preserved_bytes")?);
     let detail = match info.number("preserved_unique_sets")? {
         0 => "superseded by newer data".to_owned(),
-        unique => format!("of which {unique} will not expire. The node's log says what to do with each"),
+        unique => format!("of which {unique} will not expire"),
     };
-    Some(format!("{sets} of preserved files in replaced-data-* ({size}), {detail}"))
+    Some(format!(
+        "{sets} of preserved files in replaced-data-* ({size}), {detail}. 'balas change delete-preserved-data' lists and deletes them"
+    ))
 }

@@ -8,6 +8,7 @@ use super::overview::{DeploymentKind, NodeMetrics};
 use super::rates::{CommandUsageStats, RecentActivity};
 use super::required_commands::RequiredCommandReport;
 use super::sentinel::SentinelReplies;
+use crate::facts::Fact;
 use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
 use client::topology::TopologyView;
@@ -36,11 +37,11 @@ pub struct NodeSample {
     /// CLUSTER INFO.
     pub cluster: Option<InfoReply>,
     pub view: Option<Arc<ClusterView>>,
-    /// The running atomic slot migrations. Empty if the user lacks permission to list them.
-    pub migrations: Vec<MigrationStatus>,
+    /// The running atomic slot migrations.
+    pub migrations: Fact<Vec<MigrationStatus>>,
     pub sentinel: Option<SentinelReplies>,
-    /// The settings needed for problem detection, if the user may read them. Empty in a live survey.
-    pub config: BTreeMap<&'static str, String>,
+    /// The settings that affect writes or a failover. Those that this server lacks are left out.
+    pub config: Fact<BTreeMap<&'static str, String>>,
     pub setup: Arc<NodeSetup>,
     /// Whether the server accepts the commands needed for a failover. Collected only when all Sentinels are polled.
     pub needs: RequiredCommandReport,
@@ -64,18 +65,36 @@ impl NodeSample {
     fn add_cluster_facts(&mut self, call: CallFn<'_>) -> Result<(), ClientError> {
         let state = InfoReply::parse(&call(&["CLUSTER", "INFO"])?.text());
         (self.info, self.cluster) = (InfoReply::parse(&call(&["INFO"])?.text()), Some(state));
-        let mut ask = |words: &[&str]| match call(words) {
-            Err(error) if error.is_refusal() => Ok(Value::Null),
-            reply => reply,
-        };
-        for name in self.replica_limits() {
-            self.config
-                .extend(field(&ask(&["CONFIG", "GET", name])?, name).map(|value| (name, value.text())));
-        }
+        self.read_settings(&self.replica_limits(), call)?;
         if MIGRATION_SIGNS.iter().any(|name| self.info.number(name).is_some()) {
-            self.migrations = MigrationStatus::running(&ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?);
+            self.migrations =
+                Fact::of(call(&["CLUSTER", "GETSLOTMIGRATIONS"]).map(|it| MigrationStatus::running(&it)))?;
         }
         Ok(())
+    }
+
+    pub(crate) fn read_settings(
+        &mut self,
+        names: &[&'static str],
+        call: CallFn<'_>,
+    ) -> Result<(), ClientError> {
+        let mut read =
+            |name| Ok(field(&call(&["CONFIG", "GET", name])?, name).map(|value| (name, value.text())));
+        if !names.is_empty() {
+            self.config = Fact::of(names.iter().filter_map(|&name| read(name).transpose()).collect())?;
+        }
+        Ok(())
+    }
+
+    /// Returns a setting, if it is known.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.config.known()?.get(name).map(String::as_str)
+    }
+
+    /// Returns why the migrations are unknown, if INFO shows that one is running.
+    pub fn hidden_migration(&self) -> Option<&str> {
+        let Fact::Refused(reason) = &self.migrations else { return None };
+        MIGRATION_SIGNS.iter().any(|name| self.info.number(name) > Some(0)).then_some(reason)
     }
 
     /// Returns the directives that can make this node reject writes for lack of replicas. INFO shows whether they are
@@ -90,12 +109,12 @@ impl NodeSample {
 
     /// Returns the value of a directive that requires replicas, or 0 if it is unknown.
     pub fn replica_limit(&self, name: &str) -> usize {
-        self.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
+        self.setting(name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
     /// Fails if the node at `address` needs replicas to accept writes, but does not report how many.
     pub fn require_known_limits(&self, address: &Address) -> Result<(), Error> {
-        match self.replica_limits().into_iter().find(|name| !self.config.contains_key(name)) {
+        match self.replica_limits().into_iter().find(|name| self.setting(name).is_none()) {
             Some(name) => Err(Error::refused(
                 address,
                 format!("refuses CONFIG GET {name}, so it may need more replicas to accept writes"),

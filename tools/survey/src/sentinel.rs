@@ -3,7 +3,7 @@
 use super::group::{self, GroupStatus, VoterState};
 use super::link::NodeConnection;
 use super::required_commands::RequiredCommandReport;
-use client::{Address, ClientError, InfoReply, Value};
+use client::{Address, Client, ClientError, InfoReply, NodeError, Value};
 
 /// What one Sentinel knows about one master.
 #[derive(Clone)]
@@ -87,7 +87,7 @@ pub struct SentinelReplies {
     pub abilities: SentinelCapabilities,
 }
 
-/// A Sentinel's failover capabilities. Collected only for [`PollScope::Sentinels`](crate::PollScope).
+/// A Sentinel's failover capabilities. Collected only for [`Needs::HEALTH`](crate::Needs::HEALTH).
 #[derive(Clone, Default)]
 pub struct SentinelCapabilities {
     /// Whether the Sentinel supports SENTINEL FAILOVER … COORDINATED.
@@ -157,7 +157,13 @@ impl SentinelReplies {
     }
 }
 
-fn entries(reply: Value) -> Vec<InfoReply> {
+/// Asks a Sentinel for one master's entry.
+pub fn master_entry(sentinel: &mut Client, name: &str) -> Result<InfoReply, NodeError> {
+    Ok(InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", name])?))
+}
+
+/// Parses the reply to SENTINEL MASTERS, REPLICAS or SENTINELS.
+pub fn entries(reply: Value) -> Vec<InfoReply> {
     reply.items().iter().map(InfoReply::from_pairs).collect()
 }
 

@@ -64,7 +64,7 @@ impl TargetNode {
 
     /// Returns a Sentinel's entries of SENTINEL MASTERS.
     pub(super) fn monitored_masters(&mut self) -> Result<Vec<InfoReply>, Error> {
-        Ok(self.client.request(&["SENTINEL", "MASTERS"])?.items().iter().map(InfoReply::from_pairs).collect())
+        Ok(survey::sentinel::entries(self.client.request(&["SENTINEL", "MASTERS"])?))
     }
 
     pub(super) fn user(&self, name: &str) -> Option<&[u8]> {
@@ -207,7 +207,7 @@ impl TargetNodes {
 }
 
 fn complete_survey(seed: &Address, logins: &DeploymentCredentials) -> Result<DeploymentOverview, Error> {
-    match DeploymentSurvey::of_any(seed, logins)? {
+    match DeploymentSurvey::read(seed, logins, survey::Needs::OVERVIEW)?.into_overview() {
         (overview, None) => Ok(overview),
         (_, Some(doubt)) => Err(Error::Unhealthy(doubt.text)),
     }

@@ -6,22 +6,19 @@ use client::topology::ClusterNode;
 use client::{Address, ConnectConfig};
 use common::clock::{POLL_MS, wait_until_solved};
 use common::table::plural;
-use common::{Error, InterruptCounter, print_line, problems, table};
+use common::{DeploymentCredentials, Error, InterruptCounter, print_line, problems, table};
 use protocol::SLOT_COUNT;
 use survey::rules::cluster as rules;
-use survey::{DeploymentSurvey, PollScope, RunningMigration, by_text};
+use survey::{DeploymentSurvey, Needs, RunningMigration, by_text};
 
 pub(super) fn survey(seed: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
-    DeploymentSurvey::of_cluster(seed, auth, PollScope::Cluster)
+    DeploymentSurvey::read(seed, &DeploymentCredentials::same(auth), Needs::CLUSTER | Needs::HEALTH)
 }
 
 /// Polls all nodes of the cluster, twice if that is needed to compute error and eviction rates. Also polls again if
 /// problems appear during a migration, because nodes briefly disagree when a migration finishes.
 pub(super) fn survey_for_report(seed: &Address, auth: &ConnectConfig) -> Result<DeploymentSurvey, Error> {
-    let mut survey = survey(seed, auth)?;
-    if survey.needs_rates() {
-        survey = survey.again()?;
-    }
+    let mut survey = survey(seed, auth)?.with_rates()?;
     if !survey.migrations().is_empty() && !rules::unsettled(&survey).is_empty() {
         survey = survey.again()?;
     }

@@ -35,7 +35,8 @@ pub(super) fn run(
 
 fn inspect_server(args: &InspectArgs) -> Result<(), Error> {
     let address = &args.seed.node;
-    let survey = DeploymentSurvey::of_server(address, &args.seed.login.auth()?)?;
+    let logins = common::DeploymentCredentials::same(&args.seed.login.auth()?);
+    let survey = DeploymentSurvey::read(address, &logins, survey::Needs::OVERVIEW)?.with_rates()?;
     let info = survey.info_at(address)?;
     if args.json {
         return ClusterReport::of_server(&survey, address, info).print();

@@ -4,7 +4,7 @@
 
 use super::protection;
 use super::status::{are_all_reachable, reachable};
-use client::{Address, Client, InfoReply};
+use client::{Address, Client};
 use common::Error;
 use common::clock::{POLL_MS, wait_until_solved};
 use local::dir::{LocalNodeRole, NodeDir};
@@ -13,7 +13,7 @@ use local::options::TopologyKind;
 use local::up::LocalDeployment;
 use operations::cluster::{ConnectedCluster, ConnectedNode};
 use operations::{handover, steady};
-use survey::sentinel::{address_of, is_down};
+use survey::sentinel::{address_of, entries, is_down, master_entry};
 
 pub(crate) fn wait(local: &LocalDeployment<'_>, timeout_ms: Option<u64>) -> Result<(), Error> {
     let timeout_ms = timeout_ms.unwrap_or(steady::TIMEOUT_MS);
@@ -120,15 +120,16 @@ fn check_sentinel(
     master: &Address,
     running: &[Address],
 ) -> Result<(), Error> {
-    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", name])?);
+    let entry = master_entry(sentinel, name)?;
     if address_of(&entry) != *master || entry.text("flags") != "master" {
         let reason = format!("reports {} with the flags {}", address_of(&entry), entry.text("flags"));
         return Err(Error::not_ready(sentinel.address(), reason));
     }
     for list in ["REPLICAS", "SENTINELS"] {
-        let entries = sentinel.request(&["SENTINEL", list, name])?;
-        let mut down =
-            entries.items().iter().map(InfoReply::from_pairs).filter(is_down).map(|entry| address_of(&entry));
+        let mut down = entries(sentinel.request(&["SENTINEL", list, name])?)
+            .into_iter()
+            .filter(is_down)
+            .map(|entry| address_of(&entry));
         if let Some(address) = down.find(|address| running.contains(address)) {
             return Err(Error::not_ready(sentinel.address(), format!("cannot reach {address}")));
         }

@@ -9,17 +9,20 @@ use survey::rules::hellos::ForgedHelloFindings;
 use survey::rules::refusals::RejectedCommandFindings;
 use survey::rules::sentinel::SentinelFindings;
 use survey::rules::{node, protection};
-use survey::{DeploymentSurvey, PollScope, SentinelGroup, Severity};
+use survey::{DeploymentSurvey, Needs, SentinelGroup, Severity};
 
 /// The phrase that the summary line uses for the Sentinels and their servers.
 pub(super) const SUBJECT: &str = "the deployment";
 
+const NEEDS: Needs = Needs::FAILOVER.union(Needs::HEALTH);
+
 pub(super) fn survey(seed: &Address, logins: &DeploymentCredentials) -> Result<SentinelGroup, Error> {
-    DeploymentSurvey::of_sentinels(seed, logins, PollScope::Sentinels)
+    DeploymentSurvey::read(seed, logins, NEEDS)?.into_sentinels()
 }
 
 pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool) -> Result<(), Error> {
-    let (group, warnings) = DeploymentSurvey::of_sentinels_with_rates(seed, logins)?;
+    let survey = DeploymentSurvey::read(seed, logins, NEEDS)?.with_rates()?;
+    let (warnings, group) = (survey.setup_problems(), survey.into_sentinels()?);
     let mut warnings = Vec::from_iter(warnings.iter().map(|warning| warning.with_all_nodes()));
     let RejectedCommandFindings { of_handover, doubts, .. } = RejectedCommandFindings::of(&group);
     let can_coordinate = group.answers().any(|(_, answer)| answer.abilities.can_coordinate);

@@ -13,7 +13,7 @@
 
 use super::check;
 use super::writer::master_address;
-use client::{Address, Client, InfoReply, printable};
+use client::{Address, Client, printable};
 use common::approval::{AffectedData, DataLoss, KeySelection, PlanApproval};
 use common::clock::{POLL_MS, Stopwatch, wait_for, wait_until_solved};
 use common::{DeploymentCredentials, Error, InterruptCounter, interrupt_message, print_line};
@@ -22,7 +22,7 @@ use std::time::Duration;
 use survey::SentinelGroup;
 use survey::rules::refusals::RejectedCommandFindings;
 use survey::rules::sentinel::SentinelFindings;
-use survey::sentinel::{address_of, has_flag};
+use survey::sentinel::{address_of, has_flag, master_entry};
 
 /// The timeout for each phase of the failover, such as resyncing the replicas.
 const TIMEOUT_MS: u64 = 180_000;
@@ -262,7 +262,7 @@ impl PlannedFailover<'_> {
 
     /// Asks the Sentinel for the outcome of the failover. Returns `None` while it is in progress.
     fn outcome(&self, sentinel: &mut Client) -> Result<Option<FailoverOutcome>, Error> {
-        let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", self.name])?);
+        let entry = master_entry(sentinel, self.name)?;
         // Get the address from GET-MASTER-ADDR-BY-NAME, where Redis and Valkey Sentinels report the promoted replica
         // sooner than in SENTINEL MASTER.
         let master = master_address(sentinel, self.name)?;

@@ -6,10 +6,10 @@ use client::{Address, InfoReply};
 use common::table::{self, Align, Table, plural};
 use common::{DeploymentCredentials, Error, print_line, problems};
 use survey::sentinel::{MonitoredMasterView, address_of, has_flag, is_down};
-use survey::{DeploymentSurvey, PollScope, SentinelGroup, rules};
+use survey::{DeploymentSurvey, Needs, SentinelGroup, rules};
 
 pub(super) fn run(seed: &Address, logins: &DeploymentCredentials, is_json: bool) -> Result<(), Error> {
-    let group = DeploymentSurvey::of_sentinels(seed, logins, PollScope::FirstSentinel)?;
+    let group = DeploymentSurvey::read(seed, logins, Needs::FAILOVER)?.into_sentinels()?;
     let errors = group.servers.values().filter_map(|answer| answer.as_ref().err());
     let in_sync = rules::in_sync::SyncReplicationFindings::of_sentinels(&group);
     let mut outages = rules::sentinel::outages(&group);

@@ -30,7 +30,8 @@ pub(crate) fn run(args: &MemoryArgs) -> Result<(), Error> {
 
 fn of_deployment(seed: &Address, args: &MemoryArgs) -> Result<MemoryReport, Error> {
     let logins = args.login.load()?;
-    let (mut overview, doubt) = DeploymentSurvey::of_any(seed, &logins)?;
+    let (mut overview, doubt) =
+        DeploymentSurvey::read(seed, &logins, survey::Needs::OVERVIEW)?.into_overview();
     if let Some(name) = &args.master {
         overview.shards.retain(|shard| shard.name.as_ref() == Some(name));
         if overview.shards.is_empty() {

@@ -2,8 +2,8 @@
 
 use super::{DeploymentLayout, DiscoveredNode};
 use crate::cluster_view::ClusterView;
+use crate::facts::Needs;
 use crate::overview::{NodeRole, ShardOverview};
-use crate::probe::PollScope;
 use crate::target::PollTargetsByAddress;
 use client::Address;
 use client::topology::{ClusterNode, TopologyView};
@@ -31,15 +31,16 @@ impl ClusterDiscovery {
     pub(super) fn update(
         &mut self,
         seed: &Address,
-        scope: PollScope,
+        needs: Needs,
         targets: &PollTargetsByAddress,
     ) -> Option<DeploymentLayout> {
-        if scope == PollScope::Live || self.chosen.is_none() {
+        if needs.contains(Needs::OVERVIEW) || self.chosen.is_none() {
             self.choose(targets);
         }
         let chosen = Arc::clone(self.chosen.as_ref()?);
         self.remember_shards(&chosen.view);
-        let shards = self.shards(&chosen, (scope != PollScope::Cluster).then_some(seed), targets);
+        let shards =
+            self.shards(&chosen, (!needs.contains(Needs::CLUSTER | Needs::HEALTH)).then_some(seed), targets);
         let mut layout =
             DeploymentLayout { shards, view: Arc::clone(&chosen), ..DeploymentLayout::default() };
         if targets.values().all(|target| target.current().is_none()) {

@@ -6,8 +6,8 @@ pub(crate) mod sentinel;
 
 use super::cluster_view::ClusterView;
 use super::details::DetailSelection;
+use super::facts::Needs;
 use super::overview::{DeploymentKind, HealthProblem, NodeRole, Severity, ShardOverview};
-use super::probe::PollScope;
 use super::sample::NodeSample;
 use super::target::{PollTarget, PollTargetsByAddress};
 use client::Address;
@@ -141,7 +141,7 @@ impl DiscoveryState {
     pub(crate) fn update(
         &mut self,
         seed: &Address,
-        scope: PollScope,
+        needs: Needs,
         targets: &PollTargetsByAddress,
         now_ms: u64,
     ) -> DeploymentLayout {
@@ -150,11 +150,11 @@ impl DiscoveryState {
             .and_then(PollTarget::last)
             .map_or(DeploymentKind::Unknown, |sample| sample.kind);
         let layout = match kind {
-            DeploymentKind::Cluster => self.cluster.update(seed, scope, targets),
-            DeploymentKind::Sentinel => Some(self.sentinels.update(seed, scope, targets)),
+            DeploymentKind::Cluster => self.cluster.update(seed, needs, targets),
+            DeploymentKind::Sentinel => Some(self.sentinels.update(seed, needs, targets)),
             DeploymentKind::Standalone | DeploymentKind::Unknown => None,
         };
-        if scope != PollScope::Live {
+        if !needs.contains(Needs::OVERVIEW) {
             return DeploymentLayout { kind, ..layout.unwrap_or_default() };
         }
         let is_partial = kind == DeploymentKind::Cluster && layout.is_none();

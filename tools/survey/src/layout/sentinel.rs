@@ -1,8 +1,8 @@
 //! The layout of Sentinels and the servers that they monitor.
 
 use super::{DeploymentLayout, DiscoveredNode};
+use crate::facts::Needs;
 use crate::overview::{NodeRole, Severity, ShardOverview};
-use crate::probe::PollScope;
 use crate::sample::NodeSample;
 use crate::sentinel::{MonitoredMasterView, SentinelReplies, address_of, has_flag};
 use crate::target::{PollTargetsByAddress, answer};
@@ -70,7 +70,7 @@ impl SentinelDiscovery {
     pub(crate) fn update(
         &mut self,
         seed: &Address,
-        scope: PollScope,
+        needs: Needs,
         targets: &PollTargetsByAddress,
     ) -> DeploymentLayout {
         let mut answers: Vec<(Address, SentinelReplies)> = targets
@@ -88,13 +88,16 @@ impl SentinelDiscovery {
         if is_current {
             self.answers = answers;
         }
-        let believed =
-            if scope == PollScope::Live { &self.answers[..] } else { self.answers.get(..1).unwrap_or(&[]) };
+        let believed = if needs.contains(Needs::OVERVIEW) {
+            &self.answers[..]
+        } else {
+            self.answers.get(..1).unwrap_or(&[])
+        };
         let shards = latest_views(believed).into_values().map(shard).collect();
         let mut layout = DeploymentLayout { shards, ..DeploymentLayout::default() };
         // Maps each Sentinel's ID to its address.
         let mut known = BTreeMap::new();
-        if scope != PollScope::FirstSentinel {
+        if needs.intersects(Needs::OVERVIEW | Needs::HEALTH) {
             known.extend(self.answers.iter().flat_map(|(_, answer)| answer.others()));
             known.extend(believed.iter().map(|(address, answer)| (answer.id.clone(), address.clone())));
         }

@@ -201,7 +201,7 @@ impl NodeSample {
 
     fn too_few_replicas(&self) -> Option<FindingWithRate> {
         // Assume 1 if the setting is unknown: INFO includes `min_slaves_good_slaves` only if the setting is at least 1.
-        let needed = self.config.get("min-replicas-to-write").and_then(|text| text.parse().ok()).unwrap_or(1);
+        let needed = self.setting("min-replicas-to-write").and_then(|text| text.parse().ok()).unwrap_or(1);
         let good = self.info.number("min_slaves_good_slaves");
         let lacks_replicas = self.is_master() && good.is_some_and(|good| good < needed);
         // NOREPLICAS errors caused by `min-sync-replicas` or a missing confirmation have their own rules.

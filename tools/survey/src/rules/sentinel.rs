@@ -264,7 +264,7 @@ impl SentinelFindings {
     /// it defaults to `requirepass`.
     fn check_password(&mut self, view: &MonitoredMasterView, address: &Address, answer: &NodeSample) {
         let name = view.name();
-        let has_password = answer.config.get("requirepass").is_some_and(|password| !password.is_empty());
+        let has_password = answer.setting("requirepass").is_some_and(|password| !password.is_empty());
         let uses_own_password =
             view.group().is_some() || answer.info.text("sentinel_watch").contains("early_failover=1");
         if has_password && has_setting(answer, "masterauth", "") && !uses_own_password {
@@ -370,7 +370,7 @@ fn acknowledges_when_partitioned(master: &InfoReply) -> bool {
 
 /// Returns whether a setting has this value, or `false` if it is unknown.
 fn has_setting(server: &NodeSample, name: &str, value: &str) -> bool {
-    server.config.get(name).is_some_and(|have| have == value)
+    server.setting(name) == Some(value)
 }
 
 /// Returns why a server is not a working replica of `master`, phrased to follow the server's address in a message.
@@ -425,7 +425,11 @@ mod tests {
 
     fn server(info: &str) -> Result<Arc<NodeSample>, Error> {
         let config = BTreeMap::from([("min-replicas-to-write", "1".to_owned())]);
-        Ok(Arc::new(NodeSample { info: InfoReply::parse(info), config, ..NodeSample::default() }))
+        Ok(Arc::new(NodeSample {
+            info: InfoReply::parse(info),
+            config: crate::Fact::Known(config),
+            ..NodeSample::default()
+        }))
     }
 
     fn group() -> SentinelGroup {
@@ -473,7 +477,11 @@ mod tests {
             let info = InfoReply::parse(&format!("role:master\n{fields}"));
             group.servers.insert(
                 Address::local(MASTER),
-                Ok(Arc::new(NodeSample { info, config, ..NodeSample::default() })),
+                Ok(Arc::new(NodeSample {
+                    info,
+                    config: crate::Fact::Known(config),
+                    ..NodeSample::default()
+                })),
             );
             SentinelFindings::of(&group).notes.len()
         };
@@ -556,7 +564,9 @@ mod tests {
             let master = group.servers.get_mut(&Address::local(MASTER)).expect("it is there");
             let config =
                 &mut Arc::get_mut(master.as_mut().expect("it has replied")).expect("it is not shared").config;
-            config.extend([("requirepass", "secret".to_owned()), ("masterauth", String::new())]);
+            *config = crate::Fact::Known(
+                [("requirepass", "secret".to_owned()), ("masterauth", String::new())].into(),
+            );
         });
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::local_nodes::ready;
 use crate::local_nodes::status::{self, reachable, with_short_timeout};
-use client::{Address, Client, InfoReply};
+use client::{Address, Client};
 use common::Error;
 use common::approval::PlanApproval;
 use common::clock::{POLL_MS, wait_until_solved};
@@ -16,7 +16,7 @@ use operations::job::{self, SlotAssignment};
 use operations::keys::KeyMigrationOptions;
 use operations::slot_mover::SlotMover;
 use operations::{handover, steady};
-use survey::sentinel::{address_of, has_flag};
+use survey::sentinel::{address_of, has_flag, master_entry};
 
 /// Fails over without losing writes, and returns the new master's port. In a cluster, `port` identifies either the
 /// master to replace or the replica to promote.
@@ -66,7 +66,7 @@ fn order_failover(local: &LocalDeployment<'_>) -> Result<u16, Error> {
 /// progress, and returns an error. The caller must retry, because a Sentinel rejects the request until it has polled a
 /// new replica, and may also lose the leader election.
 fn advance_failover(sentinel: &mut Client, name: &str, old: u16) -> Result<u16, Error> {
-    let entry = InfoReply::from_pairs(&sentinel.request(&["SENTINEL", "MASTER", name])?);
+    let entry = master_entry(sentinel, name)?;
     let port = address_of(&entry).port;
     if port != old {
         return Ok(port);
