@@ -90,6 +90,10 @@ class OneServer(Recipe):
         self.assert_balas(node)
         self.assert_keys(node)
 
+        self.must("balas cli -e config resetstat && balas cli -e bgrewriteaof", node)
+        self.wait_for(node, aof_rewrites="1", aof_rewrite_in_progress="0")
+        self.follow(*section(PAGE, "Rollback to Redis or Valkey"), at=node)
+
         # Only this type differs between the files of the two.
         self.must("balas cli -e hsetex session ex 1000 fields 1 name ada", node)
         self.follow(*section(PAGE, "Switch between Redis and Valkey"), at=node)

@@ -10,6 +10,15 @@ pub fn name(code: &[u8]) -> &[u8] {
 /// Returns whether a library needs the Valkey-only global `server` in order to load: that is, whether it uses `server`
 /// at the top level or calls `server.register_function`.
 pub fn needs_server_global(code: &[u8]) -> bool {
+    finds_server_global(code, false)
+}
+
+/// Like [`needs_server_global`], but also considers the code that runs when a function is called.
+pub fn uses_server_global(code: &[u8]) -> bool {
+    finds_server_global(code, true)
+}
+
+fn finds_server_global(code: &[u8], includes_functions: bool) -> bool {
     let body = &code[code.iter().position(|&byte| byte == b'\n').unwrap_or(code.len())..];
     let tokens: Vec<&[u8]> = LuaTokens(body).collect();
     let token = |at: usize| tokens.get(at).copied().unwrap_or_default();
@@ -40,7 +49,9 @@ pub fn needs_server_global(code: &[u8]) -> bool {
                 if is_declaring {
                     // In `local server = server`, the right side still refers to the global.
                     declared_in = (!is_assigned || token(at + 2) != b"server").then_some(blocks.len());
-                } else if !is_assigned && (open_functions == 0 || token(at + 2) == b"register_function") {
+                } else if !is_assigned
+                    && (includes_functions || open_functions == 0 || token(at + 2) == b"register_function")
+                {
                     return true;
                 }
             }

@@ -129,6 +129,11 @@ impl Acl {
             .collect()
     }
 
+    /// Returns the words of the `user` and `role` lines that saving would write.
+    pub fn saved_declarations(&self) -> Vec<Vec<String>> {
+        self.saved_lines().values().map(|words| words.iter().map(|word| text_of(word)).collect()).collect()
+    }
+
     /// Writes all roles and users to the file.
     pub fn save_file(&self, config: &Config) -> std::io::Result<()> {
         let _saving = self.saving.lock();

@@ -84,6 +84,8 @@ pub struct ParamValues {
     pub member_address: Option<(String, u16)>,
     /// Whether the configuration names `appendfilename`.
     names_aof: bool,
+    /// The rows that CONFIG UNSET has named, and CONFIG REWRITE therefore removes from the file.
+    unset: BTreeSet<usize>,
     implied: ImpliedValues,
 }
 
@@ -119,6 +121,8 @@ enum PersistenceChoice {
 #[derive(Clone, Default)]
 pub struct CommandLineDirectives {
     pub rows: BTreeSet<usize>,
+    /// The words of each directive.
+    pub lines: Vec<Vec<String>>,
     /// The names of the ACL users and roles that these directives define.
     pub acl_names: Vec<String>,
 }
@@ -145,6 +149,7 @@ impl Default for ParamValues {
             loads_valkey_json: false,
             member_address: None,
             names_aof: false,
+            unset: BTreeSet::new(),
             implied: ImpliedValues::default(),
         }
     }
@@ -231,6 +236,11 @@ impl ParamValues {
             return ParamValue::Text(self.given_identity.name().into());
         }
         PARAMS[row].default_of(self.identity())
+    }
+
+    /// Returns the value that a row has at startup unless the configuration sets it, as CONFIG SET takes it.
+    pub fn initial_text(&self, row: usize) -> String {
+        self.presets.get(&row).cloned().unwrap_or_else(|| self.default_of(row)).to_saved_text(&PARAMS[row])
     }
 
     /// Returns the directives that have no effect and warrant a warning. A directive qualifies if it is not marked
@@ -385,6 +395,12 @@ impl Config {
 
     pub fn values(&self) -> ParamValues {
         self.values.lock().clone()
+    }
+
+    /// Chooses whether CONFIG REWRITE removes the lines of a row.
+    pub fn set_unset(&self, row: usize, is_unset: bool) {
+        let unset = &mut self.values.lock().unset;
+        _ = if is_unset { unset.insert(row) } else { unset.remove(&row) };
     }
 
     /// Whether the configuration names `appendfilename`.

@@ -82,6 +82,7 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
             // Drop the old ACL lines, because `extra` contains the current users and roles.
             None if name == "user" || name == "role" => {}
             None => out.push((*line).to_owned()),
+            Some(row) if values.unset.contains(&row) => {}
             Some(row) if Some(at) < last_include && overrides_include(row, values) => {}
             // Write the parameter's whole value in place of its first line, and drop any later lines for it.
             Some(row) if written.insert(row) => out.extend(lines_of(row, values)),
@@ -108,7 +109,7 @@ pub fn rewritten(old: &str, values: &ParamValues, extra: &[String]) -> String {
         Some(PersistenceChoice::Implied) | None => is_needed(row),
     };
     let mut appended: Vec<String> = (0..PARAMS.len())
-        .filter(|row| !written.contains(row) && is_needed(*row))
+        .filter(|row| !written.contains(row) && !values.unset.contains(row) && is_needed(*row))
         .flat_map(|row| lines_of(row, values))
         .collect();
     appended.extend(extra.iter().cloned());

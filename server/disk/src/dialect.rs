@@ -2,8 +2,8 @@
 //! can read.
 //!
 //! By default, this is the dialect of the first RDB file that the process loaded, so that an operator can roll back to
-//! the server that wrote it. `rdb-dialect` overrides the default. Each file records the dialect, so it survives
-//! restarts.
+//! the server that wrote it. `rdb-dialect` overrides it, and becomes the default once a file is written. Each file
+//! records the dialect, so it survives restarts.
 
 use config::{Identity, Settings};
 use keyspace::{Keyspace, ValueRef};
@@ -11,12 +11,26 @@ use os::{clock, log};
 use parking_lot::Mutex;
 use persistence::rdb::{BacklenEncoding, depends_on_reader};
 use persistence::{Dialect, FeatureSummary, ServerFamily};
-use std::sync::OnceLock;
+use protocol::DataType;
+use scripting::LibrarySet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+/// What decides whether another server can load the base file of the AOF.
+#[derive(Clone)]
+pub struct AofBaseContents {
+    /// The dialect that the node was to use, and the one that the keys needed.
+    pub dialects: [Dialect; 2],
+    /// The optional types that some key has.
+    pub types: Vec<DataType>,
+    pub libraries: Arc<LibrarySet>,
+}
 
 #[derive(Default)]
 pub struct DirDialect {
-    found: OnceLock<Dialect>,
+    found: Mutex<Option<Dialect>>,
+    /// Describes the last AOF rewrite that has begun since startup or CONFIG RESETSTAT.
+    pub(crate) aof_base: Mutex<Option<AofBaseContents>>,
     /// The dialect of the last file written, if its data required a newer dialect than the node normally uses.
     exceeded_by: Mutex<Option<Dialect>>,
     last_producer: Mutex<Option<Dialect>>,
@@ -29,7 +43,7 @@ pub struct DirDialect {
 impl DirDialect {
     /// Records which server wrote a file or a master's snapshot. Only the first call has an effect.
     pub(crate) fn note_producer(&self, dialect: Dialect) {
-        self.found.get_or_init(|| dialect);
+        self.found.lock().get_or_insert(dialect);
     }
 
     /// Records which server wrote the most recently loaded dataset.
@@ -52,10 +66,30 @@ impl DirDialect {
     }
 
     pub fn get(&self, settings: &Settings) -> Dialect {
-        settings.rdb_dialect.or(self.found.get().copied()).unwrap_or(match settings.identity {
+        settings.rdb_dialect.or_else(|| *self.found.lock()).unwrap_or(match settings.identity {
             Identity::Redis => Dialect::Redis72,
             Identity::Valkey => Dialect::Valkey8,
         })
+    }
+
+    /// Records that a file is written with these settings.
+    pub(crate) fn note_file(&self, settings: &Settings) {
+        if settings.rdb_dialect.is_some() {
+            *self.found.lock() = settings.rdb_dialect;
+        }
+    }
+
+    /// Records the contents of an AOF base file that is written now. Requires: the caller holds no slot lock.
+    pub(crate) fn note_aof_base(&self, settings: &Settings, keyspace: &Keyspace, libraries: Arc<LibrarySet>) {
+        let own = self.get(settings);
+        let needed = own.or_newer(FeatureSummary::of_dataset(keyspace), self.fork(settings));
+        let optional = DataType::ALL.iter().copied().filter(|of| of.info().capability.is_some());
+        let types = optional.filter(|&of| keyspace.first_of(of).is_some()).collect();
+        *self.aof_base.lock() = Some(AofBaseContents { dialects: [own, needed], types, libraries });
+    }
+
+    pub fn aof_base(&self) -> Option<AofBaseContents> {
+        self.aof_base.lock().clone()
     }
 
     /// Returns the fork (Redis or Valkey) whose RDB types to use when the types shared by both cannot represent a

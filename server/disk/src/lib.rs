@@ -29,14 +29,15 @@ mod switch;
 
 pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark};
 pub use current::{CurrentFiles, DataFile, StopFacts};
-pub use dialect::warn_if_ambiguous;
+pub use dialect::{AofBaseContents, warn_if_ambiguous};
 pub use dump_file::{has_data, saved_at};
 pub use error::LoadError;
 pub use file_id::FileId;
 pub use file_names::aof_names;
 pub use locks::StartLocks;
 pub use old_files::{
-    Discarded, OldFileTotals, Preserved, RestoreMarker, marked_old_files, require_data_files, take_marker,
+    Discarded, OldFileTotals, Preserved, PreservedSet, RestoreMarker, marked_old_files, require_data_files,
+    take_marker,
 };
 pub use persistence::file_sets::{BACKUP_MARK, FileRetention};
 pub use snapshot::{

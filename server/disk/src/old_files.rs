@@ -4,9 +4,11 @@
 //! **Invariant:** code that discards data without a client's request needs a [`Preserved`], which only
 //! [`Disk::preserve`] creates.
 
+mod listing;
 mod marker;
 mod retention;
 
+pub use listing::PreservedSet;
 pub use marker::{RestoreMarker, marked_old_files, require_data_files, take_marker};
 
 use crate::current::aof_files;

@@ -232,6 +232,8 @@ impl Disk {
         {
             counter.store(0, Ordering::Relaxed);
         }
+        // The command statistics then stop describing the commands that follow the base file.
+        *self.saves.dialect.aof_base.lock() = None;
     }
 
     /// Starts a scheduled BGSAVE when no AOF rewrite is running.

@@ -253,9 +253,9 @@ impl SnapshotService {
     ) -> io::Result<W> {
         let mut exclusive = self.gate.enter_exclusive();
         let paused_at = clock::monotonic();
-        // Choose the encoding before calling `begin`: `encoding_for` locks slots, and `begin` may return guards for
+        // Choose the encoding before calling `begin`: that locks slots, and `begin` may return guards for
         // locks that come later in the lock order.
-        let encoding = self.encoding_for(format);
+        let encoding = self.begin_encoding(format);
         let begun = begin(&mut exclusive)?;
         let moment = self.moment(&exclusive.proof().into(), format, encoding, self.progress.clone());
         // From here on, commands capture unvisited keys for the snapshot before changing them.
@@ -291,12 +291,24 @@ impl SnapshotService {
         self.is_writing_alone.store(true, Ordering::Relaxed);
         // Use a separate `SnapshotProgressTracker`, because INFO may be reporting on a background snapshot.
         let result = self.write(
-            &self.moment(sole, format, self.encoding_for(format), Arc::default()),
+            &self.moment(sole, format, self.begin_encoding(format), Arc::default()),
             &TraversalMode::Alone,
             out,
         );
         self.is_writing_alone.store(false, Ordering::Relaxed);
         result.map(drop)
+    }
+
+    /// Chooses the encoding of a snapshot that begins now, and records it for this node's own files.
+    fn begin_encoding(&self, format: &SnapshotFormat) -> KeyEncodingOptions {
+        let (dialect, settings) = (&self.saves.dialect, self.config.settings_shared());
+        if matches!(format.purpose, SnapshotPurpose::Dump | SnapshotPurpose::AofBase) {
+            dialect.note_file(&settings);
+        }
+        if format.purpose == SnapshotPurpose::AofBase {
+            dialect.note_aof_base(&settings, self.data.keyspace(), self.scripts.libraries.current());
+        }
+        self.encoding_for(format)
     }
 
     /// Captures the server state that a snapshot needs besides the keys, and creates its key collector.

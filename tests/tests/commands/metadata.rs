@@ -14,7 +14,8 @@ const NEWEST: &str = "\
     sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl";
 
 /// The commands that only Balas has.
-const OWN: &str = "restore-parts restore-state restore-state|claim restore-state|dictionary restore-state|end restore-state|get restore-state|help restore-state|measure restore-state|set";
+const OWN: &str = "config|unset move-check move-check|help move-check|keys move-check|node preserved-data preserved-data|delete \
+    preserved-data|help preserved-data|list restore-parts restore-state restore-state|claim restore-state|dictionary restore-state|end restore-state|get restore-state|help restore-state|measure restore-state|set";
 
 /// The options of Redis 8.10 and Valkey 9.2, with their commands.
 const NEWEST_OPTIONS: [(&str, &str); 9] = [

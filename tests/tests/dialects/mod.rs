@@ -28,6 +28,7 @@ mod open_slots;
 mod payloads;
 mod replicas;
 mod sample;
+mod stock_facts;
 mod streams;
 mod users;
 mod valkey_92;

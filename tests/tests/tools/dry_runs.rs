@@ -184,11 +184,14 @@ impl Examples {
 
     fn of_changes(&mut self) {
         let server = Server::start(Kind::Balas, &["user shop on >a >b", "role reader +get"]);
+        std::fs::create_dir(server.dir.join(format!("replaced-data-{}", server.port))).unwrap();
         self.ports = vec![server.port];
         std::fs::write(self.dir.join("password"), "b").unwrap();
         std::fs::write(self.dir.join("library"), "#!lua name=new").unwrap();
         for (line, step) in [
             ("set timeout 900", "+ 900"),
+            ("unset timeout", "no difference"),
+            ("delete-preserved-data", "may be the only copy"),
             ("set-user shop off", "+ off"),
             ("delete-user shop", "(2 passwords)"),
             ("set-role reader +ttl", "-@all +ttl"),

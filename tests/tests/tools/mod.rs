@@ -41,6 +41,7 @@ mod restore_scope;
 mod restore_state;
 mod restore_unfinished;
 mod roles;
+mod rollback;
 mod secrets;
 mod sentinel;
 mod sentinel_restart;

@@ -60,7 +60,7 @@ pub(crate) enum AdminCommand {
     Record(Box<replay::RecordArgs>),
     /// Runs a recording on temporary servers, and compares the replies of Balas with those of Redis or Valkey
     Replay(replay::ReplayArgs),
-    /// Checks whether a running Redis or Valkey deployment can migrate to Balas (read-only)
+    /// Checks whether a running deployment can migrate to Balas, or roll back to Redis or Valkey (read-only)
     CheckMove(CheckMoveArgs),
     /// Copies search index definitions from a running Redis or Valkey server to Balas
     CopyIndexes(CopyIndexesArgs),
@@ -84,6 +84,14 @@ pub(crate) struct CheckMoveArgs {
     /// Also check for obstacles to moving from a single server to a cluster: multiple databases and multi-key commands
     #[arg(long)]
     pub to_cluster: bool,
+    /// Check a rollback from Balas to this server
+    #[arg(long, value_name = "SERVER", conflicts_with = "to_cluster", value_parser = [
+        "redis-7.2", "redis-7.4", "redis-8.8", "redis-8.10", "redis-8.12", "valkey-9.1", "valkey-9.2",
+    ])]
+    pub to: Option<String>,
+    /// A module that this server will load. Repeat it for several
+    #[arg(long, value_name = "NAME", requires = "to", ignore_case = true, value_parser = ["ReJSON", "bf", "search", "timeseries"])]
+    pub with_module: Vec<String>,
     /// Print one line of JSON
     #[arg(long)]
     pub json: bool,

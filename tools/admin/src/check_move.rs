@@ -1,10 +1,11 @@
-//! `balas check-move`: finds all nodes of a deployment and reports any features in use that Balas does not support.
+//! `balas check-move`: finds all nodes of a deployment and reports the features in use that the next server lacks.
 
 mod costs;
 mod defaults;
 mod inspect;
 mod keys;
 mod replication;
+mod rollback;
 mod to_cluster;
 
 use crate::args::CheckMoveArgs;
@@ -14,7 +15,7 @@ use common::{Error, print_line};
 use inspect::{Severity, inspect};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::{DeploymentKind, DeploymentSurvey, NodeOverview, NodeRole, by_text};
+use survey::{DeploymentKind, DeploymentSurvey, Needs, NodeOverview, NodeRole, by_text};
 
 pub use inspect::CompatibilityCallbacks;
 
@@ -24,7 +25,8 @@ pub(crate) fn run(args: &CheckMoveArgs, abilities: CompatibilityCallbacks) -> Re
         (BTreeMap::<String, NodeOverview>::new(), Vec::new(), Vec::new());
     let mut seeds = vec![args.node.clone()];
     while let Some(seed) = seeds.pop() {
-        let (overview, doubt, shortages) = DeploymentSurvey::of_any_with_shortages(&seed, &logins)?;
+        let mut survey = DeploymentSurvey::read(&seed, &logins, Needs::OVERVIEW)?;
+        let (shortages, (overview, doubt)) = (survey.compression_shortages()?, survey.into_overview());
         for (text, addresses) in shortages {
             let new = addresses.into_iter().filter(|address| !nodes.contains_key(address));
             findings.extend(new.map(|address| ((Severity::Note, text.clone()), address)));
@@ -34,9 +36,7 @@ pub(crate) fn run(args: &CheckMoveArgs, abilities: CompatibilityCallbacks) -> Re
         findings.extend(doubt.map(|text| ((Severity::Unknown, text), seed.to_string())));
         kinds.push(overview.kind);
         let new = overview.nodes().filter(|node| !nodes.contains_key(&node.address));
-        for (node, report) in
-            in_parallel(new, |node| Ok((node, inspect(node, &logins, abilities, args.to_cluster))))?
-        {
+        for (node, report) in in_parallel(new, |node| Ok((node, inspect(node, &logins, abilities, args))))? {
             // A monitored master may belong to a cluster. If so, check the rest of that cluster too.
             if overview.kind == DeploymentKind::Sentinel
                 && node.role == NodeRole::Master
@@ -62,7 +62,13 @@ pub(crate) fn run(args: &CheckMoveArgs, abilities: CompatibilityCallbacks) -> Re
     for ((weight, text), addresses) in by_text(findings) {
         print_line!("  {}: {}", weight.label(), printable(format!("{text} ({addresses})")));
     }
-    verdict(worst).map(|()| print_next_step(&kinds, args.to_cluster))
+    verdict(worst)?;
+    print_line!("Nothing blocks the move.");
+    match args.to {
+        Some(_) => print_line!("{}", rollback::NEXT_STEP),
+        None => print_next_step(&kinds, args.to_cluster),
+    }
+    Ok(())
 }
 
 /// Prints the report as JSON. The format is stable: fields may be added, but never changed.
@@ -103,7 +109,6 @@ fn print_next_step(kinds: &[DeploymentKind], to_cluster: bool) {
         () if kinds.contains(&DeploymentKind::Sentinel) => "Live: Sentinel",
         () => "Live: a single server",
     };
-    print_line!("Nothing blocks the move.");
     print_line!("Next: take a backup, and follow \"{section}\" in docs/tasks/migrating.md.");
 }
 

@@ -63,6 +63,8 @@ pub enum AffectedData {
         db: u64,
         name: Vec<u8>,
     },
+    /// The description of data files that a node has set aside.
+    PreservedFiles(String),
 }
 
 impl AffectedData {
@@ -80,6 +82,7 @@ impl AffectedData {
             (AffectedData::Index { db, name }, AffectedData::Index { db: other_db, name: other }) => {
                 db == other_db && name == other
             }
+            (AffectedData::PreservedFiles(files), AffectedData::PreservedFiles(other)) => files == other,
             (AffectedData::Evicted, AffectedData::Evicted) => true,
             _ => false,
         }
@@ -123,6 +126,7 @@ impl fmt::Display for DataLoss {
             AffectedData::Copy => write!(f, "its copy of a master's keys"),
             AffectedData::Duplicates => write!(f, "duplicates of keys that also exist on the slot's owner"),
             AffectedData::Evicted => write!(f, "the keys that do not fit within maxmemory"),
+            AffectedData::PreservedFiles(files) => write!(f, "{files}"),
             AffectedData::Library(name) => write!(f, "the function library '{}'", printable(name)),
             AffectedData::Alias(name) => write!(f, "the alias '{}'", printable(name)),
             AffectedData::Index { db, name } => {

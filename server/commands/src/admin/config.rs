@@ -72,8 +72,50 @@ fn shows_alias(cx: &Cx<'_>, row: usize) -> bool {
 /// CONFIG SET: sets all the given parameters, or none of them.
 fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let rows = rows_to_set(cx, args.clone())?;
+    set_rows(cx, &rows)?;
+    rows.iter().for_each(|&(row, ..)| cx.server.config.set_unset(row, false));
+    cx.reply.ok();
+    Ok(())
+}
+
+/// CONFIG UNSET: restores a default, and makes CONFIG REWRITE remove the directive. Replies with the default.
+fn config_unset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
+    let name = args.bytes()?;
+    let is_dry_run = args.flag("DRYRUN");
+    args.finish()?;
+    let refusal = |reason: &str| {
+        ReplyError::new([b"ERR CONFIG UNSET failed for '", name, b"': ", reason.as_bytes()].concat())
+    };
+    let row = std::str::from_utf8(name).ok().and_then(row_of).ok_or_else(|| refusal("unknown directive"))?;
+    let param = &PARAMS[row];
+    match param.name {
+        "save" | "appendonly" => return Err(refusal("it chooses the kind of persistence, so set a value")),
+        name if name.starts_with("group-") => return Err(refusal("see \"Go back\" in docs/tasks/group.md")),
+        // The others could make the next start load other files, or admit other users.
+        name if param.flags.immutable && super::move_check::is_in_all_servers(name) => {
+            return Err(refusal("it applies at startup, so edit the file"));
+        }
+        _ => {}
+    }
+    if let Some(place) = super::move_check::fixed_place_of(cx.server, row) {
+        return Err(refusal(&format!("remove it from {place}")));
+    }
+    let initial = cx.server.config.values().initial_text(row);
+    if !is_dry_run {
+        if !param.flags.immutable {
+            let value = bytes_of(&initial);
+            check_settable(cx, (row, name, &value))?;
+            set_rows(cx, &[(row, name, &value)])?;
+        }
+        cx.server.config.set_unset(row, true);
+    }
+    cx.reply.bulk(&bytes_of(&initial));
+    Ok(())
+}
+
+fn set_rows(cx: &mut Cx<'_>, rows: &[ParamAssignment<'_>]) -> HandlerResult {
     let mut change = cx.server.config.change();
-    for &(row, name, value) in &rows {
+    for &(row, name, value) in rows {
         change.set(row, &[text_of(value)]).map_err(|reason| failed(&name.to_ascii_lowercase(), &reason))?;
     }
     if change.changes("requirepass") {
@@ -94,7 +136,6 @@ fn config_set(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     if let Some(warning) = &warning {
         os::log::warning(warning);
     }
-    cx.reply.ok();
     Ok(())
 }
 
@@ -127,19 +168,7 @@ fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<ParamAssignmen
             let text = [b"ERR Unknown option or number of arguments for CONFIG SET - '", name, b"'"].concat();
             return Err(ReplyError::new(text));
         };
-        let flags = PARAMS[row].flags;
-        let is_new_name = PARAMS[row].alias.is_none_or(|alias| alias.as_bytes().eq_ignore_ascii_case(name));
-        let is_unchanged =
-            || flags.accepts_own_value && is_new_name && *value == *bytes_of(&cx.server.config.text_of(row));
-        if flags.immutable && !is_unchanged() {
-            return Err(failed(name, "can't set immutable config"));
-        }
-        if flags.protected && !is_allowed(cx, cx.settings.enable_protected_configs) {
-            return Err(failed(name, "can't set protected config"));
-        }
-        if flags.not_while_loading && cx.batch.loading != LoadingMode::No {
-            return Err(os::identity::naming_server(ReplyError::LOADING));
-        }
+        check_settable(cx, (row, name, value))?;
         // Detect duplicates by name rather than by parameter: as in Redis, one command may set a parameter under both
         // its name and its alias, and the last value wins.
         if rows.iter().any(|&(_, other, _)| other.eq_ignore_ascii_case(name)) {
@@ -148,6 +177,23 @@ fn rows_to_set<'a>(cx: &Cx<'_>, mut args: Args<'a>) -> Result<Vec<ParamAssignmen
         rows.push((row, name, value));
     }
     Ok(rows)
+}
+
+fn check_settable(cx: &Cx<'_>, (row, name, value): ParamAssignment<'_>) -> HandlerResult {
+    let flags = PARAMS[row].flags;
+    let is_new_name = PARAMS[row].alias.is_none_or(|alias| alias.as_bytes().eq_ignore_ascii_case(name));
+    let is_unchanged =
+        || flags.accepts_own_value && is_new_name && *value == *bytes_of(&cx.server.config.text_of(row));
+    if flags.immutable && !is_unchanged() {
+        return Err(failed(name, "can't set immutable config"));
+    }
+    if flags.protected && !is_allowed(cx, cx.settings.enable_protected_configs) {
+        return Err(failed(name, "can't set protected config"));
+    }
+    if flags.not_while_loading && cx.batch.loading != LoadingMode::No {
+        return Err(os::identity::naming_server(ReplyError::LOADING));
+    }
+    Ok(())
 }
 
 fn is_allowed(cx: &Cx<'_>, access: Access) -> bool {
@@ -224,6 +270,8 @@ fn config_help(cx: &mut Cx<'_>, _: &mut Args<'_>) -> HandlerResult {
             "    Returns the types, flags and allowed values of the directives that match patterns.",
             "SET <directive> <value> [<directive> <value> ...]",
             "    Changes directives. If one is refused, none is changed.",
+            "UNSET <directive> [DRYRUN]",
+            "    Restores a default, and makes REWRITE remove the directive from the file.",
             "RESETSTAT",
             "    Resets the statistics that INFO reports.",
             "REWRITE",
@@ -250,6 +298,11 @@ const CONFIG: &[CommandSpec] = &[
         .complexity("O(N) for N directives, plus the work that a change triggers.")
         .syntax("data{parameter value}...")
         .tips(&[CommandTip::ToAllNodes, CommandTip::AllMustSucceed]),
+    row::server("unset", -3, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_unset)
+        .since("8.2.0")
+        .summary("Restores the default of a directive, and makes CONFIG REWRITE remove it.")
+        .complexity("O(D) for D directives, plus the work that a change triggers.")
+        .syntax("parameter [DRYRUN]"),
     row::server("resetstat", 2, flags!(ADMIN | NOSCRIPT | LOADING | STALE | EXCLUSIVE), config_resetstat)
         .since("2.0.0")
         .summary("Resets the statistics that INFO reports.")

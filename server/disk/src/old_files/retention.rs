@@ -131,7 +131,7 @@ fn age_seconds(sets: &Sets, superseded: &FileSet) -> i64 {
     since.trim().parse().map_or(0, |since| (clock::now_ms() / 1000).saturating_sub(since))
 }
 
-fn delete(sets: &Sets, set: &FileSet, reason: &str) {
+pub(super) fn delete(sets: &Sets, set: &FileSet, reason: &str) {
     if sets.remove(&set.dir).is_ok() {
         log::warning(&format!("{} was removed, because {reason}", sets.storage.path(&set.dir).display()));
     }

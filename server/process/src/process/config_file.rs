@@ -412,6 +412,9 @@ impl DirectiveVisitor for ParsedConfig {
         origin: DirectiveOrigin,
     ) -> Result<(), String> {
         self.apply_at(words, place.clone(), origin)?;
+        if origin == DirectiveOrigin::Arguments {
+            self.values.arguments.lines.push(words.to_vec());
+        }
         self.warnings.extend(place.warning().map(|text| format!("WARNING: {text}.")));
         Ok(())
     }

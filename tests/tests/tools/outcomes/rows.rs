@@ -82,6 +82,8 @@ pub(super) const GROUPS: &[RowGroup] = &[
         World::cluster,
         &[
             asking("change set", "CONFIG SET", set),
+            asking("change unset", "CONFIG UNSET", unset),
+            asking("change delete-preserved-data", "PRESERVED-DATA DELETE", delete_preserved_data),
             asking("change save", "CONFIG REWRITE", save),
             asking("change set-user", "ACL SETUSER", set_user),
             asking("change delete-user", "ACL DELUSER", delete_user),
@@ -184,6 +186,18 @@ fn set(world: &mut World) -> Case {
     Case::on_all(format!("change set timeout {value} @"), move |node| {
         node.client().config("timeout") == value && conf(node).contains(&format!("timeout {value}"))
     })
+}
+
+fn unset(world: &mut World) -> Case {
+    on_all(world, "CONFIG SET timeout 999");
+    on_all(world, "CONFIG REWRITE");
+    Case::on_all("change unset timeout @".into(), |node| !conf(node).contains("\ntimeout "))
+}
+
+fn delete_preserved_data(world: &mut World) -> Case {
+    let set = |node: &Server| node.dir.join(format!("replaced-data-{}", node.port));
+    world.running().for_each(|node| std::fs::create_dir_all(set(node)).unwrap());
+    Case::on_all("change delete-preserved-data @".into(), move |node| !set(node).exists())
 }
 
 fn save(world: &mut World) -> Case {

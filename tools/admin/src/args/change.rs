@@ -18,6 +18,13 @@ pub(crate) enum ChangeCommand {
         #[command(flatten)]
         target: ChangeTargetArgs,
     },
+    /// Restores the default of a directive on all servers, and removes it from their config files
+    Unset {
+        /// The directive name, as in redis.conf
+        directive: String,
+        #[command(flatten)]
+        target: ChangeTargetArgs,
+    },
     /// Creates a user on all nodes, or replaces its rules
     SetUser {
         /// The username
@@ -69,12 +76,16 @@ pub(crate) enum ChangeCommand {
     /// Saves the current users and directives to each node's config files
     #[command(mut_arg("no_save", |arg| arg.hide(true)))]
     Save(ChangeTargetArgs),
+    /// Lists the data files that the servers have preserved in replaced-data-*, and deletes them after confirmation
+    #[command(mut_arg("no_save", |arg| arg.hide(true)))]
+    DeletePreservedData(ChangeTargetArgs),
 }
 
 impl ChangeCommand {
     pub(crate) fn target(&mut self) -> &mut ChangeTargetArgs {
         match self {
             Self::Set { target, .. }
+            | Self::Unset { target, .. }
             | Self::SetUser { target, .. }
             | Self::DeleteUser { target, .. }
             | Self::SetRole { target, .. }
@@ -82,6 +93,7 @@ impl ChangeCommand {
             | Self::AddPassword(PasswordRotationArgs { target, .. })
             | Self::KeepPassword(PasswordRotationArgs { target, .. })
             | Self::LoadLibrary { target, .. }
+            | Self::DeletePreservedData(target)
             | Self::Save(target) => target,
         }
     }

@@ -1,4 +1,4 @@
-//! `change set`: sets a directive.
+//! `change set` and `change unset`: set a directive, or restore its default.
 
 use super::nodes::{TargetNode, TargetNodes};
 use super::stages::{ChangeStage, NodeChangeStep};
@@ -22,26 +22,32 @@ use survey::setup::{SetupCategory, command};
 /// forgot the unit.
 const MAXMEMORY_MIN: u64 = 1_000_000;
 
-pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<ChangeStage, Error> {
+/// Without `wanted`, each node gets its default, and the directive leaves its file.
+pub(super) fn set(nodes: &mut TargetNodes, name: &str, wanted: Option<&[u8]>) -> Result<ChangeStage, Error> {
     let name = match name {
         "primaryauth" => "masterauth",
         "primaryuser" => "masteruser",
         _ => name,
     };
     require_shared(name)?;
-    require_links_survive(nodes, name, value)?;
+    let login = wanted.unwrap_or_default();
+    require_links_survive(nodes, name, login)?;
     if name == "masteruser" && nodes.have_links() {
-        nodes.chosen_mut().try_for_each(|(_, node)| users::require_permissions_of_link(node, value))?;
+        nodes.chosen_mut().try_for_each(|(_, node)| users::require_permissions_of_link(node, login))?;
     }
     let is_secret =
         name == "masterauth" || ["pas", "secret", "hash-seed"].iter().any(|part| name.contains(part));
     let mut steps = Vec::new();
-    let seen = Rc::new(RefCell::new(BTreeSet::from([value.to_vec()])));
+    let seen = Rc::new(RefCell::new(BTreeSet::from_iter(wanted.map(Vec::from))));
     let mut losses = Vec::new();
     let mut is_known = false;
     for (at, node) in nodes.chosen_mut() {
         let old = read(node, name)?;
         is_known |= old.is_some();
+        let value = &match wanted {
+            None if old.is_some() => default_of(node, name)?,
+            _ => login.to_vec(),
+        };
         let mut text = match &old {
             None => "unknown directive".to_owned(),
             Some(old) if old == value => "no difference".to_owned(),
@@ -65,14 +71,18 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<C
             text += &format!("\n    {warning}");
         }
         let set = |value: &[u8]| command(&[&"CONFIG", &"SET", &name, &value]);
-        let mut step = NodeChangeStep::new(at, text, vec![set(value)]);
+        let change = wanted.map_or_else(|| command(&[&"CONFIG", &"UNSET", &name]), set);
+        let mut step = NodeChangeStep::new(at, text, vec![change]);
         step.undo = old.as_deref().map(set);
         let name = name.to_owned();
-        let seen = seen.clone();
+        let (seen, is_set) = (seen.clone(), wanted.is_some());
+        let default = value.clone();
         steps.push(step.until(move |node| {
             let Some(new) = read(node, &name)? else { return Ok(false) };
             // Print the node's value if it differs from the requested one: nodes convert units and clamp some numbers.
-            if !is_secret && seen.borrow_mut().insert(new.clone()) {
+            if !is_set && new != default {
+                print_line!("{} keeps its value until it restarts.", node.address);
+            } else if is_set && !is_secret && seen.borrow_mut().insert(new.clone()) {
                 print_line!("{} reports the new value as '{}'.", node.address, printable(new));
             }
             Ok(name != "appendonly" || has_complete_aof(node)?)
@@ -85,9 +95,20 @@ pub(super) fn set(nodes: &mut TargetNodes, name: &str, value: &[u8]) -> Result<C
             "'{name}' is not a runtime directive. Nothing has changed.{advice}"
         )));
     }
-    let mut stage = ChangeStage::new(format!("Set {name}"), &[SetupCategory::Directive], Some(name), steps);
+    let title = format!("{} {name}", if wanted.is_some() { "Set" } else { "Unset" });
+    let mut stage = ChangeStage::new(title, &[SetupCategory::Directive], Some(name), steps);
     stage.losses = losses;
     Ok(stage)
+}
+
+fn default_of(node: &mut TargetNode, name: &str) -> Result<Vec<u8>, Error> {
+    match node.client.request(&["CONFIG", "UNSET", name, "DRYRUN"]) {
+        Err(error) if error.to_string().contains("unknown subcommand") => Err(Error::refused(
+            &node.address,
+            "cannot remove a directive. Use 'change set', and edit its file",
+        )),
+        reply => Ok(reply?.bytes().unwrap_or_default().to_vec()),
+    }
 }
 
 /// What a master does if it uses more than its `maxmemory` after the change.

@@ -16,6 +16,7 @@ mod users;
 mod roles;
 mod passwords;
 mod libraries;
+mod preserved_data;
 
 use crate::args::change::ChangeCommand;
 use common::{Error, prompt};
@@ -32,7 +33,13 @@ const ERROR_CODES: [&str; 7] = ["ERR ", "NOAUTH ", "NOPERM ", "DENIED ", "BUSY "
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
 pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
-    let is_for_servers = matches!(command, ChangeCommand::Set { .. } | ChangeCommand::LoadLibrary { .. });
+    let is_for_servers = matches!(
+        command,
+        ChangeCommand::Set { .. }
+            | ChangeCommand::Unset { .. }
+            | ChangeCommand::LoadLibrary { .. }
+            | ChangeCommand::DeletePreservedData(_)
+    );
     if is_for_servers && command.target().sentinels {
         return Err(Error::Usage("--sentinels applies only to users, roles and passwords".into()));
     }
@@ -65,8 +72,18 @@ pub(crate) fn run(mut command: ChangeCommand) -> Result<(), Error> {
     let nodes = &mut TargetNodes::find(command.target(), &logins)?;
     let stages = match &command {
         ChangeCommand::Set { directive, .. } => {
-            vec![directives::set(nodes, &directive.to_ascii_lowercase(), &input)?]
+            vec![directives::set(nodes, &directive.to_ascii_lowercase(), Some(&input))?]
         }
+        ChangeCommand::Unset { directive, .. } => {
+            vec![directives::set(nodes, &directive.to_ascii_lowercase(), None)?]
+        }
+        ChangeCommand::DeletePreservedData(_) => match preserved_data::delete(nodes)? {
+            stage if stage.steps.is_empty() && nodes.absent.is_empty() => {
+                common::print_line!("No server has preserved data to delete.");
+                return Ok(());
+            }
+            stage => vec![stage],
+        },
         ChangeCommand::SetUser { name, rules, .. } => vec![users::set(nodes, name, rules, &input)?],
         ChangeCommand::DeleteUser { name, .. } => vec![users::delete(nodes, name)?],
         ChangeCommand::SetRole { name, rules, .. } => vec![roles::set(nodes, name, rules)?],

@@ -4,7 +4,7 @@
 use super::nodes::{TargetNode, TargetNodes};
 use crate::args::change::ChangeTargetArgs;
 use client::Client;
-use common::approval::{AllowedDataLoss, ChangePlan, DataLoss};
+use common::approval::{AffectedData, AllowedDataLoss, ChangePlan, DataLoss};
 use common::clock::wait_for;
 use common::table::plural;
 use common::{DeploymentCredentials, Error, InterruptCounter, print_line, prompt};
@@ -125,7 +125,9 @@ pub(super) fn run(
         ));
     }
     let permit = AllowedDataLoss::of(&plan.losses);
-    let question = prompt::is_interactive().then_some("Continue?");
+    // The command that deletes preserved files also lists them, so even a script must confirm.
+    let is_listing = plan.losses.iter().any(|loss| matches!(loss.data, AffectedData::PreservedFiles(_)));
+    let question = (is_listing || prompt::is_interactive()).then_some("Continue?");
     if plan.approve_asking(question, &permit, target.consent)?.is_none() {
         return Ok(());
     }

@@ -1,7 +1,8 @@
 //! Checks which features a single node uses.
 
 use super::keys::{KeyChecks, KeyInspector};
-use super::{costs, defaults, replication, to_cluster};
+use super::{costs, defaults, replication, rollback, to_cluster};
+use crate::args::CheckMoveArgs;
 use client::{Client, ClientError, InfoReply, Value, attribute};
 use common::DeploymentCredentials;
 use protocol::{DataType, Module};
@@ -77,7 +78,7 @@ pub(super) fn inspect(
     node: &NodeOverview,
     logins: &DeploymentCredentials,
     abilities: CompatibilityCallbacks,
-    to_cluster: bool,
+    args: &CheckMoveArgs,
 ) -> MoveCheckReport {
     let mut report = MoveCheckReport::default();
     if let Some(version) = node.version.as_ref().filter(|version| is_untested(version)) {
@@ -95,7 +96,14 @@ pub(super) fn inspect(
     let result = connect().and_then(|client| {
         let mut inspector =
             SourceServerInspector { client, connect: &connect, abilities, report: &mut report };
-        if is_sentinel { inspector.sentinel() } else { inspector.server(node.role, to_cluster) }
+        if !is_sentinel {
+            inspector.surroundings()?;
+        }
+        match &args.to {
+            Some(_) => rollback::inspect(&mut inspector.client, node.role, args, inspector.report),
+            None if is_sentinel => inspector.sentinel(),
+            None => inspector.server(node.role, args.to_cluster),
+        }
     });
     if let Err(error) = result {
         report.add(Severity::Unknown, format!("the node: {error}"));
@@ -156,6 +164,14 @@ impl SourceServerInspector<'_> {
         }
     }
 
+    /// Notes whether the deployment has further nodes than were found.
+    fn surroundings(&mut self) -> CheckResult {
+        self.report.is_in_cluster = InfoReply::parse(&self.ask(&["INFO", "cluster"])?.text()).is_in_cluster();
+        self.report.has_sentinels =
+            !self.optional_list(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?.is_empty();
+        Ok(())
+    }
+
     fn sentinel(&mut self) -> CheckResult {
         let options =
             InfoReply::from_pairs(&self.ask(&["SENTINEL", "CONFIG", "GET", "tls-verify-hostnames"])?);
@@ -170,9 +186,6 @@ impl SourceServerInspector<'_> {
 
     fn server(&mut self, role: NodeRole, to_cluster: bool) -> CheckResult {
         let info = InfoReply::parse(&self.ask(&["INFO", "all"])?.text());
-        self.report.is_in_cluster = info.is_in_cluster();
-        self.report.has_sentinels =
-            !self.optional_list(&["PUBSUB", "CHANNELS", "__sentinel__:hello"])?.is_empty();
         let checks =
             KeyChecks { is_stock: !info.is_balas(), to_cluster: to_cluster && !info.is_in_cluster() };
         if checks.to_cluster {
