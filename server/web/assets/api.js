@@ -73,6 +73,7 @@
  * @property {string | null} name The name under which Sentinels monitor it.
  * @property {SlotRange[]} slots
  * @property {ServerNode[]} nodes The master comes first, if it is known.
+ * @property {boolean} can_fail_over The master, a replica and enough voters are available.
  *
  * @typedef {object} Migration A running atomic migration. Only Balas reports keys and bytes.
  * @property {string} source
@@ -180,7 +181,9 @@ const TIMEOUT_MS = 20_000;
 export const NO_ANSWER = "The node that serves this page is not responding.";
 
 /** Characters that are invisible, or change the direction of the text around them, as in tools/top/src/format.rs. */
-const INVISIBLE = /[\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
+const INVISIBLE = /[\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/;
+/** Matches an emoji as a whole, because the joiners within one have a visible effect. */
+const EMOJI_OR_INVISIBLE = new RegExp(`(\\p{RGI_Emoji})|${INVISIBLE.source}`, "gv");
 
 /** A proxy can serve several nodes under one origin. */
 const KEY_NAME = `balas-key ${location.pathname}`;
@@ -217,7 +220,8 @@ const storage = (() => {
  * @param {unknown} value
  */
 function visible(_, value) {
-  return typeof value === "string" ? value.replace(INVISIBLE, (char) => `\\u{${char.charCodeAt(0).toString(16)}}`) : value;
+  if (typeof value !== "string" || !INVISIBLE.test(value)) return value;
+  return value.replace(EMOJI_OR_INVISIBLE, (char, emoji) => emoji ?? `\\u{${char.charCodeAt(0).toString(16)}}`);
 }
 
 /**

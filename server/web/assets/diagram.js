@@ -32,7 +32,11 @@ const IN_SYNC_STATES = {
   member: "",
   outside: "not in sync",
 };
-const PROTECTION_LEVELS = { full: "Protected against any single failure", crash: "Protected only against a crash", none: "Not protected" };
+const PROTECTION_LEVELS = {
+  full: "Protected: no single failure loses an acknowledged write",
+  crash: "Protected only against a crash",
+  none: "Not protected",
+};
 const TITLES = { unknown: "Nodes", cluster: "Shards", standalone: "Nodes", sentinel: "Monitored masters" };
 
 /**
@@ -74,7 +78,7 @@ function slotCount(shard) {
 /** @param {Shard} shard */
 function isServed(shard) {
   const master = masterOf(shard);
-  return master !== undefined && !isSilent(master);
+  return master !== undefined && !isSilent(master) && !["busy", "loading"].includes(master.state);
 }
 
 /** @param {SlotRange} range */
@@ -116,11 +120,11 @@ export function shardCard(overview, shard, mayFailOver) {
   const master = masterOf(shard);
   const header = element("header", "", element("span", "dot"), element("h3", "", shardName(overview, shard)));
   header.append(element("span", "muted", hasSlots(overview) ? slotsText(shard) : ""));
-  if (mayFailOver && master && overview.kind === "sentinel" && shard.nodes.length > 1) {
+  if (mayFailOver && master && overview.kind === "sentinel" && shard.can_fail_over) {
     header.append(failoverButton(`Fail over ${shard.name}`, master));
   }
   const cards = shard.nodes.map((node) => {
-    const canTakeOver = overview.kind === "cluster" && node.role === "replica" && node.state === "up" && master?.state === "up";
+    const canTakeOver = overview.kind === "cluster" && node.role === "replica" && node.state === "up" && shard.can_fail_over;
     const hasButton = mayFailOver && master && canTakeOver && node.in_sync?.status !== "outside" && shard.slots.length > 0;
     return nodeCard(overview, node, hasButton ? failoverButton(`Fail over to ${node.address}`, master, node) : undefined);
   });
@@ -149,7 +153,11 @@ function compactCard(overview, shard) {
     const className = `has-${worstProblem(overview, [node]) ?? "none"}`;
     return element("li", className, nodeLink(node, node.role === "master" ? "address" : ""), element("span", "", text));
   };
-  return frame(overview, shard, "card shard is-compact", header, shard.nodes.map(line));
+  const card = frame(overview, shard, "card shard is-compact", header, shard.nodes.map(line));
+  const protection = masterOf(shard)?.protection;
+  const hasData = overview.kind !== "cluster" || shard.slots.length > 0;
+  if (protection && protection.level !== "full" && hasData) card.append(protectionLine({ ...protection, warning: null }));
+  return card;
 }
 
 /**

@@ -158,6 +158,7 @@ export class MemoryView {
     const largest = report.largest_keys.map((key) => [format.keyName(key.name), format.bytes(key.bytes), titleOf(key.type), key.has_expiry ? "yes" : "no", `${key.database}`, key.source]);
     byId("memory-tables").replaceChildren(
       table(["Prefixes", ...columns], opened.prefixes.map((prefix) => [nameOf(prefix), ...figures(prefix, prefix.types[0].name, report)])),
+      element("p", "muted", "A * stands for any text. Many small prefixes are merged under one, so *:* has the keys that fit no other row."),
       table([path.length > 1 ? "Types in this prefix" : "Types", ...columns], opened.types.map((part) => [titleOf(part.name), ...figures(part, part.name, report)])),
       ...(databases.some(([name]) => name !== "0") ? [table(["Databases", ...columns], databases)] : []),
       table([report.is_exact ? "Largest keys" : "Largest keys in the sample", "Memory", "Type", "Expires", "Database", "Node"], largest),

@@ -32,6 +32,7 @@ class Table {
   /** @type {Listing<Row> | undefined} */
   #listing;
   #isDescending = true;
+  #isNodeUnknown = false;
   #filter = element("input");
   #node = element("select");
   #showsMonitoring = Object.assign(element("input"), { type: "checkbox" });
@@ -82,8 +83,10 @@ class Table {
    */
   showNodes(overview) {
     const options = serversOf(overview).map(({ id, address, role }) => new Option(`${address}, ${role}`, id));
-    patch(this.#node, [new Option("All nodes", ""), ...options]);
     const chosen = currentRoute().node ?? "";
+    this.#isNodeUnknown = chosen !== "" && !options.some(({ value }) => value === chosen);
+    if (this.#isNodeUnknown) options.push(new Option("Unknown node", chosen));
+    patch(this.#node, [new Option("All nodes", ""), ...options]);
     if (this.#node.value !== chosen) this.#node.value = chosen;
     this.#node.hidden = options.length < 2;
   }
@@ -133,7 +136,7 @@ class Table {
     patch(this.#head, columns.map((column) => this.#header(column)));
     patch(this.#body, shown.map((row) => element("tr", "", ...cells(row))));
     const counted = `${shown.length < rows.length ? `Showing ${shown.length} of ` : ""}${this.count(rows)}.`;
-    const summary = rows.length > 0 ? counted : `No ${this.noun}s.`;
+    const summary = rows.length > 0 ? counted : this.#isNodeUnknown ? "Node not found." : `No ${this.noun}s.`;
     patch(this.#summary, [new Text(summary)]);
     patch(this.#notes, notes.map((text) => element("p", "notice is-neutral", format.sentence(text))));
   }
@@ -233,8 +236,11 @@ function clientType({ flags, name, is_monitoring }) {
 
 /** @param {Client[]} rows */
 function countClients(rows) {
-  const links = rows.filter((row) => clientType(row) === "replication").length;
-  return format.plural(rows.length - links, "client") + (links > 0 ? ` and ${format.plural(links, "replication link")}` : "");
+  const ends = rows.filter((row) => clientType(row) === "replication");
+  // A link has a row on the master and one on the replica, but the table may show only one of these nodes.
+  const onMasters = ends.filter(({ flags }) => flags.includes("S")).length;
+  const links = Math.max(onMasters, ends.length - onMasters);
+  return format.plural(rows.length - ends.length, "client") + (links > 0 ? ` and ${format.plural(links, "replication link")}` : "");
 }
 
 /** @type {Column<Client>[]} */

@@ -38,7 +38,8 @@ export function showTotals(overview) {
    */
   const tile = (name, value, scope, isHigh = () => false) =>
     totalTile(name, value, scope, worstProblem(overview, nodes.filter(isHigh)));
-  const share = totals.memory_share === null && sum("keys") !== null ? "no limit" : percent(totals.memory_share);
+  const hasNoLimit = totals.memory_share === null && sum("keys") !== null && !totals.is_partial;
+  const share = hasNoLimit ? "no limit" : percent(totals.memory_share);
   patch(byId("totals"), [
     tile("Nodes up", `${nodes.filter((node) => !isSilent(node)).length} of ${nodes.length}`, overview.sentinels.length > 0 ? "including Sentinels" : "", isSilent),
     tile("Commands/s", count(onMasters), onReplicas === null ? "on masters" : `plus ${count(onReplicas)} on replicas`),

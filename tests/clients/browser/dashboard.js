@@ -26,7 +26,7 @@ async function withoutPasswordThereIsNoLogin(page) {
   assert.deepEqual(await page.locator(".node .address").allTextContents(), shards.flat().map(at));
   await page.getByRole("img", { name: "16,384 of 16,384 slots have an owner" }).waitFor();
   // The last shard has a Redis replica.
-  await page.locator(".protection", { hasText: "Protected against any single failure" }).nth(1).waitFor();
+  await page.locator(".protection", { hasText: "Protected: no single failure loses an acknowledged write" }).nth(1).waitFor();
   await page.locator(".protection", { hasText: /^Not protected\. \S/ }).waitFor();
   await page.getByRole("figure", { name: /^Memory/ }).getByRole("img", { name: /between .*iB and/ }).waitFor();
   await page.locator("#charts-note", { hasText: at(nodes[5]) }).waitFor();
@@ -52,7 +52,7 @@ async function theTotalsAgreeWithTheDetails(page) {
   await client.ping();
   await total(/^Clients1\D/);
   await openView("Clients");
-  await page.getByText("1 client and 6 replication links.", { exact: true }).waitFor();
+  await page.getByText("1 client and 3 replication links.", { exact: true }).waitFor();
   await page.getByRole("checkbox", { name: "Show monitoring" }).check();
   await page.getByRole("cell", { name: "balas-survey" }).waitFor();
   top.disconnect();
@@ -96,7 +96,7 @@ async function theHotSlotsSayFirstHowToEnableThem(page) {
   await openView("Overview");
 }
 
-/** A real migration ends too soon to be seen, so one is added to the replies of the node. */
+/** The migration is added to the replies, so that its figures are known. majority.js shows a real one. */
 async function aMigrationIsShownWhileItRuns(page) {
   const figures = { keys: 1500, keys_total: 2000, keys_per_s: 500, bytes_per_s: 2048 };
   const migration = { source: "a:1", target: "b:2", slots: 9, state: "snapshotting", ...figures };
@@ -260,7 +260,7 @@ async function aFailoverUnderLoadLosesNothing(page) {
 
 async function aKilledMasterIsShownAndReplaced(page) {
   console.log(`> kill ${nodes[2]}`);
-  await status(new RegExp(`${at(nodes[2])} (is down|has failed)`));
+  await status(new RegExp(`${at(nodes[2])} is down`));
   await page.locator(".is-silent", { hasText: at(nodes[2]) }).waitFor();
   await page.locator(".is-master", { hasText: at(nodes[5]) }).waitFor();
 }
@@ -270,7 +270,10 @@ async function itFitsAPhone(page) {
   await page.emulateMedia({ colorScheme: "dark" });
   for (const name of ["Commands", "Memory", "Hot slots", "Slow log", "Clients", "Overview"]) {
     await openView(name);
-    assert.equal(await page.locator("html").evaluate((html) => html.scrollWidth), 360, name);
+    for (const size of ["200%", ""]) {
+      await page.locator("html").evaluate((html, fontSize) => Object.assign(html.style, { fontSize }), size);
+      assert.equal(await page.locator("html").evaluate((html) => html.scrollWidth), 360, `${name} ${size}`);
+    }
   }
 }
 

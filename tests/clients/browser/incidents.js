@@ -49,7 +49,7 @@ async function aHungNodeLeavesStaleDataAndTheSameShards(page) {
 
 async function anIsolatedMasterIsRunning(page) {
   await tool("isolate", nodes[1]);
-  await status(new RegExp(`Former master ${at(nodes[1])} is running, but cannot reach the other nodes\\..* Check the network`));
+  await status(new RegExp(`Former master ${at(nodes[1])} is partitioned: it is running, but cannot reach the other nodes\\..* Check the network`));
   await card(nodes[1]).getByText("partitioned").waitFor();
   await event(page, `${at(nodes[1])} has lost contact with the other nodes`);
   await page.locator("#status", { hasText: /^!1 problem/ }).waitFor();
@@ -59,7 +59,7 @@ async function aLossComesWithTheNextStep() {
   await tool("kill", nodes[5]);
   await status(`has no replica. Restart ${at(nodes[5])}, or add a replica with 'balas cluster add-node --replica'`);
   await tool("kill", nodes[2]);
-  await status(/No node serves slots .* Restart the failed nodes\. If their data is lost, .*'balas restore'/);
+  await status(/No node serves slots .* Restart .* Only if .* are gone for good, .*'balas restore'/);
 }
 
 async function theEventsOutlastAPause(page) {

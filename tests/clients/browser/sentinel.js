@@ -42,14 +42,19 @@ async function aServerShowsOneMasterAfterAFailover(page) {
   await page.getByText("1 master, 2 replicas").waitFor();
   await status("No problems");
   await tool("kill", master);
-  await page.locator("#status .is-warning", { hasText: `1 problem warning Replica ${at(master)} is down` }).waitFor();
+  await page.locator("#status .is-warning", { hasText: `1 problem warning Former master ${at(master)} is down` }).waitFor();
   await page.getByText("1 master, 2 replicas").waitFor();
 }
 
-async function aServerNoticesThatTheQuorumIsLost() {
-  await tool("kill", sentinel);
+async function bothPagesNoticeThatTheQuorumIsLost(page) {
   await tool("kill", sentinel + 1);
+  await tool("kill", sentinel + 2);
   await status("The Sentinels have no quorum: a failover needs 2, but 1 can reach");
+  await page.goto(`http://${at(sentinelHttp)}/`);
+  await status(`no failover is possible. Restart ${at(sentinel + 1)} and ${at(sentinel + 2)}`);
+  await status(/^!2 problems/);
+  assert.doesNotMatch(await page.locator("#status").innerText(), /NOQUORUM|RESET/);
+  assert.equal(await page.getByRole("button", { name: /^Fail over/ }).count(), 0);
 }
 
-inBrowser([everyTabOfASentinelShowsTheServers, aServerShowsOneMasterAfterAFailover, aServerNoticesThatTheQuorumIsLost]);
+inBrowser([everyTabOfASentinelShowsTheServers, aServerShowsOneMasterAfterAFailover, bothPagesNoticeThatTheQuorumIsLost]);

@@ -11,6 +11,7 @@ const [port, httpPort] = ports;
 
 const REVERSED = "a\u202ebc";
 const ESCAPED = String.raw`a\u{202e}bc`;
+const JOINED_EMOJI = "\u{1f469}\u200d\u{1f4bb}";
 
 const send = (/** @type {string[]} */ ...words) => call(port, PASSWORD, ...words);
 
@@ -33,9 +34,9 @@ async function eachTypeHasANameAndAColor(page) {
   const commands = `SET k0 v; HSET k1 f v; ZADD k2 1 m; LPUSH k3 v; XADD k4 * f v; SADD k5 m; JSON.SET k6 $ 1; BF.ADD k7 m; CF.ADD k8 m;
     CMS.INITBYDIM k9 9 2; TOPK.RESERVE k10 3; TDIGEST.CREATE k11; ARSET k12 0 v; VADD k13 VALUES 2 1 2 m; TS.CREATE k14`.split(/;\s+/);
   for (const command of commands) await send(...command.split(" "));
-  await send("MSET", "", "v", REVERSED, "v");
+  await send("MSET", "", "v", REVERSED, "v", JOINED_EMOJI, "v", "\0", "v", String.raw`\x00`, "v");
   await openView("Memory");
-  for (const name of ["time series", "Bloom filters", "JSON documents", '""', ESCAPED]) await cell(name).waitFor();
+  for (const name of ["time series", "Bloom filters", "JSON documents", '""', ESCAPED, JOINED_EMOJI, String.raw`\x00`, String.raw`\x5cx00`]) await cell(name).waitFor();
   const text = await page.locator("#memory-view").textContent();
   assert.doesNotMatch(text, /-TYPE|MBbloom|ReJSON|\u202e/);
   const dots = page.locator("#memory-legend .dot");
@@ -57,6 +58,11 @@ async function hotKeysShowTheStateOfTheNodeAndTheirTime(page) {
   await note("tracking has ended");
   await cell(ESCAPED).waitFor();
   await page.getByRole("row", { name: /^"" .* \d\d:\d\d:\d\d / }).waitFor();
+}
+
+async function aLinkToARemovedNodeSaysSo(page) {
+  await page.goto(`http://${at(httpPort)}/#clients?node=gone`);
+  await page.locator("#clients-view").getByText("Node not found.").waitFor();
 }
 
 async function theViewerOfTheManualLearnsWhatItLacks(page) {
@@ -82,6 +88,7 @@ inBrowser([
   theShareOfMaxmemoryIsWhatTheLimitCounts,
   eachTypeHasANameAndAColor,
   hotKeysShowTheStateOfTheNodeAndTheirTime,
+  aLinkToARemovedNodeSaysSo,
   theViewerOfTheManualLearnsWhatItLacks,
   anEndedSessionGivesAReason,
 ]);

@@ -51,6 +51,14 @@ fn the_page_tells_the_truth_in_an_incident() {
 }
 
 #[test]
+fn the_page_follows_a_migration_and_names_the_causes_of_a_lost_majority() {
+    needs_linux_build("isolating a node");
+    let (cluster, first) = (LocalDeployment::new("cluster"), free_ports(6));
+    cluster.up(&format!("--port {first} --set http-port=0"));
+    browse("majority", &[first, free_port()]);
+}
+
+#[test]
 fn the_pages_of_a_sentinel_group_show_its_servers_and_its_quorum() {
     let (group, master) = (LocalDeployment::new("sentinel"), free_ports(6));
     let output = group.up(&format!("--port {master} --sentinel-port {}", master + 3));

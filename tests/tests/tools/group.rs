@@ -97,8 +97,8 @@ fn check_explains_why_a_group_does_not_form() {
         let problem = members.field(0, "group-problem").unwrap_or_default();
         !problem.is_empty() && wait_for(&check, 1, "has not joined").contains(problem.trim_end_matches('.'))
     });
-    let output = wait_for(&check, 1, "restart or replace its member");
-    assert!(!output.contains("--data-from") && !output.contains("is down"), "{output}");
+    let output = wait_for(&check, 1, &format!("member {} is down", members.servers[2].address()));
+    assert!(!output.contains("--data-from") && output.matches("is down").count() == 1, "{output}");
     members.servers[2].restart();
     wait_healthy(&members.servers[0].port.to_string());
 }
@@ -109,8 +109,10 @@ fn a_voter_without_a_majority_is_not_trusted() {
     let (shell, port) = (Shell(TempDir::new()), members.servers[0].port);
     members.servers[0].ok(&["SET", "b", "kept"]);
     members.servers[1..].iter_mut().for_each(Server::kill);
-    for command in ["check", "status"] {
-        let output = wait_for(&format!("sentinel {command} {port}"), 1, "hears no majority of the group");
+    for (command, text) in
+        [("check", "1 of 3 members left to vote"), ("status", "hears no majority of the group")]
+    {
+        let output = wait_for(&format!("sentinel {command} {port}"), 1, text);
         assert!(!output.contains("the master 127"), "{output}");
     }
     assert_output(shell.run(&format!("backup {port} saved --timeout 1")), 1, "--only-node");

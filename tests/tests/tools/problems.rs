@@ -1,9 +1,13 @@
 //! The problems that `balas cluster check`, `balas sentinel check` and `balas top` find.
 
+use super::command_line::Shell;
 use balas_tests::cluster::Cluster;
+use balas_tests::dir::TempDir;
+use balas_tests::missing::needs_linux_build;
 use balas_tests::output::text;
+use balas_tests::resp::Client;
 use balas_tests::sentinel::Group;
-use balas_tests::server::{Kind, Server, both};
+use balas_tests::server::{Kind, Server, both, free_ports};
 use balas_tests::wait::{SOON, wait_until};
 use serde_json::Value;
 use std::process::{Command, Stdio};
@@ -154,7 +158,7 @@ fn each_loss_of_nodes_is_one_problem() {
     cluster.kill_in_view_of_all(0);
     cluster.wait_promoted(3, SOON);
     let effect = &format!("has no replica. Restart {}, or add a replica with 'balas cluster add-node", at[0]);
-    wait_for_one_problem(&cluster.nodes[1], &[&format!("former master {} has failed", at[0]), effect]);
+    wait_for_one_problem(&cluster.nodes[1], &[&format!("former master {} is down", at[0]), effect]);
     let (overview, problems) = top(&cluster.nodes[1], || ());
     assert_eq!(problems.len(), 1, "{problems:?}");
     for event in [format!("{} has become master", at[3]), format!("{} has stopped answering", at[0])] {
@@ -162,10 +166,68 @@ fn each_loss_of_nodes_is_one_problem() {
     }
 
     cluster.kill_in_view_of_all(3);
-    let master = format!("master {} has failed", at[3]);
+    let master = format!("master {} is down", at[3]);
     wait_for_one_problem(&cluster.nodes[1], &[&master, &at[0], "slots 0-5461", "CLUSTERDOWN"]);
     cluster.nodes[2].kill();
-    wait_for_one_problem(&cluster.nodes[1], &["2 of 3 masters are down", &at[2], &at[3], "TAKEOVER"]);
+    wait_for_one_problem(
+        &cluster.nodes[1],
+        &["1 of 3 masters left to vote", &at[2], &at[3], "cluster recover"],
+    );
+}
+
+/// Repeats a check until it prints one problem, which contains these texts, and returns that problem.
+#[track_caller]
+fn wait_for_diagnosis(shell: &Shell, line: &str, parts: &[&str]) -> String {
+    let mut problems = Vec::new();
+    wait_until(&format!("'{line}' finds only {parts:?}"), SOON, || {
+        let (_, output) = shell.run(line);
+        println!("{output}");
+        problems = output.lines().filter(|line| line.contains("PROBLEM")).map(str::to_owned).collect();
+        matches!(&problems[..], [only] if parts.iter().all(|part| only.contains(part)))
+    });
+    problems.remove(0)
+}
+
+#[test]
+fn a_partition_is_to_be_repaired_before_a_recovery() {
+    needs_linux_build("partitions");
+    let (shell, first) = (Shell(TempDir::new()), free_ports(6));
+    shell.stdout(&format!("cluster up --detach --port {first} --set cluster-replica-no-failover=yes"));
+    shell.stdout(&format!("cluster kill {first}"));
+    shell.stdout(&format!("cluster isolate {}", first + 1));
+    let causes = [format!("{first} is down"), format!("{} is partitioned", first + 1)];
+    for seed in [first + 1, first + 2] {
+        let parts = [&causes[0], &causes[1], "1 of 3 masters left to vote", "Check the network"];
+        let problem = wait_for_diagnosis(&shell, &format!("cluster check {seed}"), &parts);
+        assert!(!problem.contains("recover"), "{problem}");
+    }
+    let plan = shell.stdout(&format!("cluster recover {} --dry-run", first + 2));
+    let advice =
+        format!("{}.\nRepair the network first, which loses no writes. The masters can then", first + 1);
+    assert!(plan.contains(&advice) && plan.contains("there is no majority"), "{plan}");
+}
+
+#[test]
+fn sentinel_check_tells_a_partition_from_a_full_disk() {
+    needs_linux_build("partitions");
+    let (shell, master) = (Shell(TempDir::new()), free_ports(6));
+    let (replica, sentinel) = (master + 1, master + 3);
+    shell.stdout(&format!("sentinel up --detach --port {master} --sentinel-port {sentinel}"));
+    let check = format!("sentinel check {sentinel}");
+    shell.stdout(&format!("sentinel isolate {sentinel}"));
+    wait_for_diagnosis(&shell, &check, &[&format!("Sentinel 127.0.0.1:{sentinel} is partitioned")]);
+    shell.stdout("sentinel heal");
+
+    let mut client = Client::connect(replica).unwrap();
+    client.ok(&["CONFIG", "SET", "save", "3600 1", "stop-writes-on-bgsave-error", "yes"]);
+    // Nothing can be renamed to the name of a directory.
+    let dump = shell.0.join(format!("balas-sentinel/{replica}/dump.rdb"));
+    let _ = std::fs::remove_file(&dump);
+    std::fs::create_dir_all(dump.join("in-the-way")).unwrap();
+    client.call(&["BGSAVE"]);
+    let problem = wait_for_diagnosis(&shell, &check, &[&format!("{replica} cannot write to its disk")]);
+    assert!(!problem.contains("firewall"), "{problem}");
+    client.ok(&["CONFIG", "SET", "save", ""]);
 }
 
 #[test]

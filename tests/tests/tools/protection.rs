@@ -72,9 +72,10 @@ fn an_unconfirmed_master_fails_the_sentinel_check() {
     for node in [sentinel + 1, sentinel + 2, port + 1] {
         shell.stdout(&format!("sentinel kill {node}"));
     }
-    let problem = format!("PROBLEM: master 127.0.0.1:{port} acknowledges no writes");
+    let problem = format!("no failover is possible. Master 127.0.0.1:{port} acknowledges no writes");
+    let last_resort = format!("gone for good, send CONFIG SET replication-mode async to 127.0.0.1:{port}");
     wait_until("the master is unconfirmed", SOON, || {
         let (code, output) = shell.run(&check);
-        code == Some(1) && output.contains(&problem)
+        code == Some(1) && output.contains(&problem) && output.contains(&last_resort)
     });
 }

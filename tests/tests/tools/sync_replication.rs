@@ -98,7 +98,7 @@ fn check_says_why_a_shard_is_unsafe_and_how_to_accept_a_loss() {
     assert_output(tools.run(&check), 1, &format!("WARNING: master {master} is alone"));
     cluster.nodes[0].ok(&["SET", "b", "only on the master"]);
     cluster.nodes[0].ok(&["CONFIG", "SET", "min-sync-replicas", "1"]);
-    tools.wait_for(&check, 1, &format!("PROBLEM: master {master} rejects writes"));
+    tools.wait_for(&check, 1, &format!("master {master} has no replica, and writes are rejected"));
 
     cluster.nodes[0].kill();
     cluster.nodes[3].restart();

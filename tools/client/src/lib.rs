@@ -41,6 +41,6 @@ pub use protocol::Value;
 pub use router::{ClusterRouter, Redirect};
 pub use server_info::{ConnectedReplica, MasterLinkStatus, ReplicationPosition, RestoreState, ServerRole};
 pub use socket::{ReplyLimit, Socket, SocketOptions, Timeouts};
-pub use text::{printable, printable_lines};
+pub use text::{printable, printable_key, printable_lines};
 pub use tls::{TlsClientConfig, TlsFlags, TlsFlagsError, describe};
 pub use uri::{Uri, UriError};

@@ -9,6 +9,18 @@ pub fn printable(text: impl AsRef<[u8]>) -> String {
     out
 }
 
+/// Like [`printable`], but also escapes a backslash that would read as an escape, so that different keys look different.
+pub fn printable_key(key: &[u8]) -> String {
+    let mut out = String::with_capacity(key.len());
+    for (index, part) in key.split(|&byte| byte == b'\\').enumerate() {
+        if index > 0 {
+            out.push_str(if part.starts_with(b"x") || part.starts_with(b"u{") { r"\x5c" } else { "\\" });
+        }
+        push_escaped(&mut out, part, &[]);
+    }
+    out
+}
+
 /// Like [`printable`], but keeps tabs and line endings (`\n` and `\r\n`).
 pub fn printable_lines(text: impl AsRef<[u8]>) -> String {
     let mut out = String::with_capacity(text.as_ref().len());
@@ -50,6 +62,8 @@ mod tests {
     fn control_characters_are_escaped() {
         assert_eq!(printable("é\x1b[2J\n\u{9b}"), r"é\x1b[2J\x0a\xc2\x9b");
         assert_eq!(printable(b"a\x9bb"), r"a\x9bb");
+        let keys = [&b"\0"[..], br"\x00", br"App\Job"].map(printable_key);
+        assert_eq!(keys, [r"\x00", r"\x5cx00", r"App\Job"]);
         assert_eq!(printable_lines("a\tb\r\nc\rd\x07\n"), "a\tb\r\nc\\x0dd\\x07\n");
     }
 }

@@ -29,7 +29,11 @@ pub struct LostShard {
 pub struct ClusterOutage {
     /// The number of masters with slots, including the lost ones.
     pub masters: usize,
+    /// The number of masters that are neither lost nor partitioned.
+    pub voters: usize,
     pub shards: Vec<LostShard>,
+    /// The nodes that answer, but cannot reach the others. They can neither vote nor take over.
+    pub partitioned: Vec<ClusterNode>,
 }
 
 impl ClusterOutage {
@@ -37,11 +41,18 @@ impl ClusterOutage {
         let masters = owners(cluster).len();
         let lost = lost_masters(cluster);
         let offsets = if lost.is_empty() { HashMap::new() } else { announced_offsets(cluster)? };
+        let ids = survey::diagnosis::partitioned(cluster.members.iter().map(|member| &member.view));
+        let nodes = cluster.members.iter().map(|member| &member.node);
+        let partitioned = Vec::from_iter(nodes.filter(|node| ids.contains(&node.id)).cloned());
+        let voters =
+            owners(cluster).into_iter().filter(|owner| !ids.contains(&owner.id)).count() - lost.len();
         let mut shards = Vec::new();
         for master in lost {
             let replicas = cluster.replicas_of(&master.id).into_iter();
-            let candidates = replicas.map(|replica| candidate(&cluster.members[replica])).collect();
-            let absent = cluster.absent.iter().map(|absent| &absent.node);
+            let replicas = replicas.map(|replica| &cluster.members[replica]);
+            let candidates =
+                replicas.filter(|replica| !ids.contains(&replica.node.id)).map(candidate).collect();
+            let absent = cluster.absent.iter().map(|absent| &absent.node).chain(&partitioned);
             shards.push(LostShard {
                 master_offset: offsets.get(&master.id).copied().unwrap_or(0),
                 candidates,
@@ -52,11 +63,11 @@ impl ClusterOutage {
                 master,
             });
         }
-        Ok(ClusterOutage { masters, shards })
+        Ok(ClusterOutage { masters, voters, shards, partitioned })
     }
 
     pub fn can_elect(&self) -> bool {
-        survey::machines::is_majority(self.masters - self.shards.len(), self.masters)
+        survey::machines::is_majority(self.voters, self.masters)
     }
 }
 

@@ -15,8 +15,8 @@ const EVENTS_MAX: usize = 100;
 /// limit is less than 24 hours.
 const AGE_MAX_MS: u64 = 23 * 3_600_000;
 
-/// Nodes that started within this interval of each other are reported in a single event.
-const TOGETHER_MS: u64 = 60_000;
+/// Nodes that started within this interval of each other are reported in a single event, unless another lies between.
+const TOGETHER_MS: u64 = 5000;
 
 /// If two observations of a node are further apart than this, an event says that its time is not exact.
 const GAP_MS: u64 = 10_000;
@@ -148,8 +148,10 @@ impl EventDetector {
         starts.sort();
         let mut rest = &starts[..];
         while let Some(&(Reverse(age_ms), _)) = rest.first() {
-            let (together, later) =
-                rest.split_at(rest.partition_point(|(other, _)| age_ms - other.0 <= TOGETHER_MS));
+            let ages = self.events.iter().map(|event| overview.unix_ms.saturating_sub(event.unix_ms));
+            let next_ms = ages.filter(|other_ms| *other_ms < age_ms).max().unwrap_or(0);
+            let youngest_ms = next_ms.max(age_ms.saturating_sub(TOGETHER_MS));
+            let (together, later) = rest.split_at(rest.partition_point(|(other, _)| other.0 >= youngest_ms));
             let nodes: Vec<String> = together.iter().map(|(_, address)| address.clone()).collect();
             let verb = if nodes.len() == 1 { "has" } else { "have" };
             self.add_earlier(overview, age_ms, format!("{} {verb} started", listed(&nodes)));
@@ -179,4 +181,21 @@ fn changes(before: &ObservedNode, now: &ObservedNode) -> Vec<String> {
         changes.push(format!("has become master in place of {}", before.master));
     }
     changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn starts_are_one_event_only_if_nothing_lies_between_them() {
+        let overview = DeploymentOverview { unix_ms: 100_000, ..DeploymentOverview::default() };
+        let mut detector = EventDetector::default();
+        detector.add_earlier(&overview, 29_000, "failover".into());
+        let starts = [(90_000, "a"), (89_000, "b"), (30_000, "c"), (28_000, "d")];
+        detector
+            .add_starts(&overview, starts.map(|(age_ms, name)| (Reverse(age_ms), name.to_owned())).into());
+        let texts = Vec::from_iter(detector.events.iter().map(|event| event.text.as_str()));
+        assert_eq!(texts, ["failover", "a and b have started", "c has started", "d has started"]);
+    }
 }

@@ -1,5 +1,6 @@
 //! Derives node states, metrics and problems from the deployment's layout and each node's latest replies.
 
+use super::diagnosis::Fault;
 use super::in_sync::{InSyncStatus, ReplicationMode, SyncReplicationInfo};
 use super::layout::sentinel::SentinelGroup;
 use super::layout::{DeploymentLayout, DiscoveredNode};
@@ -13,8 +14,7 @@ use super::rates::hit_rate;
 use super::sample::NodeSample;
 use super::target::PollTargetsByAddress;
 use super::{migrations, rules};
-use client::topology::TopologyView;
-use client::{Address, InfoReply, MasterLinkStatus, printable};
+use client::{Address, InfoReply};
 use common::table;
 
 /// Builds the overview, except for its timestamp, events and optional details.
@@ -24,30 +24,35 @@ pub(crate) fn overview(
     sentinels: Option<SentinelGroup>,
     now_ms: u64,
 ) -> DeploymentOverview {
+    let diagnosis = &layout.diagnose(targets, now_ms);
+    let node = |member: &DiscoveredNode| node(member, diagnosis.fault(&member.id), targets, now_ms);
+    let shard = |(at, found): (usize, &ShardOverview<DiscoveredNode>)| ShardOverview {
+        number: at + 1,
+        name: found.name.clone(),
+        slots: found.slots.clone(),
+        nodes: shard_nodes(&found.nodes, node, targets),
+        can_fail_over: diagnosis.can_fail_over(at),
+    };
     let mut overview = DeploymentOverview {
         kind: layout.kind,
-        shards: (1..)
-            .zip(&layout.shards)
-            .map(|(number, found)| shard(number, found, targets, now_ms))
-            .collect(),
-        sentinels: layout.sentinels.iter().map(|member| node(member, targets, now_ms)).collect(),
+        shards: layout.shards.iter().enumerate().map(shard).collect(),
+        sentinels: layout.sentinels.iter().map(node).collect(),
         migrations: migrations::running(layout, targets),
         ..DeploymentOverview::default()
     };
     overview.totals = totals(&overview);
-    overview.problems = rules::problems(&overview, layout, targets, sentinels);
+    overview.problems = rules::problems(&overview, diagnosis, layout, targets, sentinels);
     overview
 }
 
-fn shard(
-    number: usize,
-    found: &ShardOverview<DiscoveredNode>,
+fn shard_nodes(
+    members: &[DiscoveredNode],
+    node: impl Fn(&DiscoveredNode) -> NodeOverview,
     targets: &PollTargetsByAddress,
-    now_ms: u64,
-) -> ShardOverview {
-    let master = found.nodes.first().and_then(|master| master.sample(targets));
+) -> Vec<NodeOverview> {
+    let master = members.first().and_then(|master| master.sample(targets));
     let with_lag = |member: &DiscoveredNode| {
-        let mut node = node(member, targets, now_ms);
+        let mut node = node(member);
         if let Some((replica, master)) = member.sample(targets).zip(master)
             && member.role == NodeRole::Replica
             && replica.info.text("master_replid") == master.info.text("master_replid")
@@ -56,9 +61,9 @@ fn shard(
         }
         node
     };
-    let mut nodes: Vec<NodeOverview> = found.nodes.iter().map(with_lag).collect();
+    let mut nodes: Vec<NodeOverview> = members.iter().map(with_lag).collect();
     mark_members(&mut nodes);
-    ShardOverview { number, name: found.name.clone(), slots: found.slots.clone(), nodes }
+    nodes
 }
 
 /// Marks each replica as inside or outside its master's in-sync set (the replicas that must acknowledge each write).
@@ -93,22 +98,21 @@ fn lag_bytes(replica: &NodeSample, master: &NodeSample) -> Option<u64> {
         .filter(|_| replica.at_ms.abs_diff(master.at_ms) <= SAME_POLL_MS)
 }
 
-fn node(member: &DiscoveredNode, targets: &PollTargetsByAddress, now_ms: u64) -> NodeOverview {
+fn node(
+    member: &DiscoveredNode,
+    fault: Option<Fault>,
+    targets: &PollTargetsByAddress,
+    now_ms: u64,
+) -> NodeOverview {
     let (target, sample) = (member.target(targets), member.sample(targets));
-    let fault = member.fault.clone().map(|fault| (NodeState::Down, fault));
-    let trouble = fault.or_else(|| target?.trouble(now_ms));
-    let (state, reason) = match (trouble, sample) {
-        (Some((NodeState::Down | NodeState::NoAnswer, reason)), _) if member.has_failed => {
-            (NodeState::Failed, Some(reason))
+    let (state, reason) = member.own_state(targets, now_ms);
+    let (state, reason) = match fault {
+        Some(Fault::Partitioned) => (NodeState::Partitioned, None),
+        Some(Fault::Returning) => {
+            (NodeState::Failed, Some("it responds but is still marked as failed".to_owned()))
         }
-        (Some((state, reason)), _) => (state, Some(reason)),
-        (None, None) => match member.report {
-            Some(report) if report.is_online => (NodeState::Up, Some("as reported by its master".to_owned())),
-            Some(_) => (NodeState::Syncing, None),
-            None => (NodeState::Connecting, None),
-        },
-        (None, Some(sample)) if member.has_failed && is_partitioned(sample) => (NodeState::Partitioned, None),
-        (None, Some(sample)) => state_of(&sample.info, member.has_failed),
+        Some(Fault::Stopped | Fault::Silent) if member.has_failed => (NodeState::Failed, reason),
+        _ => (state, reason),
     };
     let reported = NodeMetrics {
         lag_bytes: member.report.and_then(|report| report.lag_bytes),
@@ -117,11 +121,11 @@ fn node(member: &DiscoveredNode, targets: &PollTargetsByAddress, now_ms: u64) ->
     NodeOverview {
         id: member.id.clone(),
         address: member.address.to_string(),
-        target: member.target.clone().filter(|_| member.fault.is_none()),
+        target: member.target.clone().filter(|_| member.absence.is_none()),
         role: member.role,
         state,
         reason,
-        is_up_for_others: member.is_up_for_others(targets),
+        is_up_for_others: fault == Some(Fault::Hidden),
         version: target.and_then(|target| target.last()?.info.program()),
         dashboard: sample.and_then(|sample| dashboard_url(&member.address, &sample.dashboard)),
         metrics: sample.map_or(reported, |sample| sample.metrics.clone()),
@@ -132,35 +136,6 @@ fn node(member: &DiscoveredNode, targets: &PollTargetsByAddress, now_ms: u64) ->
             .filter(|sample| member.role != NodeRole::Sentinel && sample.metrics.keys.is_some())
             .map(|sample| ReplicationMode::of(&sample.info)),
         protection: sample.and_then(|sample| FailoverProtection::of(&sample.info)),
-    }
-}
-
-/// Whether a node that is regarded as failed, but answers, has lost contact with the others rather than just returned.
-/// A cluster node then suspects most of them in turn.
-fn is_partitioned(sample: &NodeSample) -> bool {
-    let suspects_most = |own: &TopologyView| {
-        2 * own.members().filter(|node| node.is_suspected()).count() >= own.members().count()
-    };
-    !sample.info.is_loading() && sample.view.as_ref().is_none_or(|own| suspects_most(&own.view))
-}
-
-/// Returns the state of a node that answers.
-fn state_of(info: &InfoReply, has_failed: bool) -> (NodeState, Option<String>) {
-    let progress =
-        |name| Some(format!("{:.0}% done", info.text(name).parse::<f64>().ok()?.clamp(0.0, 100.0)));
-    if info.is_loading() {
-        (NodeState::Loading, progress("loading_loaded_perc"))
-    } else if info.is_syncing() {
-        let bytes = info.number("master_sync_read_bytes");
-        (NodeState::Syncing, bytes.map(|bytes| format!("{} received", table::bytes(bytes))))
-    } else if info.link() == Some(MasterLinkStatus::Down) {
-        let lost_data = info.refuses_master().then_some("the master has lost its data");
-        let reason = Some(info.text("master_link_down_reason")).filter(|reason| !reason.is_empty());
-        (NodeState::NoLink, lost_data.or(reason).map(printable))
-    } else if has_failed {
-        (NodeState::Failed, Some("it responds but is still marked as failed".to_owned()))
-    } else {
-        (NodeState::Up, None)
     }
 }
 
@@ -231,17 +206,5 @@ mod tests {
             (totals.ops_per_s, totals.master_ops_per_s(), totals.replica_ops_per_s),
             (40.0, 30.0, Some(10.0))
         );
-    }
-
-    #[test]
-    fn loading_and_syncing_are_states() {
-        let state = |info| state_of(&InfoReply::parse(info), false);
-        assert_eq!(
-            state("loading:1\nloading_loaded_perc:41.70"),
-            (NodeState::Loading, Some("42% done".into()))
-        );
-        assert_eq!(state("master_link_status:down\nmaster_sync_in_progress:1").0, NodeState::Syncing);
-        assert_eq!(state("master_link_status:down").0, NodeState::NoLink);
-        assert_eq!(state("loading:0\nmaster_link_status:up").0, NodeState::Up);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::details::{ClientRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
 use super::link::{CLIENT_NAME, CommandRefusal, NodeConnection, count, field, pairs};
-use client::{ClientError, InfoReply, Value, attribute, printable};
+use client::{ClientError, InfoReply, Value, attribute, printable_key};
 use protocol::SLOT_COUNT;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -174,8 +174,8 @@ fn missing<Row>(reason: String) -> DetailTable<Row> {
 
 fn text(bytes: &[u8]) -> String {
     match bytes.get(..TEXT_BYTES_MAX) {
-        Some(beginning) if bytes.len() > TEXT_BYTES_MAX => printable(beginning) + "...",
-        _ => printable(bytes),
+        Some(beginning) if bytes.len() > TEXT_BYTES_MAX => printable_key(beginning) + "...",
+        _ => printable_key(bytes),
     }
 }
 

@@ -10,7 +10,8 @@
 //!    ├──▶ target                           the last answer of each address, or why there is none
 //!    ├──▶ layout                           shards and roles, and so the addresses to ask
 //!    ├──▶ migrations                       the running atomic migrations
-//!    ├──▶ rules                            problems
+//!    ├──▶ diagnosis                        the causes of an incident
+//!    ├──▶ rules                            other problems
 //!    └──▶ health, merge, events ──▶ DeploymentOverview
 //! ```
 //!
@@ -39,6 +40,8 @@ mod sample;
 mod probe;
 mod pool;
 mod target;
+mod slots;
+pub mod diagnosis;
 mod layout;
 mod migrations;
 pub mod rules;

@@ -91,6 +91,8 @@ pub struct ShardOverview<N = NodeOverview> {
     pub slots: Vec<SlotRange>,
     /// The shard's nodes, starting with the master if it is known.
     pub nodes: Vec<N>,
+    /// Whether the master, a replica and enough voters are available for a planned failover.
+    pub can_fail_over: bool,
 }
 
 impl ShardOverview {

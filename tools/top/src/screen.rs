@@ -379,6 +379,7 @@ mod tests {
                 node(n, NodeRole::Master, NodeState::Up),
                 node(n, NodeRole::Replica, NodeState::NoLink),
             ],
+            can_fail_over: false,
         };
         let problem = |n| Severity::Warning.problem(format!("problem {n} 日本語"));
         DeploymentOverview {

@@ -37,6 +37,10 @@ pub(super) enum Error {
     NoFailover,
     #[error("No failover was started, because the nodes' roles have changed.")]
     RolesChanged,
+    #[error(
+        "No failover was started, because it cannot reach the master, a replica or a majority of the voters."
+    )]
+    CannotFailOver,
     #[error("{address} has refused: {reply}")]
     Reply { address: Address, reply: String },
     #[error("{address} does not answer: {cause}.")]
@@ -61,7 +65,9 @@ impl Error {
             Error::ForeignOrigin | Error::NoKeyHeader | Error::NoProof => StatusCode::FORBIDDEN,
             Error::Refused(refusal) => refusal.status(),
             Error::NoPort | Error::TooManyLogins => StatusCode::SERVICE_UNAVAILABLE,
-            Error::NoFailover | Error::RolesChanged | Error::Reply { .. } => StatusCode::CONFLICT,
+            Error::NoFailover | Error::RolesChanged | Error::CannotFailOver | Error::Reply { .. } => {
+                StatusCode::CONFLICT
+            }
             Error::NoAnswer { .. } => StatusCode::BAD_GATEWAY,
             Error::Panic(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };

@@ -22,6 +22,12 @@ pub(super) async fn start(poller: &NodePoller, failover: FailoverRequest) -> Res
         shard.nodes.iter().any(|node| is(node, NodeRole::Master, &failover.master))
     };
     let shard = overview.shards.iter().find(has_master).ok_or(Error::RolesChanged)?;
+    let is_seed_partitioned = |node: &survey::NodeOverview| {
+        node.target.as_ref() == Some(poller.seed()) && node.state == survey::NodeState::Partitioned
+    };
+    if !shard.can_fail_over || overview.sentinels.iter().any(is_seed_partitioned) {
+        return Err(Error::CannotFailOver);
+    }
     if let Some(name) = &shard.name {
         return poller
             .call(

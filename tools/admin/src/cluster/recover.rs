@@ -31,6 +31,7 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Error> {
     let named: Vec<ClusterNode> = named.collect::<Result<_, _>>()?;
     operation.wait(takeover::doubt)?;
     let mut outage = ClusterOutage::of(&mut operation.cluster)?;
+    print_partition(&outage);
     if outage.shards.is_empty() {
         print_line!(
             "All masters with slots ({}) are reachable, so there is nothing to recover.",
@@ -131,11 +132,27 @@ fn name(node: &ClusterNode) -> String {
     if node.is("noaddr") { format!("node {}", node.id) } else { node.address.to_string() }
 }
 
+/// Offers the remedy that loses nothing, if running nodes are partitioned.
+fn print_partition(outage: &ClusterOutage) {
+    if outage.partitioned.is_empty() {
+        return;
+    }
+    let names = table::listed(&Vec::from_iter(outage.partitioned.iter().map(name)));
+    print_line!("Partitioned, so running but unable to vote or take over: {names}.");
+    let can_elect = survey::machines::is_majority(outage.masters - outage.shards.len(), outage.masters);
+    let effect = if can_elect && !outage.shards.is_empty() {
+        " The masters can then elect a replica themselves."
+    } else {
+        ""
+    };
+    print_line!("Repair the network first, which loses no writes.{effect}\n");
+}
+
 fn print_plan(outage: &ClusterOutage, named: &[ClusterNode]) {
     let effect = if outage.can_elect() {
-        "The others can elect a replica, but have not done so."
+        "The others can elect a replica, but have not done so.".to_owned()
     } else {
-        "The others are not a majority, so they cannot elect a replica."
+        format!("With {} left to vote, there is no majority to elect a replica.", outage.voters)
     };
     print_line!("Unreachable masters: {} of {}. {effect}", outage.shards.len(), outage.masters);
     for shard in &outage.shards {

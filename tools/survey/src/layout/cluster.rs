@@ -2,6 +2,7 @@
 
 use super::{DeploymentLayout, DiscoveredNode};
 use crate::cluster_view::ClusterView;
+use crate::diagnosis::Fault;
 use crate::facts::Needs;
 use crate::overview::{NodeRole, ShardOverview};
 use crate::target::PollTargetsByAddress;
@@ -34,7 +35,12 @@ impl ClusterDiscovery {
         needs: Needs,
         targets: &PollTargetsByAddress,
     ) -> Option<DeploymentLayout> {
-        if needs.contains(Needs::OVERVIEW) || self.chosen.is_none() {
+        // A check trusts the seed, unless that seems to be partitioned, and so may have missed a failover.
+        let is_doubtful = |own: &Arc<ClusterView>| {
+            let suspects = own.view.members().filter(|node| node.is("fail?")).count();
+            needs.contains(Needs::HEALTH) && 2 * suspects >= own.view.members().count()
+        };
+        if needs.contains(Needs::OVERVIEW) || self.chosen.as_ref().is_none_or(is_doubtful) {
             self.choose(targets);
         }
         let chosen = Arc::clone(self.chosen.as_ref()?);
@@ -186,7 +192,7 @@ fn member(
     DiscoveredNode {
         id: node.id.clone(),
         target: target.cloned(),
-        fault: fault.map(str::to_owned),
+        absence: fault.map(|reason| (Fault::Displaced, reason.to_owned())),
         has_failed: node.is("fail"),
         is_linked: node.is_connected && !node.is_suspected() && !node.is("myself"),
         ..DiscoveredNode::at(&node.address, role)

@@ -1,11 +1,13 @@
 //! Derives a deployment's shards, roles and addresses from its nodes' replies.
 
 mod cluster;
+mod observe;
 mod replication;
 pub(crate) mod sentinel;
 
 use super::cluster_view::ClusterView;
 use super::details::DetailSelection;
+use super::diagnosis::{Diagnosis, Fault};
 use super::facts::Needs;
 use super::overview::{DeploymentKind, HealthProblem, NodeRole, Severity, ShardOverview};
 use super::sample::NodeSample;
@@ -54,11 +56,15 @@ impl DeploymentLayout {
         least_ms.max(self.members().count() as u64 * VIEW_PAUSE_PER_NODE_MS)
     }
 
+    pub(crate) fn diagnose(&self, targets: &PollTargetsByAddress, now_ms: u64) -> Diagnosis {
+        Diagnosis::of(&self.observe(targets, now_ms))
+    }
+
     fn limit_nodes(&mut self) {
         let members = self.shards.iter_mut().flat_map(|shard| &mut shard.nodes).chain(&mut self.sentinels);
         for member in members.skip(NODES_MAX) {
             member.target = None;
-            member.fault = Some(format!("only {NODES_MAX} nodes are queried"));
+            member.absence = Some((Fault::Refused, format!("only {NODES_MAX} nodes are queried")));
         }
     }
 }
@@ -71,8 +77,8 @@ pub struct DiscoveredNode {
     /// address.
     pub target: Option<Address>,
     pub role: NodeRole,
-    /// Why replies from `target` cannot be attributed to this node.
-    pub fault: Option<String>,
+    /// Why the node is not queried, or replies from `target` cannot be attributed to it.
+    pub absence: Option<(Fault, String)>,
     /// Whether the cluster or the Sentinels consider the node failed.
     pub has_failed: bool,
     /// Whether CLUSTER NODES shows the node as connected and not suspected of failure.
@@ -100,7 +106,7 @@ impl DiscoveredNode {
     }
 
     pub fn target<'a>(&self, targets: &'a PollTargetsByAddress) -> Option<&'a PollTarget> {
-        targets.get(self.target.as_ref()?).filter(|_| self.fault.is_none())
+        targets.get(self.target.as_ref()?).filter(|_| self.absence.is_none())
     }
 
     /// Returns the last sample, if the node still answers.
@@ -109,7 +115,7 @@ impl DiscoveredNode {
     }
 
     /// Whether we have never reached the node even though the rest of the cluster can.
-    pub fn is_up_for_others(&self, targets: &PollTargetsByAddress) -> bool {
+    fn is_up_for_others(&self, targets: &PollTargetsByAddress) -> bool {
         self.is_linked
             && self
                 .target(targets)
@@ -119,7 +125,7 @@ impl DiscoveredNode {
     /// Whether the optional details in `request` should be collected from this node.
     pub fn is_chosen(&self, request: &DetailSelection) -> bool {
         self.role != NodeRole::Sentinel
-            && self.fault.is_none()
+            && self.absence.is_none()
             && self.report.is_none()
             && request.node.as_ref().is_none_or(|id| *id == self.id)
     }
@@ -151,7 +157,7 @@ impl DiscoveryState {
             .map_or(DeploymentKind::Unknown, |sample| sample.kind);
         let layout = match kind {
             DeploymentKind::Cluster => self.cluster.update(seed, needs, targets),
-            DeploymentKind::Sentinel => Some(self.sentinels.update(seed, needs, targets)),
+            DeploymentKind::Sentinel => Some(self.sentinels.update(seed, needs, targets, now_ms)),
             DeploymentKind::Standalone | DeploymentKind::Unknown => None,
         };
         if !needs.contains(Needs::OVERVIEW) {

@@ -1,6 +1,8 @@
 //! The layout of a master with replicas, from INFO replication.
 
+use super::observe::attendance;
 use super::{DeploymentLayout, DiscoveredNode, NODES_MAX, ReplicaReport};
+use crate::diagnosis::Fault;
 use crate::overview::{NodeRole, ShardOverview};
 use crate::target::PollTargetsByAddress;
 use client::{Address, ConnectedReplica, InfoReply, ServerRole};
@@ -27,8 +29,9 @@ struct KnownNode {
 
 #[derive(Default)]
 pub(super) struct ReplicationDiscovery {
-    /// If set, replicas are discovered only from the seed (the first node queried), and are shown without connecting to
-    /// them. A client can pose as a replica and announce any address, which would otherwise receive our credentials.
+    /// If set, only the seed (the first node queried) and its masters are queried. Other replicas are shown as their
+    /// master reports them. A client can pose as a replica and announce any address, which would otherwise receive
+    /// our credentials.
     pub distrusts_replicas: bool,
     nodes: BTreeMap<Address, KnownNode>,
     /// Maps each alias of a node to the address that is queried, and the run ID that both reported.
@@ -49,7 +52,9 @@ impl ReplicationDiscovery {
         self.nodes.values_mut().for_each(|known| known.report = None);
         for (address, info) in &answers {
             self.note(Address::clone(address), now_ms);
-            if !self.distrusts_replicas || *address == seed {
+            // A master that lists the seed under another address would make it appear twice.
+            let lists_seed = || replicas_of(info).any(|(replica, _)| self.resolve(replica) == *seed);
+            if !self.distrusts_replicas || *address == seed || lists_seed() {
                 self.note_replicas(address, info, targets, now_ms);
             }
         }
@@ -96,25 +101,41 @@ impl ReplicationDiscovery {
             let info = targets.get(address).and_then(|target| Some(&target.last()?.info));
             let is_replica =
                 head != *address || info.is_some_and(|info| info.role() == Some(ServerRole::Replica));
-            let members = &mut shards.entry(head.clone()).or_default().nodes;
-            let at = if head == *address { 0 } else { members.len() };
             let mut member =
                 DiscoveredNode::at(address, if is_replica { NodeRole::Replica } else { NodeRole::Master });
             let known = &self.nodes[address];
             // Do not query untrusted replicas. Addresses that are already being queried are exempt, because they belong
             // to the seed's current or former master.
-            if self.distrusts_replicas
-                && known.named_by.is_some()
+            if let Some(master) = &known.named_by
+                && self.distrusts_replicas
                 && address != seed
                 && !targets.contains_key(address)
+                && !self.is_followed(address, targets)
             {
-                member.target = None;
-                member.report = known.report;
-                member.fault = known.report.is_none().then(|| "its master does not list it".to_owned());
+                // Only a running master's list says anything about a replica.
+                let info = targets.get(master).and_then(|target| Some(&target.current()?.info));
+                if known.report.is_none() && !info.is_some_and(InfoReply::is_master) {
+                    continue;
+                }
+                (member.target, member.report) = (None, known.report);
+                member.absence = known
+                    .report
+                    .is_none()
+                    .then(|| (Fault::Unlisted, "its master does not list it".to_owned()));
             }
+            let members = &mut shards.entry(head.clone()).or_default().nodes;
+            let at = if head == *address { 0 } else { members.len() };
             members.insert(at, member);
         }
         shards.into_values().collect()
+    }
+
+    /// Whether a node that is queried replicates `address`.
+    fn is_followed(&self, address: &Address, targets: &PollTargetsByAddress) -> bool {
+        targets.iter().any(|(replica, target)| {
+            target.current().and_then(|sample| self.master_of(replica, &sample.info)).as_ref()
+                == Some(address)
+        })
     }
 
     fn note(&mut self, address: Address, now_ms: u64) -> Option<&mut KnownNode> {
@@ -179,11 +200,24 @@ impl ReplicationDiscovery {
         let left_by = self.nodes.get(address)?.left_by.clone();
         let parent = match targets.get(address).and_then(|target| target.last()) {
             _ if left_by.is_some() => left_by,
-            Some(sample) => self.master_of(address, &sample.info),
+            Some(sample) => {
+                self.master_of(address, &sample.info).or_else(|| successor(&sample.info, targets))
+            }
+            None if self.distrusts_replicas && self.is_followed(address, targets) => None,
             None => self.nodes.get(address)?.named_by.clone(),
         };
         Some(self.resolve(parent?)).filter(|parent| self.nodes.contains_key(parent))
     }
+}
+
+/// Returns the server that Sentinels have promoted in place of a master that still regards itself as the master.
+fn successor(master: &InfoReply, targets: &PollTargetsByAddress) -> Option<Address> {
+    let history =
+        Some(master.text("master_replid")).filter(|id| !id.is_empty() && attendance(master).is_some())?;
+    let continues = |other: &InfoReply| other.is_master() && other.text("master_replid2") == history;
+    let mut all = targets.iter();
+    all.find(|(_, target)| target.current().is_some_and(|other| continues(&other.info)))
+        .map(|(at, _)| at.clone())
 }
 
 fn replicas_of(info: &InfoReply) -> impl Iterator<Item = (Address, ReplicaReport)> {
@@ -235,12 +269,31 @@ mod tests {
     }
 
     #[test]
+    fn a_demoted_seed_shows_the_replicas_of_its_new_master() {
+        let mut replication =
+            ReplicationDiscovery { distrusts_replicas: true, ..ReplicationDiscovery::default() };
+        let replica = |index, port| format!("slave{index}:ip=127.0.0.1,port={port},state=online,offset=5\n");
+        let master = |other| format!("role:master\n{}{}", replica(0, other), replica(1, 3));
+        let mut poll = |infos: &[&str], now_ms| {
+            let members = members(&mut replication, infos, now_ms).into_iter();
+            Vec::from_iter(
+                members
+                    .map(|member| (member.address.port, member.target.is_some(), member.absence.is_some())),
+            )
+        };
+        assert_eq!(poll(&[&master(2)], 0), [(1, true, false), (2, false, false), (3, false, false)]);
+        let demoted = "role:slave\nmaster_host:127.0.0.1\nmaster_port:2\nmaster_link_status:up";
+        assert!(poll(&[demoted], 1).iter().all(|(port, is_queried, _)| *port != 3 && *is_queried));
+        assert_eq!(poll(&[demoted, &master(1)], 2), [(2, true, false), (1, true, false), (3, false, false)]);
+    }
+
+    #[test]
     fn a_distrusted_replica_is_shown_and_not_asked() {
         let mut replication =
             ReplicationDiscovery { distrusts_replicas: true, ..ReplicationDiscovery::default() };
         let replica = &members(&mut replication, &[MASTER], 0)[1];
         assert_eq!((&replica.target, replica.report.and_then(|report| report.lag_bytes)), (&None, Some(4)));
         let replica = &members(&mut replication, &["role:master"], 1)[1];
-        assert!(replica.target.is_none() && replica.fault.is_some());
+        assert!(replica.target.is_none() && replica.absence.is_some());
     }
 }

@@ -1,8 +1,9 @@
 //! The layout of Sentinels and the servers that they monitor.
 
 use super::{DeploymentLayout, DiscoveredNode};
+use crate::diagnosis::Diagnosis;
 use crate::facts::Needs;
-use crate::overview::{NodeRole, Severity, ShardOverview};
+use crate::overview::{DeploymentKind, NodeRole, Severity, ShardOverview};
 use crate::sample::NodeSample;
 use crate::sentinel::{MonitoredMasterView, SentinelReplies, address_of, has_flag};
 use crate::target::{PollTargetsByAddress, answer};
@@ -17,12 +18,14 @@ const SENTINELS_MAX: usize = 100;
 
 /// The replies from one Sentinel, its peers and the servers that they monitor.
 pub struct SentinelGroup {
-    /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable or in doubt.
+    /// The Sentinel whose reply is `first`: the one that the user specified, or another if that one is unreachable, in
+    /// doubt or without a quorum.
     pub seed: Address,
     pub first: SentinelReplies,
     /// All other Sentinels, discovered through the seed or its peers.
     pub others: Vec<PeerSentinel>,
     pub servers: BTreeMap<Address, Result<Arc<NodeSample>, Error>>,
+    pub diagnosis: Diagnosis,
 }
 
 pub struct PeerSentinel {
@@ -55,6 +58,11 @@ impl SentinelGroup {
         self.first.views.iter().any(|view| view.group().is_some())
     }
 
+    /// Whether the diagnosis has found this server or Sentinel out of service.
+    pub(crate) fn is_explained(&self, address: &Address) -> bool {
+        self.diagnosis.explains(&address.to_string())
+    }
+
     pub fn info(&self, server: &Address) -> Option<&InfoReply> {
         Some(&self.servers.get(server)?.as_ref().ok()?.info)
     }
@@ -72,15 +80,17 @@ impl SentinelDiscovery {
         seed: &Address,
         needs: Needs,
         targets: &PollTargetsByAddress,
+        now_ms: u64,
     ) -> DeploymentLayout {
         let mut answers: Vec<(Address, SentinelReplies)> = targets
             .iter()
             .filter_map(|(address, target)| Some((address.clone(), target.current()?.sentinel.clone()?)))
             .collect();
         // The seed may also have answered at its announced address, so deduplicate by ID, preferring the seed address.
-        // A voter in doubt comes last, because it may have missed a failover.
+        // A Sentinel in doubt or without a quorum comes last, because it may have missed a failover.
         answers.sort_by_key(|(address, answer)| {
-            (answer.views.iter().any(MonitoredMasterView::is_in_doubt), address != seed)
+            let lacks_quorum = answer.views.iter().any(|view| view.quorum_error.is_some());
+            (answer.views.iter().any(MonitoredMasterView::is_in_doubt), lacks_quorum, address != seed)
         });
         let mut ids = BTreeSet::new();
         answers.retain(|(_, answer)| ids.insert(answer.id.clone()));
@@ -94,7 +104,8 @@ impl SentinelDiscovery {
             self.answers.get(..1).unwrap_or(&[])
         };
         let shards = latest_views(believed).into_values().map(shard).collect();
-        let mut layout = DeploymentLayout { shards, ..DeploymentLayout::default() };
+        let mut layout =
+            DeploymentLayout { kind: DeploymentKind::Sentinel, shards, ..DeploymentLayout::default() };
         // Maps each Sentinel's ID to its address.
         let mut known = BTreeMap::new();
         if needs.intersects(Needs::OVERVIEW | Needs::HEALTH) {
@@ -103,7 +114,7 @@ impl SentinelDiscovery {
         }
         layout.sentinels = members(&known, seed, targets);
         if is_current {
-            layout.sentinel_group = self.answers_of(&layout, known, targets);
+            layout.sentinel_group = self.answers_of(&layout, known, targets, now_ms);
         } else if !self.answers.is_empty() {
             layout.doubt = Some(
                 Severity::Critical.problem("no Sentinel is reachable, so the roles may be outdated".into()),
@@ -117,6 +128,7 @@ impl SentinelDiscovery {
         layout: &DeploymentLayout,
         mut known: BTreeMap<String, Address>,
         targets: &PollTargetsByAddress,
+        now_ms: u64,
     ) -> Option<SentinelGroup> {
         let (seed, first) = self.answers.first()?.clone();
         known.retain(|id, address| *id != first.id && targets.contains_key(address));
@@ -131,7 +143,7 @@ impl SentinelDiscovery {
         let servers = servers
             .map(|member| (member.address.clone(), answer(targets, &member.address).cloned()))
             .collect();
-        Some(SentinelGroup { seed, first, others, servers })
+        Some(SentinelGroup { seed, first, others, servers, diagnosis: layout.diagnose(targets, now_ms) })
     }
 }
 

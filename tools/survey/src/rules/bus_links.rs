@@ -1,9 +1,6 @@
-//! Finds unauthenticated cluster bus links, and nodes that are refused for that reason, from `INFO bus`.
+//! Finds unauthenticated cluster bus links in `INFO bus`.
 
 use crate::cluster_view::ClusterView;
-use crate::layout::{DeploymentLayout, listed};
-use crate::overview::{CheckVerdict, HealthProblem, Severity};
-use crate::target::PollTargetsByAddress;
 use client::attribute;
 use client::topology::ClusterNode;
 use std::collections::BTreeSet;
@@ -27,28 +24,6 @@ impl BusLink {
             has_tls: field("tls")? == "1",
         })
     }
-}
-
-/// Returns a problem if some members require authentication, and others run a server that does not support it.
-pub(super) fn lockout(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> Option<HealthProblem> {
-    let (mut stock, mut requiring) = (Vec::new(), Vec::new());
-    for member in layout.members() {
-        let Some(sample) = member.sample(targets) else { continue };
-        if !sample.info.is_balas() && !sample.info.text("redis_version").is_empty() {
-            stock.push(member.address.to_string());
-        } else if sample.view.as_ref().is_some_and(|view| view.bus.text("bus_auth_required") == "1") {
-            requiring.push(member.address.to_string());
-        }
-    }
-    if stock.is_empty() || requiring.is_empty() {
-        return None;
-    }
-    let text = format!(
-        "the cluster bus is closed to {}, because Redis and Valkey cannot authenticate on it. Set 'cluster-auth optional' on {}",
-        listed(&stock),
-        listed(&requiring)
-    );
-    Some(Severity::Warning.problem(text).on(stock).with(CheckVerdict::Unsettled))
 }
 
 /// Returns a warning about unauthenticated links. Returns `None` if there are none, or if no node reports its links, as

@@ -1,19 +1,16 @@
 //! Finds problems in the nodes' cluster views, and classifies all problems for `balas cluster check`.
 
-use super::{bus_links, slots};
+use super::bus_links;
+use crate::diagnosis::{ALL_REFUSE, Diagnosis};
 use crate::layout::{DeploymentLayout, listed};
 use crate::machines;
 use crate::overview::{CheckVerdict, HealthProblem, Severity};
 use crate::probe::SAME_POLL_MS;
 use crate::sample::NodeSample;
 use crate::target::PollTargetsByAddress;
-use crate::{DeploymentSurvey, migrations};
+use crate::{DeploymentSurvey, migrations, slots};
 use client::topology::{SlotRange, TopologyView};
 use std::collections::BTreeSet;
-
-/// The message suffix for unserved slots that take the whole cluster down, as they do unless
-/// `cluster-require-full-coverage` is `no`.
-pub(super) const ALL_REFUSE: &str = ", so the whole cluster rejects commands (CLUSTERDOWN)";
 
 /// Returns a message for each problem that makes the cluster unhealthy.
 pub fn problems(survey: &DeploymentSurvey) -> Vec<String> {
@@ -49,34 +46,27 @@ fn is_down(sample: &NodeSample) -> bool {
     sample.cluster.as_ref().is_some_and(|cluster| !cluster.is_cluster_ok())
 }
 
-/// Whether a majority of the responding nodes report that the cluster is down.
-pub(super) fn is_down_for_most(layout: &DeploymentLayout, targets: &PollTargetsByAddress) -> bool {
-    let samples = || layout.members().filter_map(|member| member.sample(targets));
-    2 * samples().filter(|sample| is_down(sample)).count() > samples().count()
-}
-
 fn uncovered_slots(view: &TopologyView) -> Vec<SlotRange> {
     SlotRange::join((0..).zip(view.owners()).filter(|(_, owner)| owner.is_none()).map(|(slot, _)| slot))
 }
 
-/// Returns the cluster-wide problems. `has_lost_shard` means that a master with slots is down. That is reported
-/// elsewhere and explains why the cluster is down.
+/// Returns the cluster-wide problems.
 pub(super) fn summary(
     layout: &DeploymentLayout,
     targets: &PollTargetsByAddress,
-    has_lost_shard: bool,
+    diagnosis: &Diagnosis,
 ) -> Vec<HealthProblem> {
     let (shown, view) = (&layout.view, &layout.view.view);
     let samples = || layout.members().filter_map(|member| Some((member, member.sample(targets)?)));
     let uncovered = uncovered_slots(view);
-    let is_all_down = is_down_for_most(layout, targets);
-    let [mut down, mut joining, mut suspects, mut disagreeing, mut movers] = [const { Vec::new() }; 5];
+    let is_all_down = layout.is_down_for_most(targets);
+    let [mut down, mut joining, mut disagreeing, mut movers] = [const { Vec::new() }; 4];
     let mut open_slots = BTreeSet::new();
     for (member, sample) in samples() {
         let address = || member.address.to_string();
         let Some((node, own)) = view.by_id(&member.id).zip(sample.view.as_ref()) else { continue };
-        // The `outages` rules report a node that is flagged as failed. Its view is outdated as a result.
-        if member.has_failed {
+        // The view of a node that is out of service is outdated as a result.
+        if member.has_failed || diagnosis.explains(&member.id) {
             continue;
         }
         // Report a master without slots as still joining rather than down, because no client is redirected to it.
@@ -84,9 +74,8 @@ pub(super) fn summary(
             joining.push(address());
             continue;
         }
-        let is_explained = has_lost_shard || !uncovered.is_empty() || sample.info.is_loading();
+        let is_explained = diagnosis.has_lost_shard || !uncovered.is_empty() || sample.info.is_loading();
         down.extend((is_down(sample) && !is_explained).then(address));
-        suspects.extend(node.is("fail?").then(address));
         // Nodes' views are cached, so an old one can differ merely because of its age. Report a disagreement only
         // between views fetched at about the same time.
         let is_comparable = own.at_ms.abs_diff(shown.at_ms) <= layout.view_pause_ms() + SAME_POLL_MS;
@@ -107,11 +96,9 @@ pub(super) fn summary(
         migrations::problems(layout, targets).into_iter().map(|text| Severity::Critical.problem(text)),
     );
     let moved = slots::subject(&SlotRange::join(open_slots), ["is", "are"]);
-    let viewer = view.myself().map_or("another node".to_owned(), |myself| myself.address.to_string());
     for (severity, text, nodes) in [
         (Severity::Critical, "the cluster is down for", down),
         (Severity::Warning, "the cluster is not yet fully known to", joining),
-        (Severity::Warning, &format!("{viewer} cannot reach"), suspects),
         (Severity::Warning, "nodes, roles or slots look different to", disagreeing),
         (Severity::Warning, &format!("{moved} being moved, or left open by a move, on"), movers),
     ] {

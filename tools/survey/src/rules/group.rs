@@ -1,5 +1,6 @@
 //! Reports what the voters of a group say about themselves.
 
+use crate::group::VoterState;
 use crate::layout::by_text;
 use crate::layout::sentinel::SentinelGroup;
 
@@ -8,7 +9,9 @@ pub(super) fn problems(sentinels: &SentinelGroup) -> Vec<String> {
     let (mut reported, mut doubts) = (Vec::new(), Vec::new());
     for (address, answer) in sentinels.answers() {
         for (name, status) in answer.views.iter().filter_map(|view| Some((view.name(), view.group()?))) {
-            doubts.extend(status.doubt().map(|doubt| format!("{name}: the voter {address} {doubt}")));
+            let is_explained = sentinels.diagnosis.lacks_majority || sentinels.is_explained(address);
+            let doubt = status.doubt().filter(|_| status.state == VoterState::Joining || !is_explained);
+            doubts.extend(doubt.map(|doubt| format!("{name}: the voter {address} {doubt}")));
             reported.extend(status.problem.map(|problem| ((name, problem), address)));
         }
     }

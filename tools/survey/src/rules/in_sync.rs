@@ -23,9 +23,9 @@ pub struct SyncReplicationFindings {
     /// Replicas that should be in the in-sync set, but are not. The tools wait for them to join.
     outsiders: Vec<String>,
     /// Reasons why acknowledged writes could be lost. These conditions may be permanent.
-    pub warnings: Vec<String>,
+    warnings: Vec<String>,
     /// Reasons why acknowledged writes could be lost that are inherent to running without cluster mode.
-    pub notes: Vec<String>,
+    notes: Vec<String>,
 }
 
 /// A node whose INFO is known.
@@ -122,11 +122,6 @@ impl SyncReplicationFindings {
         findings
     }
 
-    /// Returns the findings that make a deployment unhealthy.
-    pub fn problems(&self) -> impl Iterator<Item = String> {
-        self.outages.iter().chain(&self.refusals).chain(&self.outsiders).cloned()
-    }
-
     /// Returns all findings, for an overview.
     pub fn summary(self) -> impl Iterator<Item = HealthProblem> {
         let levels = [
@@ -199,28 +194,6 @@ impl SyncReplicationFindings {
     }
 }
 
-/// Returns recovery advice for a cluster shard whose master is down, if no replica can take over without risking data
-/// loss.
-pub(super) fn no_successor(
-    shard: &ShardOverview<DiscoveredNode>,
-    targets: &PollTargetsByAddress,
-) -> Option<String> {
-    way_out(&ShardInfo::of(shard, targets))
-}
-
-fn way_out(answers: &ShardInfo<'_>) -> Option<String> {
-    let has = |status| answers.replicas.iter().any(|replica| replica.in_sync.status == status);
-    if answers.master.is_some() || has(InSyncStatus::Member) || !has(InSyncStatus::Outside) {
-        return None;
-    }
-    let newest = answers.replicas.iter().max_by_key(|replica| replica.info.replica_offset())?;
-    Some(format!(
-        "No reachable replica is in the in-sync set, so the shard waits for its master. To accept the loss of \
-         acknowledged writes, send CLUSTER FAILOVER FORCE to {}",
-        newest.address
-    ))
-}
-
 /// Returns a warning that lists the masters in other modes, if the cluster also has synchronous masters.
 fn shards_without_sync<'a>(masters: impl Iterator<Item = &'a NodeInfo<'a>>) -> Option<String> {
     let (sync, others): (Vec<_>, Vec<_>) = masters.partition(|master| master.in_sync.is_used());
@@ -271,16 +244,6 @@ mod tests {
         let answer = |(port, info)| NodeInfo::of("id", Address::local(port), info);
         let replicas = (2..).zip(replicas).filter_map(answer).collect();
         ShardInfo { master: master.and_then(|info| answer((1, info))), replicas }
-    }
-
-    #[test]
-    fn the_loss_is_offered_on_the_newest_replica_and_only_without_a_member() {
-        let text = |replicas: &[InfoReply]| way_out(&answers(None, replicas));
-        let outside =
-            ["in_sync_status:outside slave_repl_offset:9", "in_sync_status:outside slave_repl_offset:5"];
-        assert!(text(&infos(outside)).unwrap().ends_with("CLUSTER FAILOVER FORCE to 127.0.0.1:2"));
-        assert_eq!(text(&infos([outside[0], "in_sync_status:member"])), None);
-        assert_eq!(text(&infos(["in_sync_status:off", ""])), None);
     }
 
     #[test]

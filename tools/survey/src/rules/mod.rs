@@ -1,9 +1,8 @@
 //! Rules that detect problems in the replies already collected from the nodes. The rules perform no IO.
 //!
-//! **Invariant:** each cause is reported as one problem, whose text includes its effects. A rule omits anything that
-//! another rule explains.
+//! **Invariant:** each cause is reported as one problem, whose text includes its effects. The [`Diagnosis`] reports
+//! the nodes that are out of service and the lack of a majority, so the rules omit the symptoms of these.
 
-mod slots;
 mod bus_links;
 mod group;
 pub mod hellos;
@@ -11,7 +10,7 @@ pub mod in_sync;
 pub mod protection;
 mod redirects;
 pub mod cluster;
-mod outages;
+mod replicas;
 pub(super) mod outsider;
 pub mod restarts;
 pub mod node;
@@ -20,45 +19,47 @@ pub(super) mod compression;
 pub mod refusals;
 pub mod sentinel;
 
+use super::diagnosis::Diagnosis;
 use super::layout::DeploymentLayout;
 use super::layout::sentinel::SentinelGroup;
-use super::overview::{DeploymentKind, DeploymentOverview, HealthProblem};
+use super::overview::{CheckVerdict, DeploymentOverview, HealthProblem, Severity};
 use super::target::PollTargetsByAddress;
 use std::collections::BTreeSet;
 
 /// Returns the problems of any deployment, the most severe first.
 pub(super) fn problems(
     overview: &DeploymentOverview,
+    diagnosis: &Diagnosis,
     layout: &DeploymentLayout,
     targets: &PollTargetsByAddress,
     sentinels: Option<SentinelGroup>,
 ) -> Vec<HealthProblem> {
-    let mut problems = outages::problems(overview, layout, targets);
+    let mut problems = diagnosis.problems.clone();
     problems.extend(layout.doubt.clone());
-    let lost = || overview.shards.iter().filter(|shard| outages::is_lost(shard, overview.kind));
-    let has_lost_shard = lost().next().is_some();
+    problems.extend(replicas::problems(overview));
+    // Once the nodes have timed out, the diagnosis names the lockout as the cause of their partition.
+    let lockout = layout.lockout(targets).filter(|_| !diagnosis.blames_network);
+    problems.extend(
+        lockout.map(|(nodes, text)| Severity::Warning.problem(text).on(nodes).with(CheckVerdict::Unsettled)),
+    );
     if !layout.view.view.nodes.is_empty() {
-        problems.extend(cluster::summary(layout, targets, has_lost_shard));
+        problems.extend(cluster::summary(layout, targets, diagnosis));
         problems.extend(redirects::problems(layout, targets));
     }
-    let infos =
-        layout.members().map(|member| (&member.address, member.sample(targets).map(|sample| &sample.info)));
+    let infos = layout.members().filter(|member| !diagnosis.is_partitioned(&member.id));
+    let infos = infos.map(|member| (&member.address, member.sample(targets).map(|sample| &sample.info)));
     problems.extend(restarts::of_nodes(infos.collect(), sentinels.as_ref()));
     problems.extend(sentinels.into_iter().flat_map(sentinel::summary));
     // Skip the replication rules if a failed master has taken the cluster down, because every shard could then be
     // reported as waiting.
-    if !has_lost_shard || !cluster::is_down_for_most(layout, targets) {
-        let is_lost = |word: &str| lost().flat_map(|shard| &shard.nodes).any(|node| node.address == word);
+    if !diagnosis.has_lost_shard || !layout.is_down_for_most(targets) {
         let in_sync = in_sync::SyncReplicationFindings::of(layout, targets).summary();
-        problems.extend(in_sync.filter(|problem| !problem.words().any(is_lost)));
-        problems.extend(protection::problems(&protection::masters(layout, targets)));
+        let found = in_sync.chain(protection::problems(&protection::masters(layout, targets)));
+        problems.extend(found.filter(|problem| !diagnosis.has_as_symptom(problem)));
     }
     let has_outage = problems.iter().any(HealthProblem::is_outage);
-    let samples = || layout.members().filter_map(|member| Some((&member.address, member.sample(targets)?)));
-    problems.extend(node::problems(samples(), has_outage));
-    if overview.kind == DeploymentKind::Standalone {
-        problems.extend(sentinel::missing_quorum(samples()));
-    }
+    let samples = layout.members().filter_map(|member| Some((&member.address, member.sample(targets)?)));
+    problems.extend(node::problems(samples, has_outage, diagnosis));
     problems.extend(setup::problems(layout, targets));
 
     let addresses: BTreeSet<&str> = overview.nodes().map(|node| node.address.as_str()).collect();

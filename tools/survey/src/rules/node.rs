@@ -2,6 +2,7 @@
 //!
 //! Some causes are visible in INFO before any client gets an error. The rest are detected from recent error replies.
 
+use crate::diagnosis::Diagnosis;
 use crate::in_sync::{InSyncStatus, SyncReplicationInfo};
 use crate::layout::sentinel::SentinelGroup;
 use crate::layout::{by_text, listed};
@@ -61,11 +62,12 @@ fn finding(severity: Severity, effect: &'static str, cause: &str) -> FindingWith
 pub(super) fn problems<'a>(
     samples: impl Iterator<Item = (&'a Address, &'a NodeSample)>,
     has_outage: bool,
+    diagnosis: &Diagnosis,
 ) -> Vec<HealthProblem> {
     let (mut found, mut notes) = (BTreeMap::<NodeFinding, (Vec<String>, f64)>::new(), Vec::new());
-    for (address, sample) in samples {
+    for (address, sample) in samples.filter(|(address, _)| !diagnosis.hides_node_problems(address)) {
         notes.extend(sample.notes.iter().map(|note| (note, address)));
-        for (finding, rate) in sample.findings(has_outage) {
+        for (finding, rate) in sample.findings(has_outage, diagnosis.starved.contains(&address.to_string())) {
             let (nodes, sum) = found.entry(finding).or_default();
             nodes.push(address.to_string());
             *sum += rate;
@@ -87,17 +89,17 @@ pub(super) fn problems<'a>(
 pub fn of_sentinels(group: &SentinelGroup) -> Vec<HealthProblem> {
     let samples =
         group.servers.iter().filter_map(|(address, answer)| Some((address, &**answer.as_ref().ok()?)));
-    [super::restarts::of_sentinels(group), problems(samples, false)].concat()
+    [super::restarts::of_sentinels(group), problems(samples, false, &group.diagnosis)].concat()
 }
 
 impl NodeSample {
-    fn findings(&self, has_outage: bool) -> impl Iterator<Item = FindingWithRate> {
+    fn findings(&self, has_outage: bool, is_starved: bool) -> impl Iterator<Item = FindingWithRate> {
         let has_failed = |name| self.info.text(name) == "err";
         let replied = |code, effect, cause| self.has_replied(code).then(|| self.refusal(code, effect, cause));
         let findings = [
             self.memory(),
             self.disk(),
-            self.too_few_replicas(),
+            self.too_few_replicas().filter(|_| !is_starved),
             replied("READONLY", REFUSED, "clients send them to a replica"),
             replied(
                 "MASTERDOWN",
@@ -306,7 +308,8 @@ mod tests {
             NodeSample { info, recent, ..NodeSample::default() },
             [1, 2].map(|port| Address::new("a", port)),
         );
-        let problems = problems(addresses.iter().map(|address| (address, &sample)), false);
+        let problems =
+            problems(addresses.iter().map(|address| (address, &sample)), false, &Diagnosis::default());
         problems.into_iter().map(|problem| format!("{:?} {}", problem.severity, problem.text)).collect()
     }
 

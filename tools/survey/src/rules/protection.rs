@@ -46,7 +46,7 @@ pub(super) fn problems(masters: &[MasterInfo<'_>]) -> Vec<HealthProblem> {
 }
 
 /// Describes each master whose writes wait for a confirmation. The in-sync rules report a synchronous one that waits.
-pub(super) fn unconfirmed(masters: &[MasterInfo<'_>]) -> impl Iterator<Item = String> {
+fn unconfirmed(masters: &[MasterInfo<'_>]) -> impl Iterator<Item = String> {
     masters.iter().filter_map(|(address, info)| {
         let protection = FailoverProtection::of(info).filter(FailoverProtection::is_unconfirmed)?;
         (SyncReplicationInfo::of(info).status != InSyncStatus::Waiting)

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 
 /// Returns the problems of the servers that Sentinels monitor.
 pub fn of_sentinels(group: &SentinelGroup) -> Vec<HealthProblem> {
-    let infos = group.servers.keys().map(|address| (address, group.info(address)));
+    let servers =
+        group.servers.keys().filter(|address| !group.diagnosis.is_partitioned(&address.to_string()));
+    let infos = servers.map(|address| (address, group.info(address)));
     of_nodes(infos.collect(), Some(group))
 }
 
@@ -38,7 +40,7 @@ fn problems(
             None => format!("balas cli -h {} -p {} replicaof no one", address.host, address.port),
         };
         let text = match RestartWaitReason::parse(info.text(RestartWaitReason::FIELD)) {
-            // The node is waiting for masters that are down, which the `outages` rules already report.
+            // The node is waiting for masters that are down, which the diagnosis already reports.
             Some(RestartWaitReason::Masters) => return None,
             Some(RestartWaitReason::DuplicateId) => duplicate_id(address),
             Some(wait) => format!(

@@ -1,18 +1,16 @@
 //! Finds the reasons why a failover could fail, and settings that may not be intended.
 
 use super::refusals::RejectedCommandFindings;
-use super::{in_sync, outages, protection};
-use crate::layout::by_text;
+use super::{in_sync, protection};
 use crate::layout::sentinel::SentinelGroup;
 use crate::machines;
-use crate::overview::{DeploymentKind, HealthProblem, Severity};
+use crate::overview::{CheckVerdict, HealthProblem, Severity};
 use crate::protection::{FailoverProtection, ProtectionCause};
 use crate::sample::NodeSample;
-use crate::sentinel::{MonitoredMasterView, address_of, has_flag, is_down};
-use client::{Address, InfoReply, MasterLinkStatus, attribute, printable};
+use crate::sentinel::{MonitoredMasterView, address_of, has_flag};
+use client::{Address, InfoReply, printable};
 use common::Error;
 use common::table::plural;
-use recovery::RestartWaitReason;
 
 /// The minimum number of Sentinels. With fewer, losing a single Sentinel can prevent a failover.
 pub const SENTINELS_MIN: usize = 3;
@@ -30,17 +28,20 @@ pub struct SentinelFindings {
 impl SentinelFindings {
     pub fn of(group: &SentinelGroup) -> SentinelFindings {
         let mut findings = SentinelFindings::of_failover(group);
-        let in_sync = in_sync::SyncReplicationFindings::of_sentinels(group);
-        findings.problems.extend(group.first.views.iter().filter_map(|view| recovery_advice(view, group)));
-        findings.problems.extend(in_sync.problems());
-        findings.problems.extend(protection::unconfirmed(&protection::monitored_masters(group)));
+        findings.problems.splice(0..0, incidents(group));
+        let in_sync = in_sync::SyncReplicationFindings::of_sentinels(group).summary();
+        let unconfirmed = protection::problems(&protection::monitored_masters(group));
+        let found = in_sync.chain(unconfirmed.into_iter().filter(HealthProblem::is_outage));
+        for finding in found.filter(|finding| !group.diagnosis.has_as_symptom(finding)) {
+            let passes = finding.verdict == CheckVerdict::Passes;
+            (if passes { &mut findings.notes } else { &mut findings.problems }).push(finding.text);
+        }
         findings.problems.extend(RejectedCommandFindings::of(group).problems);
-        findings.notes.extend(in_sync.warnings.into_iter().chain(in_sync.notes));
         findings
     }
 
-    /// Runs the checks that are specific to Sentinel failover. Synchronous replication and protection are left out,
-    /// because `rules::problems` checks them for every kind of deployment and would otherwise report them twice.
+    /// Runs the checks that are specific to Sentinel failover. The diagnosis, synchronous replication and protection are
+    /// left out, because `rules::problems` has them for every kind of deployment and would otherwise report them twice.
     fn of_failover(group: &SentinelGroup) -> SentinelFindings {
         let mut findings = SentinelFindings::default();
         findings.problems.extend(no_master(group));
@@ -65,29 +66,17 @@ impl SentinelFindings {
         self.notes.push(text);
     }
 
-    /// Reports Sentinels that count toward the majority but are unreachable, have a new ID, or are in TILT mode.
+    /// Reports Sentinels that have a new ID, or are in TILT mode.
     fn check_sentinels(&mut self, group: &SentinelGroup) {
-        let forget = if group.has_voters() {
-            "restart or replace its member"
-        } else if may_reset(group) {
-            "restart or replace it. If the others still list it after that, send them SENTINEL RESET, one at a time"
-        } else {
-            "restart it with its sentinel.conf if you can"
-        };
         for other in &group.others {
-            match &other.answer {
-                // Something is listening, but it rejects our credentials or is not a Sentinel.
-                Err(error) if error.is_reply() || matches!(error, Error::Refused { .. }) => {
-                    self.problem(format!("Sentinel {error}"));
-                }
-                Err(error) => self.problem(format!("Sentinel {error}: {forget}")),
-                Ok(answer) if answer.id != other.id => {
-                    self.problem(format!(
-                        "Sentinel {} has a new ID and is counted twice: {forget}",
-                        other.address
-                    ));
-                }
-                Ok(_) => {}
+            if other.answer.as_ref().is_ok_and(|answer| answer.id != other.id) {
+                // A reset Sentinel would forget the servers during an outage, and voters refuse the command.
+                let advice = if group.has_voters() || !group.diagnosis.problems.is_empty() {
+                    ""
+                } else {
+                    ". If that lasts, send SENTINEL RESET * to the others, one at a time"
+                };
+                self.problem(format!("Sentinel {} has a new ID and is counted twice{advice}", other.address));
             }
         }
         for (address, _) in group.answers().filter(|(_, answer)| answer.is_in_tilt()) {
@@ -105,7 +94,7 @@ impl SentinelFindings {
                 self.problem(format!("{name}: Sentinel {address} does not monitor this master"));
                 continue;
             };
-            if view.is_in_doubt() {
+            if view.is_in_doubt() || group.is_explained(address) {
                 continue;
             }
             let other_master = view.master_address();
@@ -122,14 +111,11 @@ impl SentinelFindings {
                 ));
             }
             for (other, other_answer) in group.answers().filter(|(other, _)| *other != address) {
-                let entry = view.sentinel(&other_answer.id);
-                if entry.is_some_and(is_down) {
-                    self.problem(format!("{name}: Sentinel {address} cannot reach Sentinel {other}"));
-                } else if entry.is_none() && other_answer.view(name).is_some() {
+                if view.sentinel(&other_answer.id).is_none() && other_answer.view(name).is_some() {
                     self.problem(format!("{name}: Sentinel {address} does not know Sentinel {other}"));
                 }
             }
-            if let Some(error) = &view.quorum_error {
+            if let Some(error) = view.quorum_error.as_ref().filter(|_| !group.diagnosis.lacks_majority) {
                 self.problem(format!("{name}: Sentinel {address} cannot start a failover: {error}"));
             }
         }
@@ -178,17 +164,10 @@ impl SentinelFindings {
     fn check_master(&mut self, view: &MonitoredMasterView, group: &SentinelGroup) {
         let name = view.name();
         let address = view.master_address();
-        if has_flag(&view.master, "failover_in_progress") {
+        if has_flag(&view.master, "failover_in_progress") && !group.diagnosis.lacks_majority {
             self.problem(format!("{name}: a failover is in progress"));
         }
-        // Report this only if we can reach the master. An unreachable one is reported below.
-        if is_down(&view.master) && !view.is_in_doubt() && group.info(&address).is_some() {
-            self.problem(format!(
-                "{name}: Sentinel {} reports that the master {address} is down",
-                group.seed
-            ));
-        }
-        let Some(answer) = self.answer(name, &address, group) else { return };
+        let Some(answer) = working_server(group, &address) else { return };
         if !answer.info.is_master() {
             self.problem(format!("{name}: {address} should be the master, but is a replica"));
         }
@@ -219,44 +198,13 @@ impl SentinelFindings {
         }
         for replica in &view.replicas {
             let address = address_of(replica);
-            if is_down(replica) {
-                let advice = if group.info(&address).is_some() {
-                    format!(", but it is running. {}", outages::check_network(DeploymentKind::Sentinel))
-                } else if may_reset(group) {
-                    format!(
-                        ". If it no longer exists, send SENTINEL RESET {name} to all Sentinels, one at a time"
-                    )
-                } else {
-                    String::new()
-                };
-                self.problem(format!(
-                    "{name}: Sentinel {} reports that the replica {address} is down{advice}",
-                    group.seed
-                ));
-            }
-            let Some(answer) = self.answer(name, &address, group) else { continue };
-            let lacks_master =
-                group.info(&master).is_none() && answer.info.link() == Some(MasterLinkStatus::Down);
-            if let Some(problem) = replication_problem(&answer.info, &master).filter(|_| !lacks_master) {
+            let Some(answer) = working_server(group, &address) else { continue };
+            if let Some(problem) =
+                replication_problem(&answer.info, &master).filter(|_| !group.is_explained(&master))
+            {
                 self.problem(format!("{name}: the replica {address} {problem}"));
             }
             self.check_password(view, &address, answer);
-        }
-    }
-
-    /// Returns a server's replies. If querying the server failed, records a problem and returns `None`.
-    fn answer<'a>(
-        &mut self,
-        name: &str,
-        address: &Address,
-        group: &'a SentinelGroup,
-    ) -> Option<&'a NodeSample> {
-        match group.servers.get(address)? {
-            Ok(answer) => Some(answer),
-            Err(error) => {
-                self.problem(format!("{name}: {error}"));
-                None
-            }
         }
     }
 
@@ -275,7 +223,40 @@ impl SentinelFindings {
     }
 }
 
-/// Returns the problems for an overview. Omits unreachable nodes, because the overview already shows their state.
+/// Returns the replies of a server, unless it is out of service.
+fn working_server<'a>(group: &'a SentinelGroup, address: &Address) -> Option<&'a NodeSample> {
+    group.servers.get(address)?.as_deref().ok().filter(|_| !group.is_explained(address))
+}
+
+/// Returns the texts of the diagnosis. For a node that rejects the login or is not a Sentinel, returns its error
+/// instead, which names the option to change.
+fn incidents(group: &SentinelGroup) -> Vec<String> {
+    let servers = group.servers.iter().map(|(address, answer)| (address, answer.as_ref().err()));
+    let sentinels = group.others.iter().map(|other| (&other.address, other.answer.as_ref().err()));
+    let (mut addresses, mut refusals) = (Vec::new(), Vec::new());
+    for (address, error) in servers.chain(sentinels).filter(|(address, _)| !group.is_explained(address)) {
+        if let Some(error) = error.filter(|error| error.is_reply() || matches!(error, Error::Refused { .. }))
+        {
+            addresses.push(address.to_string());
+            refusals.push(error.to_string());
+        }
+    }
+    let is_new = |problem: &&HealthProblem| {
+        problem.is_outage()
+            || problem.nodes.is_empty()
+            || !problem.nodes.iter().all(|node| addresses.contains(node))
+    };
+    group
+        .diagnosis
+        .problems
+        .iter()
+        .filter(is_new)
+        .map(HealthProblem::with_all_nodes)
+        .chain(refusals)
+        .collect()
+}
+
+/// Returns the problems for an overview.
 pub fn summary(mut group: SentinelGroup) -> Vec<HealthProblem> {
     group.others.retain(|other| other.answer.as_ref().is_ok_and(|answer| answer.id == other.id));
     // Skip servers that did not return INFO, because their replication state is unknown.
@@ -291,57 +272,16 @@ pub fn summary(mut group: SentinelGroup) -> Vec<HealthProblem> {
 pub fn outages(group: &SentinelGroup) -> Vec<String> {
     let mut problems = Vec::from_iter(no_master(group));
     problems.extend(super::group::problems(group));
-    for view in &group.first.views {
-        if is_down(&view.master) && !view.is_in_doubt() {
-            problems.push(format!("the master {} of {} is down", view.master_address(), view.name()));
-        }
-        problems.extend(view.quorum_error.clone());
-        problems.extend(recovery_advice(view, group));
-    }
+    // A partitioned voter may name a master that has long been replaced.
+    let found = group
+        .diagnosis
+        .problems
+        .iter()
+        .filter(|problem| problem.is_outage() && !group.is_explained(&group.seed));
+    problems.extend(found.map(HealthProblem::with_all_nodes));
+    let errors = group.first.views.iter().filter_map(|view| view.quorum_error.as_ref());
+    problems.extend(errors.map(|error| format!("{error}. 'balas sentinel check' finds the cause")));
     problems
-}
-
-/// Reports servers that hear from too few Sentinels. It is for a survey that began at a server, and so cannot ask the
-/// Sentinels.
-pub(super) fn missing_quorum<'a>(
-    samples: impl Iterator<Item = (&'a Address, &'a NodeSample)>,
-) -> impl Iterator<Item = HealthProblem> {
-    let counts = samples.filter_map(|(address, sample)| {
-        let count =
-            |name| attribute(sample.info.text("sentinel_quorum_missing"), ',', name)?.parse::<usize>().ok();
-        Some(((count("heard")?, count("needed")?), address))
-    });
-    by_text(counts.collect()).map(|((heard, needed), servers)| {
-        Severity::Warning.problem(format!(
-            "the Sentinels have no quorum: a failover needs {needed}, but {heard} can reach {servers}. Restart the \
-             others, and run 'balas sentinel check'"
-        ))
-    })
-}
-
-/// Whether SENTINEL RESET is safe. A reset Sentinel learns the replicas from the master, so during an outage it would
-/// forget the servers that have the data. Voters refuse it.
-fn may_reset(group: &SentinelGroup) -> bool {
-    let serves = |info: &InfoReply| info.is_master() && info.text(RestartWaitReason::FIELD).is_empty();
-    let is_up = |view: &MonitoredMasterView| {
-        !is_down(&view.master) && group.info(&view.master_address()).is_some_and(serves)
-    };
-    !group.has_voters() && group.first.views.iter().all(is_up)
-}
-
-/// Returns the command that ends an outage with the most advanced replica, if the master is down.
-fn recovery_advice(view: &MonitoredMasterView, group: &SentinelGroup) -> Option<String> {
-    if !is_down(&view.master) || view.is_joining() || group.info(&view.master_address()).is_some() {
-        return None;
-    }
-    let offsets = view.servers().filter_map(|address| Some((group.info(&address)?.offset(), address)));
-    let source = offsets.max().map_or("HOST:PORT".to_owned(), |(_, address)| address.to_string());
-    Some(format!(
-        "{}: the master is down. If the Sentinels do not replace it, restart it. If it is lost, run: balas sentinel \
-         recover {} --data-from {source}",
-        view.name(),
-        group.seed
-    ))
 }
 
 fn placement<'a>(view: &'a MonitoredMasterView, group: &SentinelGroup) -> machines::GroupPlacement<'a> {
@@ -379,13 +319,12 @@ fn replication_problem(info: &InfoReply, master: &Address) -> Option<String> {
     if !is_same(&followed, master) {
         return Some(format!("replicates {followed} instead of {master}"));
     }
-    if info.refuses_master() {
-        return Some(format!(
+    info.refuses_master().then(|| {
+        format!(
             "keeps its data because the master has lost its own. REPLICAOF {} {} discards it",
             followed.host, followed.port
-        ));
-    }
-    (!info.is_linked()).then(|| "has no link to the master".to_owned())
+        )
+    })
 }
 
 /// Whether two addresses refer to the same endpoint, resolving hostnames if necessary.
@@ -447,6 +386,7 @@ mod tests {
             first: sentinel(1),
             others: vec![other(2), other(3)],
             servers,
+            diagnosis: Default::default(),
         }
     }
 
@@ -500,32 +440,11 @@ mod tests {
         assert_problem("127.0.0.1:2 does not know Sentinel 127.0.0.1:1", |group| {
             other(group).views[0].sentinels.remove(0);
         });
-        assert_problem("127.0.0.1:2 cannot reach Sentinel 127.0.0.1:1", |group| {
-            other(group).views[0].sentinels[0] = entry(1, "flags:sentinel,disconnected");
-        });
         assert_problem("127.0.0.1:2 does not monitor", |group| other(group).views.clear());
         assert_problem("cannot start a failover: NOQUORUM", |group| {
             other(group).views[0].quorum_error = Some("NOQUORUM 1 usable Sentinels".into());
         });
         assert_problem("counted twice", |group| group.others[0].id = "old".into());
-    }
-
-    #[test]
-    fn a_reset_is_advised_only_while_the_master_is_up() {
-        let mut group = group();
-        let silence = |port| Error::not_ready(&Address::local(port), "has not answered");
-        group.others[0].answer = Err(silence(2));
-        group.first.views[0].replicas[1] = entry(6381, "flags:slave,s_down");
-        group.servers.insert(Address::local(6381), Err(silence(6381)));
-        let text = SentinelFindings::of(&group).problems.concat();
-        assert!(text.matches("SENTINEL RESET").count() == 2 && !text.contains("recover"), "{text}");
-
-        group.first.views[0].master = entry(MASTER, "flags:master,s_down");
-        group.servers.insert(Address::local(MASTER), Err(silence(MASTER)));
-        for text in [SentinelFindings::of(&group).problems.concat(), outages(&group).concat()] {
-            let command = "balas sentinel recover 127.0.0.1:1 --data-from 127.0.0.1:6380";
-            assert!(text.contains(command) && !text.contains("RESET"), "{text}");
-        }
     }
 
     #[test]
@@ -551,9 +470,6 @@ mod tests {
         assert_problem("6380 reports that it is a master", set(6380, "role:master"));
         assert_problem("6380 replicates 127.0.0.1:1 instead", {
             set(6380, "role:slave\nmaster_host:127.0.0.1\nmaster_port:1\nmaster_link_status:up")
-        });
-        assert_problem("has no link to the master", {
-            set(6380, "role:slave\nmaster_host:localhost\nmaster_port:6379\nmaster_link_status:down")
         });
         assert_problem("should be the master, but is a replica", set(MASTER, "role:slave"));
         assert_problem("has no replica", |group| group.first.views[0].replicas.clear());

@@ -6,7 +6,7 @@
 use super::names::KeyNameSegment;
 use super::report::PrefixUsage;
 use super::sums::{UsageBreakdown, WeightedTotals};
-use client::printable;
+use client::printable_key;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -126,7 +126,7 @@ impl PrefixNode {
         let mut prefixes: Vec<PrefixUsage> = inner.collect();
         prefixes.sort_by_key(|prefix| Reverse(prefix.amount.bytes));
         PrefixUsage {
-            name: printable(path) + if prefixes.is_empty() { "" } else { "*" },
+            name: printable_key(path) + if prefixes.is_empty() { "" } else { "*" },
             amount: self.by_type.total().amount(),
             types: self.by_type.parts(type_name),
             prefixes,

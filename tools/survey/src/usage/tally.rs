@@ -49,7 +49,7 @@ impl UsageAccumulator {
         let rank = self.largest.partition_point(|large| large.bytes >= key.bytes);
         if rank < LARGEST_KEYS {
             let large = LargeKey {
-                name: printable(name) + if name.len() == NAME_BYTES_MAX { "…" } else { "" },
+                name: client::printable_key(name) + if name.len() == NAME_BYTES_MAX { "…" } else { "" },
                 type_name: printable(key.type_name),
                 bytes: key.bytes,
                 has_expiry: key.has_expiry,

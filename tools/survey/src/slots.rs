@@ -6,7 +6,7 @@ use client::topology::SlotRange;
 const RANGES_MAX: usize = 4;
 
 /// Returns `slot 7`, `slots 0-99, 200`, or `900 slots in 5 ranges`.
-pub(super) fn named(ranges: &[SlotRange]) -> String {
+pub(crate) fn named(ranges: &[SlotRange]) -> String {
     let texts = || ranges.iter().map(SlotRange::to_string).collect::<Vec<_>>().join(", ");
     match count(ranges) {
         1 => format!("slot {}", texts()),
@@ -16,7 +16,7 @@ pub(super) fn named(ranges: &[SlotRange]) -> String {
 }
 
 /// Like [`named`], but appends the singular or plural form of a verb.
-pub(super) fn subject(ranges: &[SlotRange], [one, several]: [&str; 2]) -> String {
+pub(crate) fn subject(ranges: &[SlotRange], [one, several]: [&str; 2]) -> String {
     format!("{} {}", named(ranges), if count(ranges) == 1 { one } else { several })
 }
 
