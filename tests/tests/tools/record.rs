@@ -66,7 +66,7 @@ impl Recording {
     }
 
     /// Returns the lines of all nodes that have reached the disk.
-    fn commands(&self) -> String {
+    pub(super) fn commands(&self) -> String {
         let files =
             (1..).map_while(|node| fs::File::open(self.path().join(format!("commands-{node}.lz4"))).ok());
         let mut text = Vec::new();
@@ -173,8 +173,33 @@ fn the_master_of_a_sentinel_is_recorded_until_it_is_replaced() {
     let mut recording = Recording::start(&group.sentinels[0].address());
     run(&group.servers[0], &["SET key value"]);
     wait_until("the command is on disk", SOON, || recording.commands().contains(r#""SET""#));
+    // A Sentinel is no client.
+    let hellos = || group.servers[0].info("cmdstat_publish");
+    let before = hellos();
+    wait_until("the Sentinel publishes", SOON, || hellos() != before);
     group.servers[0].ok(&["REPLICAOF", "127.0.0.1", &group.servers[1].port.to_string()]);
     assert_output(recording.finish(), 1, "ended early");
+    assert!(!recording.commands().contains("__sentinel__"), "{}", recording.commands());
+}
+
+#[test]
+fn a_recording_continues_without_a_replica_and_says_so() {
+    let master = Server::start(Kind::Balas, &[NO_DELAY]);
+    let follow = format!("replicaof 127.0.0.1 {}", master.port);
+    let mut replica = Server::start(Kind::Balas, &[&follow]);
+    let _closed = Server::start(Kind::Balas, &[&follow, "user default on nopass ~* &* +@all -monitor"]);
+    wait_until("the replicas are online", SOON, || {
+        ["slave0", "slave1"].iter().all(|name| master.info(name).contains("state=online"))
+    });
+    assert_output(Recording::start(&format!("{} --replicas", master.address())).finish(), 1, "+monitor");
+    let mut recording = Recording::start(&master.address());
+    replica.kill();
+    wait_until("both are missed", SOON, || {
+        recording.log().matches("reads on a replica are missing").count() == 2
+    });
+    run(&master, &["SET key value"]);
+    recording.stop("INT");
+    recording.assert_replays("The reads on a replica are missing");
 }
 
 #[test]
@@ -185,7 +210,7 @@ fn a_cluster_is_recorded_with_the_reads_on_its_replicas() {
     for master in cluster.nodes.iter().filter(|node| node.is_master()) {
         wait_until("the replica is online", SOON, || master.info("slave0").contains("state=online"));
     }
-    let mut recording = Recording::start(&format!("{} --replicas", cluster.nodes[0].address()));
+    let mut recording = Recording::start(&cluster.nodes[0].address());
     ["a", "b", "c"].iter().for_each(|key| drop(owner(key).call(&["INCR", key])));
     for replica in cluster.nodes.iter().filter(|node| !node.is_master()) {
         let mut client = replica.client();
@@ -213,5 +238,5 @@ fn a_source_with_tls_is_recorded() {
     let mut recording = Recording::start(&format!("{port} {}", authority.cli_options("node").join(" ")));
     server.ok(&["SET", "key", &"x".repeat(300_000)]);
     recording.stop("INT");
-    recording.assert_replays("Compared 1 of 1 command");
+    recording.assert_replays("Covered 1 of 1 command");
 }

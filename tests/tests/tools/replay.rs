@@ -9,6 +9,7 @@ use balas_tests::process::{Process, signal};
 use balas_tests::resp::{Client, encode};
 use balas_tests::server::{Kind, Server};
 use balas_tests::wait::{SOON, wait_until};
+use command_table::{CommandTable, ProcessMode};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -24,7 +25,17 @@ fn replay_line(recording: &Recording, against: &Path) -> String {
 
 fn report(line: &str) -> (Option<i32>, Value) {
     let output = command(Kind::Balas, &format!("{line} --json")).output().unwrap();
-    (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}")))
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    let rows = report["commands"].as_object().unwrap().values();
+    let counts =
+        rows.flat_map(|row| ["equal", "different", "not_covered"].map(|name| row[name].as_u64().unwrap()));
+    assert_eq!(report["calls"], counts.sum::<u64>(), "{report}");
+    (output.status.code(), report)
+}
+
+/// Returns the calls of a command that are equal, different and not covered.
+fn counts(report: &Value, name: &str) -> [u64; 3] {
+    ["equal", "different", "not_covered"].map(|column| report["commands"][name][column].as_u64().unwrap_or(0))
 }
 
 fn shell_script(dir: &TempDir, body: &str) -> PathBuf {
@@ -171,7 +182,7 @@ fn a_varying_reply_hides_neither_a_failed_script_nor_a_wrong_message() {
     }
     recording.stop("INT");
     let (code, report) = replay_with_faults(&recording, FAULTS);
-    let counts = ["eval", "(messages)"].map(|name| &report["commands"][name]["different"]);
+    let counts = [&report["commands"]["eval"], &report["messages"]].map(|row| &row["different"]);
     assert_eq!((code, json!(counts)), (Some(1), json!([1, 1])), "{report}");
 }
 
@@ -206,16 +217,194 @@ fn time_chance_and_the_state_of_clients_are_no_differences() {
         recording.stop("INT");
 
         let (code, report) = report(&replay_line(&recording, &kind.program()));
-        assert_eq!(code, Some(0), "{report}");
+        assert_eq!((code, &report["difference_count"]), (Some(2), &json!(0)), "{report}");
         let count = |name: &str, column: &str| report["commands"][name][column].as_u64().unwrap();
-        for name in ["blpop", "hset", "exec", "discard", "subscribe", "(messages)", "decr"] {
+        for name in ["blpop", "hset", "exec", "discard", "subscribe"] {
             assert_eq!((count(name, "equal"), count(name, "errors")), (1, 0), "{name}: {report}");
         }
+        assert_eq!([count("xadd", "equal"), count("eval", "errors")], [40, 0], "{report}");
+        assert_eq!(report["messages"]["equal"], 1, "{report}");
+    }
+}
+
+#[test]
+fn each_recorded_command_counts_once() {
+    let server = Server::start(Kind::Stock, &[NO_DELAY, "unixsocket server.sock"]);
+    let sha = server.ask(&["SCRIPT", "LOAD", "redis.call('INCR', 'a') return redis.call('PTTL', 'b')"]);
+    let (hidden, missing) = (format!("EVALSHA {sha} 0"), format!("EVALSHA {} 0", "1".repeat(40)));
+    #[rustfmt::skip]
+    let lines = [
+        "MULTI", "MULTI", "EXEC", "EXEC", "DISCARD", "WATCH b", "RESET", "HELLO 3", "SELECT 1", "SET b 1 EX 1000",
+        "LPUSH b 1", "BLPOP jobs 0.001", "RPUSH jobs 1", "SPUBLISH news 1", "UNSUBSCRIBE news", "INFO server", &hidden,
+        &missing, "EVAL return{redis.call('PTTL','b'),redis.call('TIME')} 0", "CLIENT NO-TOUCH ON", "GET",
+    ];
+    let mut recording = Recording::start(&server.address());
+    let mut clients = [server.client(), server.client(), unix_client(&server), unix_client(&server)];
+    let mut random = fastrand::Rng::with_seed(157);
+    for _ in 0..1500 {
+        let (client, line) = (&mut clients[random.usize(..4)], lines[random.usize(..lines.len())]);
+        if line.starts_with("UNSUBSCRIBE") {
+            server.client().call_line(line);
+        } else {
+            client.call_line(line);
+        }
+    }
+    recording.stop("INT");
+    let (_, report) = report(&replay_line(&recording, &Kind::Stock.program()));
+    assert_eq!(report["difference_count"], 0, "{report}");
+    let commands = recording.commands().to_lowercase();
+    let of_clients = Vec::from_iter(commands.lines().filter(|line| !line.contains(" lua] ")));
+    assert_eq!(report["calls"], of_clients.len(), "{report}");
+    for name in report["commands"].as_object().unwrap().keys() {
+        let start = format!("] \"{}\"", name.replace('|', "\" \""));
+        let recorded = of_clients.iter().filter(|line| line.contains(&start)).count();
+        assert_eq!(counts(&report, name).iter().sum::<u64>(), recorded as u64, "{name}: {report}");
+    }
+}
+
+/// Connects to the server's Unix socket through a relay.
+fn unix_client(server: &Server) -> Client {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = Client::connect_to(listener.local_addr().unwrap()).unwrap();
+    let mut front = listener.accept().unwrap().0;
+    let mut back = UnixStream::connect(server.dir.join("server.sock")).unwrap();
+    let (mut replies, mut to_front) = (back.try_clone().unwrap(), front.try_clone().unwrap());
+    thread::spawn(move || io::copy(&mut replies, &mut to_front));
+    thread::spawn(move || (io::copy(&mut front, &mut back), back.shutdown(Shutdown::Both)));
+    client
+}
+
+#[test]
+fn the_clients_of_a_unix_socket_are_kept_apart() {
+    let server = Server::start(Kind::Stock, &[NO_DELAY, "unixsocket server.sock"]);
+    let mut recording = Recording::start(&server.address());
+    let [mut worker, mut one, mut other] = [(); 3].map(|()| unix_client(&server));
+    one.call_line("MULTI");
+    other.call_line("MULTI");
+    worker.send(&["BRPOP", "jobs", "0"]);
+    wait_until("it is blocked", SOON, || server.info_number("blocked_clients") == 1);
+    ["LPUSH jobs 1", "EXEC"].iter().for_each(|line| drop(one.call_line(line)));
+    worker.receive();
+    for line in ["EVAL assert(redis.call('EXISTS','jobs')==0) 0", "EXEC"] {
+        other.call_line(line);
+    }
+    recording.stop("INT");
+    let (code, report) = report(&replay_line(&recording, &Kind::Stock.program()));
+    let figures = ["multi", "exec", "brpop", "eval"].map(|name| counts(&report, name)[0]);
+    assert_eq!((code, figures), (Some(0), [2, 2, 1, 1]), "{report}");
+}
+
+#[test]
+fn a_script_is_covered_if_the_source_or_any_client_reveals_its_code() {
+    const SCRIPT: &str = "return redis.call('XADD', KEYS[1], '*', 'a', redis.call('INCR', 'runs'))";
+    for (kind, option, is_sent_later, expected) in [
+        (Kind::Stock, "", false, [0, 0, 3]),
+        (Kind::Stock, "", true, [3, 0, 0]),
+        // The first call fails with NOSCRIPT, as on the source.
+        (Kind::Stock, "--flush-scripts", false, [4, 0, 0]),
+        (Kind::Valkey9, "", false, [3, 0, 0]),
+    ] {
+        let server = Server::start(kind, &[NO_DELAY]);
+        let mut client = server.client();
+        let sha = client.ask(&["SCRIPT", "LOAD", SCRIPT]);
+        let mut recording = Recording::start(format!("{} {option}", server.address()).trim_end());
+        for _ in 0..3 {
+            if client.ask(&["EVALSHA", &sha, "1", "events"]).contains("NOSCRIPT") {
+                client.call(&["SCRIPT", "LOAD", SCRIPT]);
+                client.call(&["EVALSHA", &sha, "1", "events"]);
+            }
+            client.call_line("XADD events * a b");
+        }
+        client.call_line("EVAL assert(redis.call('GET','runs')=='3') 0");
+        if is_sent_later {
+            client.call(&["EVAL", SCRIPT, "1", "events"]);
+        }
+        recording.stop("INT");
+        let (code, report) = report(&replay_line(&recording, &kind.program()));
+        let figures = ["evalsha", "xadd"].map(|name| counts(&report, name));
+        assert_eq!(figures, [expected, [3, 0, 0]], "{option}: {report}");
+        let is_covered = expected[2] == 0;
+        assert_eq!(code, Some(if is_covered { 0 } else { 2 }), "{option}: {report}");
+        assert_eq!(report["notes"].to_string().contains("--flush-scripts"), !is_covered, "{report}");
         assert_eq!(
-            [count("xadd", "equal"), count("eval", "errors"), count("evalsha", "not_replayed")],
-            [40, 0, 1]
+            (&report["commands"]["eval"]["errors"], &report["data"]["equal_keys"]),
+            (&json!(0), &json!(2))
         );
     }
+}
+
+#[test]
+fn a_limiter_is_covered_unless_it_counts_wrongly() {
+    macro_rules! limiter {
+        ($key:literal, $step:literal) => {
+            concat!(
+                "EVAL redis.call('SET',KEYS[1],0,'EX',9000,'NX')return{redis.call('INCRBY',KEYS[1],",
+                $step,
+                "),redis.call('PTTL',KEYS[1])} 1 ",
+                $key
+            )
+        };
+    }
+    const FAULTS: &[(&str, &str)] =
+        &[(limiter!("new", 1), limiter!("new", 2)), (limiter!("old", 1), limiter!("old", 2))];
+    let server = Server::start(Kind::Balas, &[NO_DELAY]);
+    run(&server, &["SET old 0 EX 9000"]);
+    let lines = [vec![FAULTS[0].0; 10], vec![FAULTS[1].0; 10]].concat();
+    let recording = Recording::of(&server, &lines);
+    let figures = |(code, report): &(Option<i32>, Value)| {
+        json!([
+            code,
+            counts(report, "eval"),
+            report["data"]["equal_keys"],
+            report["data"]["not_comparable_keys"]
+        ])
+    };
+    let right = report(&replay_line(&recording, &Kind::Balas.program()));
+    assert_eq!(figures(&right), json!([0, [20, 0, 0], 2, 0]), "{right:?}");
+    // Only the first call, which sets the TTL itself, cannot have computed its count from the clock.
+    let wrong = replay_with_faults(&recording, FAULTS);
+    assert_eq!(figures(&wrong), json!([1, [0, 1, 19], 0, 2]), "{wrong:?}");
+}
+
+#[test]
+fn what_a_script_stores_by_chance_or_from_a_ttl_is_not_covered() {
+    // The faults stand for both references making the same choice, and reading the same TTL.
+    const FAULTS: &[(&str, &str)] = &[
+        ("EVAL redis.call('SET','key:'..math.random(1,1),1) 0", "EVAL redis.call('SET','key:2',1) 0"),
+        ("EVAL redis.call('SET','copy',redis.call('PTTL','lock')) 0", "EVAL redis.call('SET','copy',1) 0"),
+    ];
+    let server = Server::start(Kind::Balas, &[NO_DELAY]);
+    run(&server, &["SET lock 1 EX 9000"]);
+    let (code, report) = replay_with_faults(&Recording::of(&server, &[FAULTS[0].0, FAULTS[1].0]), FAULTS);
+    assert_eq!((code, &report["data"]["not_comparable_keys"]), (Some(2), &json!(2)), "{report}");
+}
+
+#[test]
+fn an_error_is_equal_only_as_often_as_the_source_had_it() {
+    let server = Server::start(Kind::Stock, &[NO_DELAY]);
+    let library =
+        "#!lua name=a\nredis.register_function('add', function() redis.call('XADD', 's', '*', 'a', 1) end)";
+    server.call(&["FUNCTION", "LOAD", library]);
+    // A function's entry gets the current time, so the recorded IDs after it are too small.
+    let lines = ["XADD s 0-0 a 1", "FCALL add 0", "XADD s * a 2", "XADD s * a 3"];
+    let (code, report) = report(&replay_line(&Recording::of(&server, &lines), &Kind::Stock.program()));
+    assert_eq!((code, counts(&report, "xadd")), (Some(2), [1, 0, 2]), "{report}");
+}
+
+#[test]
+fn each_command_with_a_time_argument_is_classified() {
+    // Relative times mean the same in a replay.
+    const DURATIONS: &[&str] = &["seconds", "milliseconds", "timeout", "min-idle-time", "ttl", "time"];
+    commands::register();
+    let table = CommandTable::new(ProcessMode::Server, &[]);
+    let with_time = Vec::from_iter(table.each().filter(|command| {
+        let mut words = command.docs.syntax.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+        let is_time = |word: &str| ["time", "second", "ttl", "ABSTTL"].iter().any(|part| word.contains(part));
+        words.any(|word| is_time(word) && !DURATIONS.contains(&word))
+    }));
+    let unclassified = with_time.iter().filter(|command| replay::time_argument(command).is_none());
+    let names = Vec::from_iter(unclassified.map(|command| &command.full_name));
+    assert!(with_time.len() > 15 && names.is_empty(), "add these to tools/replay/src/times.rs: {names:?}");
 }
 
 #[test]
@@ -226,7 +415,10 @@ fn an_old_recording_keeps_its_ttls_and_stream_ids() {
     let recording = forged(&server, &[
         "EVAL assert(redis.call('TTL','saved')>600000) 0",
         "SET a 1 EXAT 1000003600", "SET b 1", "PEXPIREAT b 1000003600000", "SET past 1 EXAT 999999999",
-        "XADD stream * a b", "EVAL assert(redis.call('XDEL','stream','1000000000000-0')==1) 0",
+        "EVAL redis.call('XADD','stream','*','a','b') 0", "XADD stream * a b",
+        "EVAL assert(redis.call('XDEL','stream','1000000000000-0','1000000000000-1')==2) 0",
+        r"EVAL #!lua\nredis.call('EXPIREAT','saved',redis.call('TIME')[1]+ARGV[#ARGV]) 0 3600",
+        "EVAL assert(math.abs(redis.call('TTL','saved')-3600)<600) 0",
     ]);
     edit_manifest(&recording, |manifest| {
         manifest["started_unix_ms"] = (manifest["started_unix_ms"].as_u64().unwrap() - 7 * 86_400_000).into()
@@ -271,7 +463,7 @@ fn neither_commands_nor_directives_reach_other_servers_or_files() {
             ("get", "equal"),
         ];
         let figures = figures.map(|(name, column)| &report["commands"][name][column]);
-        assert_eq!((code, json!(figures)), (Some(0), json!([3, 1, 1, 0, 1])), "{report}");
+        assert_eq!((code, json!(figures)), (Some(2), json!([3, 1, 1, 0, 1])), "{report}");
         assert!(!report.to_string().contains("secret-"), "{report}");
     }
     other.set_nonblocking(true).unwrap();
@@ -301,7 +493,8 @@ fn a_replay_that_cannot_tell_exits_with_2() {
 
     for (line, against, reason) in [
         ("PING", &program, "no command used a key"),
-        ("EVAL return(redis.call('TIME')) 0", &program, "depend on time or chance"),
+        ("EVAL return(redis.call('INFO')) 0", &program, "1 dependent on time, chance or internals (EVAL)"),
+        ("INCRBY counter x", &program, "1 failed in the replay, but not on the source (INCRBY)"),
         ("BF.ADD filter a", &Kind::Stock.program(), "no command BF.ADD"),
     ] {
         assert_output(balas(&replay_line(&forged(&server, &[line]), against)), 2, reason);
@@ -328,7 +521,13 @@ fn a_replay_that_cannot_tell_exits_with_2() {
         }
         fs::write(&path, intact).unwrap();
     }
-    assert_output(with(&program), 0, "agree");
+    let (code, text) = with(&program);
+    assert!(code == Some(0) && text.starts_with("Covered 1 of 1 command (100.0%).\nKeys: 1 equal"), "{text}");
+    assert_output(with(&Kind::Stock.program()), 0, "agree on what was covered, but the source runs Balas");
+    if cfg!(target_os = "linux") {
+        edit_manifest(&recording, |manifest| manifest["dataset_bytes"] = (1_u64 << 50).into());
+        assert_output(with(&program), 2, "three copies of the data");
+    }
 }
 
 #[test]
@@ -338,7 +537,10 @@ fn a_signal_ends_a_replay_and_its_servers() {
     let mut tool = command(Kind::Balas, &replay_line(&recording, &Kind::Balas.program()));
     let mut replay = Process::with_log(tool.env("TMPDIR", &*temporary), &dir.join("log")).unwrap();
     let log = || fs::read_to_string(dir.join("log")).unwrap();
-    wait_until("the servers run", SOON, || log().contains("Replaying"));
+    wait_until("the servers start", SOON, || {
+        let mut folders = fs::read_dir(&*temporary).unwrap().flatten();
+        folders.any(|folder| fs::read_dir(folder.path()).is_ok_and(|files| files.count() > 3))
+    });
     signal(replay.pid(), "INT");
     assert_output((replay.wait().code(), log()), 2, "interrupted");
     assert_eq!(fs::read_dir(&*temporary).unwrap().count(), 0);

@@ -23,9 +23,15 @@ pub struct RecordArgs {
     /// How long to record, such as 30s or 1h. Ctrl-C stops earlier
     #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
     pub(crate) duration: Duration,
-    /// Also record the commands that clients send to replicas
+    /// Fail if a replica cannot be recorded, instead of continuing without it
     #[arg(long)]
     pub(crate) replicas: bool,
+    /// Record only the masters
+    #[arg(long, conflicts_with = "replicas")]
+    pub(crate) no_replicas: bool,
+    /// Run SCRIPT FLUSH on nodes without SCRIPT SHOW, so that clients send their scripts again. A client that does not handle NOSCRIPT fails
+    #[arg(long)]
+    pub(crate) flush_scripts: bool,
     /// Stop if a node holds more than this for the recorder
     #[arg(long, value_name = "MIB", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) max_buffer: u32,

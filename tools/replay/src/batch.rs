@@ -1,9 +1,9 @@
 //! Encodes steps as one pipeline, and reads a server's replies to it.
 
 use crate::reply::{Order, Reply};
-use crate::rules::{self, Comparison, Treatment};
+use crate::rules::{self, Treatment};
 use crate::servers::{Server, read_pushes};
-use crate::traffic::{Call, Step, StepKind};
+use crate::traffic::{Call, Request, Step, StepKind};
 use client::ClientError;
 use protocol::Value;
 use protocol::reply::write_command;
@@ -25,10 +25,12 @@ enum Framing {
 
 #[derive(Default)]
 pub(crate) struct Batch {
-    /// Each call, with the number of its step.
-    pub calls: Vec<(u64, Call)>,
-    /// Each request, with the index of its call. The others set up the connection.
-    requests: Vec<(Framing, Option<usize>)>,
+    /// Each call, with the number of its step and the index of its first reply.
+    pub calls: Vec<(u64, usize, Call)>,
+    /// How each request of the calls is compared.
+    orders: Vec<Order>,
+    /// Each command that is sent, with the index of its reply. The others set up the connection.
+    sent: Vec<(Framing, Option<usize>)>,
     encoded: Vec<u8>,
     memory_bytes: usize,
     steps: usize,
@@ -40,7 +42,7 @@ pub(crate) struct Batch {
 }
 
 pub(crate) struct Replies {
-    pub of_calls: Vec<Reply>,
+    pub of_requests: Vec<Reply>,
     /// The messages that the recorded subscriptions received.
     pub messages: Reply,
 }
@@ -50,12 +52,13 @@ impl Batch {
         self.calls.len() >= CALLS_MAX || self.memory_bytes >= BYTES_MAX || self.ends_with_subscription
     }
 
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &Request> + Clone {
+        self.calls.iter().flat_map(|(_, _, call)| &call.requests)
+    }
+
     pub(crate) fn add(&mut self, number: u64, step: Step) {
         self.steps += 1;
-        if step.kind == StepKind::Subscription {
-            self.ends_with_subscription = true;
-            return self.calls.extend(step.calls.into_iter().map(|call| (number, call)));
-        }
+        self.ends_with_subscription = step.kind == StepKind::Subscription;
         if self.is_resp3.replace(step.is_resp3) != Some(step.is_resp3) {
             self.add_own(Framing::Alone, &["HELLO", if step.is_resp3 { "3" } else { "2" }]);
         }
@@ -66,23 +69,30 @@ impl Batch {
                 StepKind::Transaction if at > 0 => Framing::Queued,
                 _ => Framing::Alone,
             };
-            self.add_call(framing, &call);
-            self.memory_bytes += call.memory_bytes();
-            self.calls.push((number, call));
+            let first = self.orders.len();
+            for request in &call.requests {
+                if !self.ends_with_subscription {
+                    self.add_request(framing, request);
+                }
+                self.orders.push(request.comparison.order);
+                self.memory_bytes += request.memory_bytes();
+            }
+            self.calls.push((number, first, call));
         }
     }
 
-    fn add_call(&mut self, framing: Framing, call: &Call) {
-        let name = call.command.full_name.as_str();
-        if !["exec", "discard"].contains(&name) && self.db.replace(call.db) != Some(call.db) {
-            self.add_own(framing, &["SELECT", &call.db.to_string()]);
+    fn add_request(&mut self, framing: Framing, request: &Request) {
+        let name = request.command.full_name.as_str();
+        if !["exec", "discard"].contains(&name) && self.db.replace(request.db) != Some(request.db) {
+            self.add_own(framing, &["SELECT", &request.db.to_string()]);
         }
-        let would_wait = framing == Framing::Alone && rules::treatment(call.command) == Treatment::Blocking;
+        let would_wait =
+            framing == Framing::Alone && rules::treatment(request.command) == Treatment::Blocking;
         if would_wait {
             self.add_own(Framing::Alone, &["MULTI"]);
         }
-        write_command(&mut self.encoded, call.args.as_argv().iter());
-        self.requests.push((if would_wait { Framing::Queued } else { framing }, Some(self.calls.len())));
+        write_command(&mut self.encoded, request.args.as_argv().iter());
+        self.sent.push((if would_wait { Framing::Queued } else { framing }, Some(self.orders.len())));
         match name {
             _ if would_wait => self.add_own(Framing::Exec, &["EXEC"]),
             // Otherwise, another client's transaction could fail.
@@ -95,52 +105,48 @@ impl Batch {
 
     fn add_own(&mut self, framing: Framing, command: &[&str]) {
         write_command(&mut self.encoded, command.iter().map(|word| word.as_bytes()));
-        self.requests.push((framing, None));
+        self.sent.push((framing, None));
     }
 
     pub(crate) fn run(&self, server: &mut Server) -> Result<Replies, ClientError> {
-        let mut replies: Vec<Option<Reply>> = self.calls.iter().map(|_| None).collect();
+        let mut replies: Vec<Option<Reply>> = self.orders.iter().map(|_| None).collect();
         let kept_bytes = if self.steps == 1 { usize::MAX } else { KEPT_REPLY_BYTES };
-        let mut keep = |call: Option<usize>, value| {
-            if let Some(at) = call {
-                let order = if let Comparison::Content(order) = self.calls[at].1.comparison {
-                    order
-                } else {
-                    Order::Fixed
-                };
-                replies[at] = Some(Reply::new(value, order, kept_bytes));
+        let mut keep = |index: Option<usize>, value| {
+            if let Some(at) = index {
+                replies[at] = Some(Reply::new(value, self.orders[at], kept_bytes));
             }
         };
         let connection = server.recorded.connection();
         connection.write(&self.encoded)?;
         let mut queued = Vec::new();
         let mut is_any_refused = false;
-        for &(framing, call) in &self.requests {
+        for &(framing, index) in &self.sent {
             match (framing, connection.reply()?) {
-                (Framing::Alone, Value::Error(text)) if call.is_none() => {
+                (Framing::Alone, Value::Error(text)) if index.is_none() => {
                     return Err(ClientError::Reply(String::from_utf8_lossy(&text).into_owned()));
                 }
-                (Framing::Queued, Value::Status(_)) => queued.push(call),
+                (Framing::Queued, Value::Status(_)) => queued.push(index),
                 (Framing::Queued, refusal) => {
                     is_any_refused = true;
-                    keep(call, refusal);
+                    keep(index, refusal);
                 }
                 (Framing::Exec, Value::Array(results)) if results.len() == queued.len() => {
-                    keep(call, Value::Integer(results.len() as i64));
-                    queued.drain(..).zip(results).for_each(|(call, result)| keep(call, result));
+                    keep(index, Value::Integer(results.len() as i64));
+                    queued.drain(..).zip(results).for_each(|(index, result)| keep(index, result));
                 }
                 (Framing::Exec, failure) => {
-                    keep(call, if is_any_refused { Value::Error(ABORTED.into()) } else { failure });
-                    queued.drain(..).for_each(|call| keep(call, Value::Error(ABORTED.into())));
+                    keep(index, if is_any_refused { Value::Error(ABORTED.into()) } else { failure });
+                    queued.drain(..).for_each(|index| keep(index, Value::Error(ABORTED.into())));
                 }
-                (Framing::Alone, value) => keep(call, value),
+                (Framing::Alone, value) => keep(index, value),
             }
             is_any_refused &= framing != Framing::Exec;
         }
 
         let subscription = self.calls.last().filter(|_| self.ends_with_subscription);
-        if let Some((_, call)) = subscription {
-            server.subscriber.connection().queue(&Vec::from_iter(call.args.as_argv().iter()));
+        let subscription = subscription.and_then(|(_, _, call)| call.requests.last());
+        if let Some(request) = subscription {
+            server.subscriber.connection().queue(&Vec::from_iter(request.args.as_argv().iter()));
         }
         let (mut messages, mut confirmations) = (Vec::new(), Vec::new());
         read_pushes(server.subscriber.connection(), |push| match push.items() {
@@ -150,9 +156,9 @@ impl Batch {
             }
             _ => confirmations.push(push),
         })?;
-        keep(subscription.map(|_| self.calls.len() - 1), Value::Array(confirmations));
+        keep(subscription.map(|_| self.orders.len() - 1), Value::Array(confirmations));
         Ok(Replies {
-            of_calls: replies.into_iter().map(|reply| reply.expect("each call has a request")).collect(),
+            of_requests: replies.into_iter().map(|reply| reply.expect("each request is sent")).collect(),
             messages: Reply::new(Value::Array(messages), Order::AnyOfItems, usize::MAX),
         })
     }

@@ -11,6 +11,7 @@ use lz4_flex::frame::{BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use protocol::ArgVec;
 use protocol::quoting::split_quoted;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -21,7 +22,7 @@ pub(crate) const FORMAT: u64 = 1;
 pub(crate) const DATA: &str = "data";
 const MANIFEST: &str = "recording.json";
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub format: u64,
     pub source: String,
@@ -32,6 +33,19 @@ pub(crate) struct Manifest {
     pub nodes: Vec<RecordedNode>,
     /// Why the recording ended early, if it did.
     pub problem: Option<String>,
+    /// The source's program and version.
+    pub program: Option<String>,
+    /// The memory that the keys took on the masters.
+    pub dataset_bytes: Option<u64>,
+    /// How often each command failed on the source during the recording.
+    #[serde(default)]
+    pub failures: BTreeMap<String, u64>,
+    /// The code of the scripts that were called by SHA1, if the source showed it.
+    #[serde(default)]
+    pub scripts: Vec<String>,
+    /// What was not recorded.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -104,11 +118,15 @@ impl LineText<'_> {
 /// A hash of a client's address.
 pub(crate) type ClientId = u64;
 
+/// MONITOR shows all clients of a Unix socket under one address.
+pub(crate) const UNIX_CLIENTS: ClientId = 1;
+
 pub(crate) fn client_id(address: &[u8]) -> ClientId {
-    XxHash3_64::oneshot(address)
+    if address.starts_with(b"unix:") { UNIX_CLIENTS } else { XxHash3_64::oneshot(address) }
 }
 
 /// A recorded command.
+#[derive(Clone)]
 pub(crate) struct Line {
     pub unix_us: u64,
     pub db: u64,
@@ -147,7 +165,8 @@ pub(crate) struct LineReader {
 }
 
 impl LineReader {
-    pub(crate) fn open(path: PathBuf, node: &RecordedNode) -> Result<LineReader, Error> {
+    pub(crate) fn open(directory: &Path, number: usize, node: &RecordedNode) -> Result<LineReader, Error> {
+        let path = commands_path(directory, number);
         let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let (bytes, file) = opened.map_err(|error| damaged(&path, error))?;
         if let Some(expected) = node.bytes.filter(|&expected| expected != bytes) {
@@ -155,7 +174,17 @@ impl LineReader {
         }
         let (input, is_finished) = (FrameDecoder::new(file), node.bytes.is_some());
         let mut reader = LineReader { path, input, is_finished, text: Vec::new(), bytes, next: None };
-        reader.advance().map(|_| reader)
+        reader.advance()?;
+        reader.script_lines().map(|_| reader)
+    }
+
+    /// Reads up to the next command of a client.
+    pub(crate) fn script_lines(&mut self) -> Result<Vec<Line>, Error> {
+        let mut lines = Vec::new();
+        while self.next.as_ref().is_some_and(|next| next.client.is_none()) {
+            lines.extend(self.advance()?);
+        }
+        Ok(lines)
     }
 
     pub(crate) fn advance(&mut self) -> Result<Option<Line>, Error> {

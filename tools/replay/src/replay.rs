@@ -9,13 +9,17 @@ use crate::report::{Outcome, Report, Sides};
 use crate::servers::Servers;
 use crate::settings::Settings;
 use crate::traffic::Traffic;
-use client::{InfoReply, attribute, printable};
+use client::{InfoReply, printable};
 use common::progress::{self, counted};
-use common::{Error, InterruptCounter, output, print_error, print_line};
+use common::{Error, InterruptCounter, output, print_error};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 const DATABASES_MIN: u64 = 16;
+const UNIX_NOTE: &str = "MONITOR shows all Unix socket clients as one, so their protocol and the extent of their \
+    transactions are inferred.";
+const REDACTED_NOTE: &str =
+    "A script with a word such as AUTH may contain a password, so its code is never recorded.";
 
 pub fn replay(args: &ReplayArgs) -> ExitCode {
     output::reserve_for_json(args.json);
@@ -53,12 +57,13 @@ fn compare(args: &ReplayArgs) -> Result<Report, Error> {
         settings: args.config.as_deref().map(Settings::read).transpose()?.unwrap_or_default(),
         interrupt: InterruptCounter::catch_signals()?,
     };
-    let (mut report, suspects) = replay.pass(&BTreeSet::new())?;
+    data::check_memory(&args.directory, &replay.manifest)?;
+    let (mut report, suspects) = replay.pass(None)?;
     // Within a batch, one difference can hide or cause others. A step that runs alone is repaired before the next.
-    if !suspects.is_empty() {
-        print_line!("Some replies may differ. Replaying again, with each of those commands on its own.");
+    if report.outcome() == Outcome::Different || !suspects.is_empty() {
         let first = report;
-        (report, _) = replay.pass(&suspects)?;
+        (report, _) = replay.pass(Some(&suspects))?;
+        report.cpu_seconds = first.cpu_seconds;
         for (name, row) in first
             .commands
             .iter()
@@ -78,30 +83,40 @@ fn compare(args: &ReplayArgs) -> Result<Report, Error> {
 impl Replay<'_> {
     /// Replays the recording on new servers, with a batch of its own for each step in `isolated`. Also returns the
     /// [suspects](Judge::suspects).
-    fn pass(&self, isolated: &BTreeSet<u64>) -> Result<(Report, BTreeSet<u64>), Error> {
+    fn pass(&self, isolated: Option<&BTreeSet<u64>>) -> Result<(Report, BTreeSet<u64>), Error> {
         let Replay { args, manifest, settings, interrupt } = self;
         let mut traffic = Traffic::open(&args.directory, manifest, settings)?;
+        let bar = progress::of_bytes(
+            if isolated.is_none() { "replaying" } else { "confirming" },
+            traffic.progress().1,
+        );
         let mut servers =
             Servers::start(args, settings, manifest.databases.unwrap_or(0).max(DATABASES_MIN), interrupt)?;
         let mut report = Report::default();
         let [reference, balas, _] = servers.all.each_ref().map(|server| server.name.clone());
-        print_line!("Replaying the commands of {} on {balas} and {reference}.", printable(&manifest.source));
-        report.programs = Sides { reference, balas };
+        (report.programs, report.source) = (Sides { reference, balas }, manifest.program.clone());
         report.notes = data::load(&servers, &args.directory.join(DATA), manifest.started_unix_ms)?;
         let libraries = client::libraries(&servers.all[0].tool.request(&["FUNCTION", "LIST", "WITHCODE"])?);
-        libraries.values().for_each(|code| traffic.scripts.add_library(code));
+        traffic.scripts.libraries = libraries.into_values().flatten().collect();
         for server in &mut servers.all {
-            server.tool.request(&["CONFIG", "RESETSTAT"])?;
+            if isolated.is_some() {
+                server.report_all_changes().map_err(|error| server.error(error))?;
+            }
+            for code in traffic.scripts.code() {
+                // If a server rejects a script, its calls show that.
+                let _ = server.tool.ask(&[b"SCRIPT", &b"LOAD"[..], code])?;
+            }
         }
         let before = read_info(&mut servers)?;
 
-        let mut judge = Judge::new(servers, report, isolated);
-        let bar = progress::of_bytes("replaying", traffic.progress().1);
+        let mut judge = Judge::new(servers, report, manifest.failures.clone(), isolated);
         let mut batch = Batch::default();
         for number in 0.. {
-            let Some(step) = traffic.next(&mut judge.report)? else { break };
+            let Some(step) = traffic.next()? else { break };
             batch.add(number, step);
-            if batch.is_full() || isolated.contains(&number) || isolated.contains(&(number + 1)) {
+            if batch.is_full()
+                || isolated.is_some_and(|steps| steps.contains(&number) || steps.contains(&(number + 1)))
+            {
                 judge.run(&std::mem::take(&mut batch))?;
                 bar.set_position(traffic.progress().0);
             }
@@ -110,13 +125,14 @@ impl Replay<'_> {
         drop(bar);
         measure(&mut judge.report, &before, &read_info(&mut judge.servers)?);
         data::compare(&mut judge)?;
+        let notes = &mut judge.report.notes;
         if !judge.abandoned.is_empty() {
             let keys = counted(judge.abandoned.len() as u64, "key was", "keys were");
-            judge
-                .report
-                .notes
+            notes
                 .push(format!("{keys} not compared after diverging, being too large or impossible to copy."));
         }
+        notes.extend(traffic.has_unix_clients.then(|| UNIX_NOTE.to_owned()));
+        notes.extend(traffic.scripts.has_redacted.then(|| REDACTED_NOTE.to_owned()));
         Ok((judge.report, judge.suspects))
     }
 
@@ -126,10 +142,11 @@ impl Replay<'_> {
         } else if self.manifest.nodes.iter().any(|node| node.bytes.is_none()) {
             report.notes.push("The recorder did not finish, so the last commands may be missing.".into());
         }
-        if report.unknown_script_calls > 0 {
+        report.notes.extend(self.manifest.notes.iter().map(|note| printable(note)));
+        if let Some(source) = report.other_source() {
+            let reference = &report.programs.reference;
             report.notes.push(format!(
-                "For {}, the recording has no code, so the script's commands were replayed instead.",
-                counted(report.unknown_script_calls, "script call", "script calls")
+                "The source runs {source}, whose replies may differ from {reference}. Pass its executable to --against."
             ));
         }
         if !self.settings.unused.is_empty() {
@@ -140,7 +157,7 @@ impl Replay<'_> {
 }
 
 fn read_info(servers: &mut Servers<'_>) -> Result<Sides<InfoReply>, Error> {
-    let [reference, balas, _] = servers.all.each_mut().map(|server| server.tool.info_section("everything"));
+    let [reference, balas, _] = servers.all.each_mut().map(|server| server.tool.info());
     Ok(Sides { reference: reference?, balas: balas? })
 }
 
@@ -152,9 +169,4 @@ fn measure(report: &mut Report, before: &Sides<InfoReply>, after: &Sides<InfoRep
     let (start, end) = (before.map(cpu), after.map(cpu));
     report.cpu_seconds = Sides { reference: end.reference - start.reference, balas: end.balas - start.balas };
     report.used_memory = after.map(|info| info.number("used_memory").unwrap_or(0));
-    for (name, row) in report.commands.iter_mut().filter(|(_, row)| row.calls > row.not_replayed) {
-        let field = format!("cmdstat_{name}");
-        row.usec_per_call =
-            after.map(|info| attribute(info.text(&field), ',', "usec_per_call")?.parse().ok());
-    }
 }

@@ -82,15 +82,15 @@ fn digest(value: &Value, order: Order, bytes: &mut usize) -> u64 {
     )
 }
 
-/// Whether two replies have the same TTLs or expiry times, within `tolerance`.
-pub(crate) fn are_near(one: &Value, other: &Value, tolerance: u64) -> bool {
+/// Whether two replies are equal, except for pairs of integers that `is_same_ttl` accepts.
+pub(crate) fn are_near(one: &Value, other: &Value, is_same_ttl: &impl Fn(i64, i64) -> bool) -> bool {
     match (one, other) {
-        (Value::Integer(one @ 0..), Value::Integer(other @ 0..)) => one.abs_diff(*other) <= tolerance,
+        (Value::Integer(one @ 0..), Value::Integer(other @ 0..)) if is_same_ttl(*one, *other) => true,
         (Value::Array(one), Value::Array(other)) => {
             one.len() == other.len()
-                && one.iter().zip(other).all(|(one, other)| are_near(one, other, tolerance))
+                && one.iter().zip(other).all(|(one, other)| are_near(one, other, is_same_ttl))
         }
-        _ => false,
+        _ => one == other,
     }
 }
 

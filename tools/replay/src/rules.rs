@@ -16,15 +16,16 @@ pub(crate) enum Treatment {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Comparison {
-    Content(Order),
-    /// The reply has TTLs or expiry times in this unit.
-    Expiry {
-        unit_ms: u64,
-    },
+pub(crate) struct Comparison {
+    pub order: Order,
+    /// The unit of the TTLs or expiry times in the reply.
+    pub ttl_unit_ms: Option<u64>,
     /// The reply depends on time, chance or the server's internals, so it differs only if it is an unexpected error.
-    Varies,
+    pub varies: bool,
 }
+
+pub(crate) const EXACT: Comparison = Comparison { order: Order::Fixed, ttl_unit_ms: None, varies: false };
+const VARIES: Comparison = Comparison { varies: true, ..EXACT };
 
 pub(crate) fn treatment(command: &Command) -> Treatment {
     match (command.full_name.as_str(), command.spec.group) {
@@ -32,7 +33,7 @@ pub(crate) fn treatment(command: &Command) -> Treatment {
         ("client|setname" | "client|getname" | "client|setinfo" | "client|id" | "client|info", _) => {
             Treatment::Send
         }
-        ("migrate" | "script|debug", _) => Treatment::Skip,
+        ("migrate" | "script|debug" | "script|flush", _) => Treatment::Skip,
         (_, CommandGroup::Connection | CommandGroup::Cluster | CommandGroup::Sentinel) => Treatment::Skip,
         _ if command.docs.is_internal || command.spec.acl_categories().contains(Acl::ADMIN) => {
             Treatment::Skip
@@ -51,15 +52,15 @@ pub(crate) fn comparison(command: &Command, argv: Argv<'_>) -> Comparison {
     let name = command.full_name.as_str();
     match name {
         "ttl" | "expiretime" | "httl" | "hexpiretime" | "sttl" | "sexpiretime" => {
-            Comparison::Expiry { unit_ms: 1000 }
+            Comparison { ttl_unit_ms: Some(1000), ..EXACT }
         }
         "pttl" | "pexpiretime" | "hpttl" | "hpexpiretime" | "spttl" | "spexpiretime" => {
-            Comparison::Expiry { unit_ms: 1 }
+            Comparison { ttl_unit_ms: Some(1), ..EXACT }
         }
-        "hgetall" => Comparison::Content(Order::AnyOfPairs),
+        "hgetall" => Comparison { order: Order::AnyOfPairs, ..EXACT },
         // These have the tip for nondeterministic output, but `times` fixes the ID, and the summary has no idle times.
-        "xadd" => Comparison::Content(Order::Fixed),
-        "xpending" if argv.len() == 3 => Comparison::Content(Order::Fixed),
+        "xadd" => EXACT,
+        "xpending" if argv.len() == 3 => EXACT,
         "pubsub|channels"
         | "pubsub|shardchannels"
         | "ts.mget"
@@ -69,20 +70,20 @@ pub(crate) fn comparison(command: &Command, argv: Argv<'_>) -> Comparison {
         | "ts.querylabels"
         | "ft.tagvals"
         | "ft.dictdump"
-        | "json.objkeys" => Comparison::Content(Order::AnyOfItems),
+        | "json.objkeys" => Comparison { order: Order::AnyOfItems, ..EXACT },
         "client|id" | "function|dump" | "function|list" | "vinfo" | "vlinks" | "vsim" | "vrandmember" => {
-            Comparison::Varies
+            VARIES
         }
         // Without a pattern of keys, BY leaves a set in the order of its hash table.
-        "sort" | "sort_ro" if has_option("BY") && !has_by_pattern(argv) => Comparison::Varies,
-        "xreadgroup" if has_option("CLAIM") => Comparison::Varies,
-        "ts.incrby" | "ts.decrby" if !has_option("TIMESTAMP") => Comparison::Varies,
+        "sort" | "sort_ro" if has_option("BY") && !has_by_pattern(argv) => VARIES,
+        "xreadgroup" if has_option("CLAIM") => VARIES,
+        "ts.incrby" | "ts.decrby" if !has_option("TIMESTAMP") => VARIES,
         // GT and LT compare two readings of the clock.
-        _ if name.ends_with("expire") && (has_option("GT") || has_option("LT")) => Comparison::Varies,
-        _ if command.has(Flags::PUSHES) && argv.len() == 1 => Comparison::Varies,
-        _ if has_tip(CommandTip::NondeterministicOutput) || describes_server(command) => Comparison::Varies,
-        _ if has_tip(CommandTip::NondeterministicOrder) => Comparison::Content(Order::AnyOfItems),
-        _ => Comparison::Content(Order::Fixed),
+        _ if name.ends_with("expire") && (has_option("GT") || has_option("LT")) => VARIES,
+        _ if command.has(Flags::PUSHES) && argv.len() == 1 => VARIES,
+        _ if has_tip(CommandTip::NondeterministicOutput) || describes_server(command) => VARIES,
+        _ if has_tip(CommandTip::NondeterministicOrder) => Comparison { order: Order::AnyOfItems, ..EXACT },
+        _ => EXACT,
     }
 }
 

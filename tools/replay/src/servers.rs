@@ -39,8 +39,8 @@ pub(crate) struct Server {
     pub recorded: Client,
     /// Holds the recorded subscriptions.
     pub subscriber: Client,
-    /// Receives the names of keys that have expired, or that have lost a field.
-    pub expiries: Client,
+    /// Receives the names of keys that have expired or lost a field, or of all changed keys in a second replay.
+    pub events: Client,
     process: ServerProcess,
 }
 
@@ -170,16 +170,15 @@ impl Launcher<'_> {
             error => error,
         })?;
         let open = |auth| Client::open(&node.address(), auth);
-        let (mut tool, mut subscriber, mut expiries) =
-            (open(&of_tool)?, open(&of_recorded)?, open(&of_tool)?);
+        let (mut tool, mut subscriber, mut events) = (open(&of_tool)?, open(&of_recorded)?, open(&of_tool)?);
         subscriber.request(&["HELLO", "3"])?;
-        expiries.request(&["HELLO", "3"])?;
-        expiries.connection().queue(&["PSUBSCRIBE", "__keyevent@*__:*expired"]);
-        read_pushes(expiries.connection(), drop).map_err(|error| error.at(&node.address()))?;
+        events.request(&["HELLO", "3"])?;
+        events.connection().queue(&["PSUBSCRIBE", "__keyevent@*__:*expired"]);
+        read_pushes(events.connection(), drop).map_err(|error| error.at(&node.address()))?;
         // Older servers lack this command, and others that the replay needs.
         tool.request(&["PEXPIRETIME", ""])?;
         let name = tool.info()?.program().unwrap_or_else(|| "the reference".into());
-        Ok(Server { name, tool, recorded: open(&of_recorded)?, subscriber, expiries, process })
+        Ok(Server { name, tool, recorded: open(&of_recorded)?, subscriber, events, process })
     }
 }
 
@@ -200,6 +199,13 @@ pub(crate) fn read_pushes(
 }
 
 impl Server {
+    pub(crate) fn report_all_changes(&mut self) -> Result<(), ClientError> {
+        self.tool.call(&["CONFIG", "SET", "notify-keyspace-events", "EA"])?;
+        self.events.connection().queue(&["PUNSUBSCRIBE"]);
+        self.events.connection().queue(&["PSUBSCRIBE", "__keyevent@*"]);
+        read_pushes(self.events.connection(), drop)
+    }
+
     /// Explains a failure, with the end of the server's log if it has exited.
     pub(crate) fn error(&mut self, error: impl std::fmt::Display) -> Error {
         let node = &mut self.process.0;

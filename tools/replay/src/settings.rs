@@ -2,8 +2,10 @@
 //!
 //! **Invariant:** a directive is used only if it is listed here. None of these names an address or a file to write.
 
+use command_table::{Command, table};
 use common::Error;
 use config::{bytes_of, path_of, quoted, text_of};
+use protocol::ArgVec;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
@@ -22,7 +24,7 @@ pub(crate) struct Settings {
     pub of_reference: String,
     pub of_balas: String,
     /// The original names of renamed commands, by their new names in lowercase.
-    pub original_names: HashMap<Vec<u8>, Vec<u8>>,
+    original_names: HashMap<Vec<u8>, Vec<u8>>,
     pub unused: BTreeSet<String>,
 }
 
@@ -61,5 +63,15 @@ impl Settings {
             }
         }
         Ok(settings)
+    }
+
+    /// Gives a renamed command its original name, and looks it up.
+    pub(crate) fn resolve(&self, args: &mut ArgVec) -> Option<&'static Command> {
+        if !self.original_names.is_empty()
+            && let Some(original) = self.original_names.get(&args.as_argv().name().to_ascii_lowercase())
+        {
+            *args = [&original[..]].into_iter().chain(args.as_argv().iter().skip(1)).collect();
+        }
+        table().resolve(args.as_argv())
     }
 }

@@ -1,11 +1,16 @@
-//! The two connections to a recorded node. One reads MONITOR, and the other watches the node's memory.
+//! Finds the nodes to record, and opens two connections to each. One reads MONITOR, and the other watches the node's memory.
 
 use crate::args::RecordArgs;
-use crate::recording::LineText;
+use crate::recording::{LineText, Manifest};
+use backup::SourceDeployment;
 use client::{Address, Client, ClientError, ConnectConfig, InfoReply, attribute};
 use command_table::secrets::{self, REDACTED, SecretArgs};
+use command_table::{Command, Flags};
+use common::parallel::in_parallel;
 use common::{Error, table};
+use protocol::ArgVec;
 use protocol::quoting::split_quoted;
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::TcpStream;
 use std::os::fd::AsFd;
@@ -15,6 +20,21 @@ use std::time::Duration;
 const RESERVE_BYTES: u64 = 64 << 20;
 /// The longest wait for more lines.
 const READ_TIMEOUT: Duration = Duration::from_millis(100);
+/// The longest wait for a reply after the recording has ended.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+const SCRIPTS_MAX: usize = 10_000;
+const SHA_LEN: usize = 40;
+
+pub(crate) struct Node {
+    pub monitor: Monitor,
+    pub guard: Guard,
+    /// Whether the node replicates another recorded node.
+    pub is_replica: bool,
+    /// Whether the node has scripts, and shows their code only if clients send it again.
+    pub hides_scripts: bool,
+    auth: ConnectConfig,
+    first_stats: InfoReply,
+}
 
 pub(crate) struct Monitor {
     client: Client,
@@ -24,6 +44,8 @@ pub(crate) struct Monitor {
     searched: usize,
     /// Whether the node has answered QUIT.
     pub has_ended: bool,
+    /// The SHA1s that clients have called.
+    scripts: BTreeSet<Vec<u8>>,
 }
 
 pub(crate) struct Guard {
@@ -51,21 +73,77 @@ fn client_field<'a>(line: &'a str, name: &str) -> &'a str {
     attribute(line.trim_end(), ' ', name).unwrap_or_default()
 }
 
-/// Connects to a node. If `has_recorded_master` is set, the commands that the node replicates are left out.
-pub(crate) fn connect(
-    address: &Address,
-    auth: &ConnectConfig,
-    has_recorded_master: bool,
-) -> Result<(Monitor, Guard), Error> {
+fn is_sentinel(client_name: &[u8]) -> bool {
+    client_name.starts_with(b"sentinel-")
+        && (client_name.ends_with(b"-cmd") || client_name.ends_with(b"-pubsub"))
+}
+
+/// Connects to all nodes. Also returns a note for each node that cannot be recorded.
+pub(crate) fn connect_all(
+    deployment: &mut SourceDeployment,
+    args: &RecordArgs,
+) -> Result<(Vec<Node>, Vec<String>), Error> {
+    let masters = deployment.masters()?;
+    let auth = deployment.auth().with_timeout(Duration::from_secs(args.timeout.into()));
+    let mut nodes = in_parallel(&masters, |master| connect(master, &auth, false))?;
+    let roots = nodes.iter().filter(|node| node.guard.first_info.link().is_some());
+    let mut notes = Vec::from_iter(roots.map(|node| {
+        format!("{} is a replica, so the reads on its master are missing.", node.guard.client.address())
+    }));
+    let mut searched = 0;
+    // A replica can have replicas too.
+    while searched < nodes.len() {
+        let replicas = nodes[searched..].iter().flat_map(|node| node.guard.first_info.replicas());
+        let found = in_parallel(replicas, |replica| {
+            let address = &replica.address;
+            Ok(match (args.no_replicas, replica.is_online) {
+                (true, _) => Err(Error::refused(address, "was left out with --no-replicas")),
+                (_, false) => Err(Error::not_ready(address, "is still synchronizing")),
+                _ => connect(address, &auth, true),
+            })
+        })?;
+        searched = nodes.len();
+        for node in found {
+            match node {
+                Ok(node)
+                    if nodes
+                        .iter()
+                        .any(|known| known.guard.client.address() == node.guard.client.address()) =>
+                {
+                    let error = Error::refused(node.guard.client.address(), "is announced by two nodes");
+                    notes.push(replica_note(error, args)?)
+                }
+                Ok(node) => nodes.push(node),
+                Err(error) => notes.push(replica_note(error, args)?),
+            }
+        }
+    }
+    Ok((nodes, notes))
+}
+
+/// Turns the failure of a replica into a note, unless the user requires all replicas.
+pub(crate) fn replica_note(error: Error, args: &RecordArgs) -> Result<String, Error> {
+    if args.replicas { Err(error) } else { Ok(format!("The reads on a replica are missing: {error}")) }
+}
+
+fn connect(address: &Address, auth: &ConnectConfig, is_replica: bool) -> Result<Node, Error> {
     let mut client = Client::open(address, auth)?;
     let mut ignored = vec![client_field(&require(&mut client, &["CLIENT", "INFO"])?, "addr").to_owned()];
     let clients = require(&mut client, &["CLIENT", "LIST"])?;
     let addresses = |has: fn(&str) -> bool| {
         clients.lines().filter(move |line| has(line)).map(|line| client_field(line, "addr").to_owned())
     };
-    ignored
-        .extend(addresses(|line| client_field(line, "flags").contains('M')).filter(|_| has_recorded_master));
+    ignored.extend(addresses(|line| client_field(line, "flags").contains('M')).filter(|_| is_replica));
+    ignored.extend(addresses(|line| is_sentinel(client_field(line, "name").as_bytes())));
     let first_info = InfoReply::parse(&require(&mut client, &["INFO"])?);
+    if is_replica && !first_info.is_linked() {
+        return Err(Error::not_ready(address, "is not connected to its master"));
+    }
+    let hides_scripts = first_info.number("number_of_cached_scripts") != Some(0)
+        && client
+            .call(&["SCRIPT", "SHOW", &"0".repeat(SHA_LEN)])
+            .is_err_and(|error| error.code() != "NOSCRIPT");
+    let first_stats = client.info_section("commandstats")?;
 
     // After Ctrl-C, this connection still reads the lines that are on their way.
     let mut auth = auth.clone();
@@ -85,12 +163,58 @@ pub(crate) fn connect(
         first_info,
         client,
     };
-    Ok((Monitor { client: monitor, ignored, searched: 0, has_ended: false }, guard))
+    let monitor =
+        Monitor { client: monitor, ignored, searched: 0, has_ended: false, scripts: BTreeSet::new() };
+    Ok(Node {
+        monitor,
+        guard,
+        is_replica,
+        hides_scripts,
+        auth: auth.with_timeout(FINISH_TIMEOUT),
+        first_stats,
+    })
+}
+
+impl Node {
+    /// Adds what MONITOR does not show to the manifest: how many commands failed, and the code of scripts.
+    pub(crate) fn finish(&self, manifest: &mut Manifest) -> Result<(), Error> {
+        // The guard's connection is canceled by Ctrl-C.
+        let mut client = Client::open(self.guard.client.address(), &self.auth)?;
+        let failures =
+            |stats| attribute(stats, ',', "failed_calls").and_then(|n| n.parse().ok()).unwrap_or(0_u64);
+        let last_stats = client.info_section("commandstats")?;
+        for (name, stats) in last_stats.prefixed("cmdstat_") {
+            let before = failures(self.first_stats.text(&format!("cmdstat_{name}")));
+            if failures(stats) > before {
+                *manifest.failures.entry(name.to_owned()).or_default() += failures(stats) - before;
+            }
+        }
+        let is_needed =
+            !self.hides_scripts && self.guard.first_info.number("number_of_cached_scripts") != Some(0);
+        for sha in self.monitor.scripts.iter().filter(|_| is_needed) {
+            if let Ok(reply) = client.ask(&[b"SCRIPT", &b"SHOW"[..], sha])?
+                && let Some(code) = reply.bytes()
+            {
+                let is_secret = !secrets::of_script(ArgVec::from_iter([code]).as_argv(), 0).is_empty();
+                let code = config::text_of(if is_secret { REDACTED } else { code });
+                if !manifest.scripts.contains(&code) {
+                    manifest.scripts.push(code);
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Monitor {
-    pub(crate) fn start(&mut self) -> Result<(), Error> {
-        require(&mut self.client, &["MONITOR"])?;
+    pub(crate) fn start(&mut self, flushes_scripts: bool) -> Result<(), Error> {
+        if flushes_scripts {
+            // One pipeline, so that no client loads a script in between.
+            self.client.connection().queue(&["SCRIPT", "FLUSH", "ASYNC"]);
+            self.client.request(&["MONITOR"]).and_then(|_| self.client.reply())?;
+        } else {
+            require(&mut self.client, &["MONITOR"])?;
+        }
         Ok(self.client.set_timeout(Some(READ_TIMEOUT))?)
     }
 
@@ -116,9 +240,24 @@ impl Monitor {
             start = end + 1;
             match line.strip_prefix(b"+").and_then(LineText::split) {
                 Some(text) if self.ignored.iter().any(|client| client.as_bytes() == text.client) => {}
+                Some(text)
+                    if text
+                        .args
+                        .strip_prefix(br#""CLIENT" "SETNAME" ""#)
+                        .is_some_and(|name| name.strip_suffix(b"\"").is_some_and(is_sentinel)) =>
+                {
+                    self.ignored.push(String::from_utf8_lossy(text.client).into_owned())
+                }
                 Some(text) => {
                     lines.extend_from_slice(&line[1..line.len() - text.args.len()]);
-                    append_redacted(lines, text.args).expect("writing to a vector does not fail");
+                    let mut words = text.args.split(|&byte| byte == b'"').skip(1).step_by(2);
+                    let command = words.next().and_then(|name| command_table::table().find(name));
+                    if command.is_some_and(|found| found.has(Flags::BY_SHA))
+                        && self.scripts.len() < SCRIPTS_MAX
+                    {
+                        self.scripts.extend(words.next().filter(|sha| sha.len() == SHA_LEN).map(Vec::from));
+                    }
+                    append_redacted(lines, command, text.args).expect("writing to a vector does not fail");
                     commands += u64::from(text.client.contains(&b':'));
                 }
                 None if line == b"+OK" => self.has_ended = true,
@@ -130,10 +269,9 @@ impl Monitor {
 }
 
 /// Appends the quoted arguments of a command. Hides what Balas hides in MONITOR, which is more than other servers do.
-fn append_redacted(out: &mut Vec<u8>, quoted: &[u8]) -> io::Result<()> {
+fn append_redacted(out: &mut Vec<u8>, command: Option<&Command>, quoted: &[u8]) -> io::Result<()> {
     let table = command_table::table();
-    let name = quoted.split(|&byte| byte == b'"').nth(1).unwrap_or_default();
-    if let Some(command) = table.find(name)
+    if let Some(command) = command
         && !(command.subcommands.is_empty() && matches!(command.spec.secrets, SecretArgs::None))
         && let Some(args) = split_quoted(quoted)
         && let Some(hidden) = table.resolve(args.as_argv()).map(|called| secrets::of(called, args.as_argv()))

@@ -2,19 +2,20 @@
 //!
 //! MONITOR shows a script before its commands, the commands of a transaction when EXEC runs them, and a blocking command
 //! when it begins to wait. The nodes of a cluster are merged by time.
+//!
+//! **Invariant:** each recorded client command becomes one [`Call`], whether it is sent or not. Only the judge counts calls.
 
-use crate::recording::{self, ClientId, Line, LineReader, Manifest, client_id};
+use crate::recording::{ClientId, Line, LineReader, Manifest, UNIX_CLIENTS, client_id};
 use crate::reply;
-use crate::report::{Example, Report, Sides};
+use crate::report::{Cause, Example, Sides, Verdict};
 use crate::rules::{self, Comparison, Treatment};
-use crate::scripts::{Script, Scripts};
+use crate::scripts::Scripts;
 use crate::settings::Settings;
 use crate::times;
-
 use command_table::{Command, Flags, table};
-use protocol::{ArgVec, Argv};
-
 use common::Error;
+use protocol::{ArgVec, Argv};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::path::Path;
 
@@ -25,13 +26,26 @@ const REMEMBERED_MAX: usize = 100_000;
 /// A database and a key name.
 pub(crate) type Key = (u64, Vec<u8>);
 
+/// A recorded client command.
 pub(crate) struct Call {
+    pub name: Cow<'static, str>,
+    pub uses_keys: bool,
+    /// What is sent for it. The command itself comes last, after the TTL commands that it ran if it is a script. A script
+    /// without code has the commands that it ran instead.
+    pub requests: Vec<Request>,
+    /// The verdict, if it is known without any reply. A request that differs overrules it.
+    pub verdict: Option<Verdict>,
+}
+
+pub(crate) struct Request {
     pub command: &'static Command,
     pub db: u64,
     pub args: ArgVec,
+    /// The arguments that the client sent, if a script's were rewritten.
+    pub recorded: Option<ArgVec>,
     pub comparison: Comparison,
     /// The commands that a script ran on the source.
-    inner: Vec<Line>,
+    inner: Vec<(&'static Command, Line)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,6 +67,9 @@ pub(crate) struct Traffic<'a> {
     nodes: Vec<NodeTraffic>,
     pub scripts: Scripts,
     ready: VecDeque<Step>,
+    /// The blocking commands of Unix socket clients, by their first key. The next write to that key serves them.
+    waiting: BTreeMap<Key, Step>,
+    pub has_unix_clients: bool,
 }
 
 struct NodeTraffic {
@@ -61,16 +78,35 @@ struct NodeTraffic {
     /// A client's open transaction, or its blocking command. The latter is replayed just before the client's next
     /// command, when it had been served on the source.
     pending: BTreeMap<ClientId, Step>,
+    /// The MULTIs that Unix socket clients sent while another of them had an open transaction.
+    later_transactions: Vec<Step>,
 }
 
 impl Call {
+    fn skip(&mut self) {
+        self.requests.clear();
+        self.verdict.get_or_insert(Verdict::NotCovered(Cause::Skipped));
+    }
+}
+
+impl Request {
+    fn new(command: &'static Command, Line { unix_us, db, mut args, .. }: Line) -> Request {
+        times::rewrite(command, &mut args, unix_us / 1000);
+        Request {
+            command,
+            db,
+            comparison: rules::comparison(command, args.as_argv()),
+            args,
+            recorded: None,
+            inner: Vec::new(),
+        }
+    }
+
     /// Returns the command, and those that a script ran on the source, with their databases.
     fn commands(&self) -> impl Iterator<Item = (u64, &'static Command, Argv<'_>)> {
-        let inner = self.inner.iter().map(|line| (line.db, line.args.as_argv()));
-        let all = [(self.db, self.args.as_argv())].into_iter().chain(inner);
-        all.filter_map(|(db, argv)| {
-            Some((db, table().resolve(argv).filter(|found| found.spec.arity_fits(argv))?, argv))
-        })
+        let inner = self.inner.iter().map(|(command, line)| (line.db, *command, line.args.as_argv()));
+        let all = [(self.db, self.command, self.args.as_argv())].into_iter().chain(inner);
+        all.filter(|(_, command, argv)| command.spec.arity_fits(*argv))
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {
@@ -97,8 +133,13 @@ impl Call {
             || self.command.has(Flags::RUNS_SCRIPT) && !self.command.has(Flags::READONLY)
     }
 
+    /// Whether this is a script that can store a time or a random choice without showing it in its reply.
+    pub(crate) fn may_hide_effect(&self) -> bool {
+        self.comparison.varies && self.command.has(Flags::RUNS_SCRIPT) && self.may_write()
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.args.memory_bytes() + self.inner.iter().map(|line| line.args.memory_bytes()).sum::<usize>()
+        self.args.memory_bytes() + self.inner.iter().map(|(_, line)| line.args.memory_bytes()).sum::<usize>()
     }
 }
 
@@ -107,16 +148,18 @@ impl<'a> Traffic<'a> {
         let mut nodes = Vec::new();
         for (number, node) in manifest.nodes.iter().enumerate() {
             nodes.push(NodeTraffic {
-                lines: LineReader::open(recording::commands_path(directory, number), node)?,
+                lines: LineReader::open(directory, number, node)?,
                 resp3_clients: node
                     .resp3_clients
                     .iter()
                     .map(|address| client_id(address.as_bytes()))
                     .collect(),
                 pending: BTreeMap::new(),
+                later_transactions: Vec::new(),
             });
         }
-        Ok(Traffic { settings, nodes, scripts: Scripts::default(), ready: VecDeque::new() })
+        let (scripts, ready) = (Scripts::read(directory, manifest, settings)?, VecDeque::new());
+        Ok(Traffic { settings, nodes, scripts, ready, waiting: BTreeMap::new(), has_unix_clients: false })
     }
 
     /// Returns the number of bytes that have been read, and of all bytes.
@@ -126,8 +169,7 @@ impl<'a> Traffic<'a> {
             .fold((0, 0), |(read, all), node| (read + node.lines.position(), all + node.lines.bytes))
     }
 
-    /// Returns the next step. Commands that are not replayed are counted in `report`.
-    pub(crate) fn next(&mut self, report: &mut Report) -> Result<Option<Step>, Error> {
+    pub(crate) fn next(&mut self) -> Result<Option<Step>, Error> {
         while self.ready.is_empty() {
             let times = self
                 .nodes
@@ -135,151 +177,168 @@ impl<'a> Traffic<'a> {
                 .enumerate()
                 .filter_map(|(at, node)| Some((node.lines.next.as_ref()?.unix_us, at)));
             let Some((_, node)) = times.min() else {
-                (0..self.nodes.len()).for_each(|node| self.release_pending(node, report));
+                (0..self.nodes.len()).for_each(|node| self.release_pending(node));
                 break;
             };
             let lines = &mut self.nodes[node].lines;
-            let (line, mut inner) = (lines.advance()?.expect("the node has a next line"), Vec::new());
-            while lines.next.as_ref().is_some_and(|next| next.client.is_none()) {
-                inner.extend(lines.advance()?);
-            }
-            self.accept(node, line, inner, report);
+            let (line, inner) = (lines.advance()?.expect("the node has a next line"), lines.script_lines()?);
+            self.accept(node, line, inner);
         }
-        Ok(self.ready.pop_front())
+        let step = self.ready.pop_front();
+        if let Some(step) = step.as_ref().filter(|_| !self.waiting.is_empty()) {
+            let writes = step.calls.iter().flat_map(|call| &call.requests).filter(|request| {
+                request.may_write() && rules::treatment(request.command) != Treatment::Blocking
+            });
+            self.ready.extend(writes.flat_map(Request::keys).filter_map(|key| self.waiting.remove(&key)));
+        }
+        Ok(step)
     }
 
-    fn release_pending(&mut self, node: usize, report: &mut Report) {
-        for step in std::mem::take(&mut self.nodes[node].pending).into_values() {
-            self.release(step, report);
-        }
+    fn release_pending(&mut self, node: usize) {
+        let NodeTraffic { pending, later_transactions, .. } = &mut self.nodes[node];
+        let steps = std::mem::take(pending).into_values().chain(std::mem::take(later_transactions));
+        steps.chain(std::mem::take(&mut self.waiting).into_values()).for_each(|step| self.release(step));
     }
 
     /// Queues a pending step. A transaction that never ended is reduced to its commands.
-    fn release(&mut self, mut step: Step, report: &mut Report) {
+    fn release(&mut self, mut step: Step) {
         if step.kind == StepKind::Transaction {
-            report.count(&step.calls.remove(0).command.full_name).not_replayed += 1;
+            step.calls[0].skip();
         }
         self.ready.push_back(Step { kind: StepKind::Plain, ..step });
     }
 
-    /// Handles a client's command, and the commands that it ran if it is a script.
-    fn accept(&mut self, node: usize, mut line: Line, inner: Vec<Line>, report: &mut Report) {
-        let (client, Some(command)) = (line.client.unwrap_or(0), self.resolve(&mut line, report)) else {
-            return;
-        };
-        let name = command.full_name.as_str();
+    /// Puts a client's command into a step.
+    fn accept(&mut self, node: usize, mut line: Line, inner: Vec<Line>) {
+        let (client, command) = (line.client.unwrap_or(0), self.settings.resolve(&mut line.args));
+        let name = command.map_or("", |command| command.full_name.as_str());
+        let treatment = command.map_or(Treatment::Skip, rules::treatment);
+        let is_resp3 = self.nodes[node].follow_protocol(client, name, line.args.as_argv());
+        let step = |kind, calls| Step { kind, is_resp3, calls };
+        let mut call = self.call(node, command, line, inner);
+
+        let is_unix = client == UNIX_CLIENTS;
+        self.has_unix_clients |= is_unix;
+        let needs_no_transaction = treatment == Treatment::Subscription || name == "watch";
+        let ends_transaction = ["multi", "reset", "quit"].contains(&name);
+        let is_of_other_client =
+            is_unix && (needs_no_transaction || ends_transaction || treatment == Treatment::Blocking);
+        let pending = &mut self.nodes[node].pending;
         let mut transaction = None;
-        if let Some(step) = self.nodes[node].pending.remove(&client) {
-            let continues = step.kind == StepKind::Transaction && step.calls.len() < REMEMBERED_MAX;
-            if continues && !["multi", "reset", "quit"].contains(&name) {
+        if let Some(step) = if is_of_other_client { None } else { pending.remove(&client) } {
+            if step.kind == StepKind::Transaction && step.calls.len() < REMEMBERED_MAX && !ends_transaction {
                 transaction = Some(step);
             } else {
-                self.release(step, report);
+                self.release(step);
             }
         }
-        let is_resp3 = self.nodes[node].follow_protocol(client, name, line.args.as_argv());
-        let treatment = rules::treatment(command);
-        let is_misplaced = match transaction {
-            Some(_) => treatment == Treatment::Subscription || name == "watch",
-            None => ["exec", "discard"].contains(&name),
-        };
-        let mut calls = Vec::new();
-        if is_misplaced {
-            report.count(name).not_replayed += 1;
-        } else {
-            self.add_calls(command, line, inner, &mut calls, report);
+        if transaction.as_ref().map_or(["exec", "discard"].contains(&name), |_| needs_no_transaction) {
+            call.skip();
         }
-        let step = |kind, calls| Step { kind, is_resp3, calls };
-        let pending = match (transaction, name) {
-            (Some(mut open), "discard") => {
-                let multi = open.calls.remove(0);
-                self.ready.push_back(Step { kind: StepKind::Plain, ..open });
-                calls.insert(0, multi);
-                return self.ready.push_back(step(StepKind::Plain, calls));
+        if self.nodes[node].pending.len() + self.nodes[node].later_transactions.len() + self.waiting.len()
+            >= REMEMBERED_MAX
+        {
+            self.release_pending(node);
+        }
+        let NodeTraffic { pending, later_transactions, .. } = &mut self.nodes[node];
+        match (transaction, name) {
+            (Some(mut open), "exec" | "discard") => {
+                if name == "discard" {
+                    // MONITOR does not show discarded commands, so any others here did run.
+                    open.calls.rotate_left(1);
+                    open.kind = StepKind::Plain;
+                }
+                open.calls.push(call);
+                self.ready.push_back(open);
+                pending.extend(later_transactions.pop_if(|_| is_unix).map(|next| (client, next)));
             }
             (Some(mut open), _) => {
-                open.calls.append(&mut calls);
-                if name == "exec" {
-                    return self.ready.push_back(open);
-                }
-                open
+                open.calls.push(call);
+                pending.insert(client, open);
             }
-            (None, _) if calls.is_empty() => return,
-            (None, "multi") => step(StepKind::Transaction, calls),
-            (None, _) if treatment == Treatment::Blocking => step(StepKind::Plain, calls),
+            (None, "multi") if pending.contains_key(&client) => {
+                later_transactions.push(step(StepKind::Transaction, vec![call]))
+            }
+            (None, "multi") => drop(pending.insert(client, step(StepKind::Transaction, vec![call]))),
+            (None, _) if treatment == Treatment::Blocking => {
+                let key = call.requests.iter().flat_map(Request::keys).next().unwrap_or_default();
+                let step = step(StepKind::Plain, vec![call]);
+                self.ready.extend(if is_unix {
+                    self.waiting.insert(key, step)
+                } else {
+                    pending.insert(client, step)
+                });
+            }
             (None, _) if treatment == Treatment::Subscription => {
-                return self.ready.push_back(step(StepKind::Subscription, calls));
+                self.ready.push_back(step(StepKind::Subscription, vec![call]))
             }
-            (None, _) => return self.ready.push_back(step(StepKind::Plain, calls)),
-        };
-        if self.nodes[node].pending.len() >= REMEMBERED_MAX {
-            self.release_pending(node, report);
+            (None, _) => self.ready.push_back(step(StepKind::Plain, vec![call])),
         }
-        self.nodes[node].pending.insert(client, pending);
     }
 
-    /// Finds a line's command. MONITOR shows only commands that the source has, so it is a difference if Balas lacks one.
-    /// Such a command is sent to no server, because nothing is known about what it can reach.
-    fn resolve(&self, line: &mut Line, report: &mut Report) -> Option<&'static Command> {
-        let (renames, argv) = (&self.settings.original_names, line.args.as_argv());
-        if !renames.is_empty()
-            && let Some(original) = renames.get(&argv.name().to_ascii_lowercase())
-        {
-            line.args = [&original[..]].into_iter().chain(argv.iter().skip(1)).collect();
-        }
-        let argv = line.args.as_argv();
-        let command = table().resolve(argv);
-        if command.is_none() {
-            // Only the name is shown, because any argument can be a password.
-            let words = argv.head(if table().find(argv.name()).is_some() { 2 } else { 1 });
-            let command = reply::show_command(words);
-            report.count(&command.to_lowercase().replace(' ', "|")).add_difference(|| {
-                let replies =
-                    Sides { reference: "(the source ran it)".into(), balas: "(no such command)".into() };
-                Example { command, db: line.db, replies }
-            });
-        }
-        command
-    }
-
-    /// Appends the call for a command. If the code of a script is unknown, appends the commands that it ran instead.
-    fn add_calls(
+    /// Decides what is sent for a command, which ran `lines` if it is a script.
+    fn call(
         &mut self,
-        command: &'static Command,
-        line: Line,
-        mut inner: Vec<Line>,
-        calls: &mut Vec<Call>,
-        report: &mut Report,
-    ) {
-        let Line { unix_us, db, mut args, .. } = line;
-        let script = self.scripts.follow(command, args.as_argv());
-        if script == Script::Unknown || rules::treatment(command) == Treatment::Skip {
-            report.count(&command.full_name).not_replayed += 1;
-            report.unknown_script_calls += u64::from(!inner.is_empty());
-            for mut line in inner {
+        node: usize,
+        command: Option<&'static Command>,
+        mut line: Line,
+        lines: Vec<Line>,
+    ) -> Call {
+        let Some(command) = command else {
+            let example = unknown_command(&line);
+            let name = example.command.to_lowercase().replace(' ', "|").into();
+            return Call {
+                name,
+                uses_keys: true,
+                requests: Vec::new(),
+                verdict: Some(Verdict::Different(example)),
+            };
+        };
+        let uses_keys = !command.spec.keys.is_empty() && line.args.as_argv().len() > 1;
+        let mut call =
+            Call { name: command.full_name.as_str().into(), uses_keys, requests: Vec::new(), verdict: None };
+        let mut inner = Vec::new();
+        for mut line in lines {
+            match self.settings.resolve(&mut line.args) {
+                Some(command) => inner.push((command, line)),
+                None => call.verdict = Some(Verdict::Different(unknown_command(&line))),
+            }
+        }
+        // A replica gets these from its master.
+        let is_of_sentinel = line.args.as_argv().iter().nth(1) == Some(b"__sentinel__:hello");
+        let recorded = command.has(Flags::RUNS_SCRIPT).then(|| line.args.clone());
+        match self.scripts.prepare(node, command, &mut line, &inner) {
+            _ if rules::treatment(command) == Treatment::Skip || is_of_sentinel => call.skip(),
+            Some(comparison) => {
+                let reads_ttl = |(command, line): &&(&Command, Line)| {
+                    !comparison.varies
+                        && rules::comparison(command, line.args.as_argv()).ttl_unit_ms.is_some()
+                };
+                let probes = inner.iter().filter(reads_ttl);
+                call.requests.extend(probes.map(|(command, line)| Request::new(command, line.clone())));
+                call.requests.push(Request { recorded, comparison, inner, ..Request::new(command, line) });
+            }
+            None => {
                 // No script can run the excluded commands, and they would change the state of the connection.
                 let excluded = Flags::NOT_QUEUED | Flags::PUSHES;
-                if let Some(command) =
-                    self.resolve(&mut line, report).filter(|found| !found.spec.flags.intersects(excluded))
-                {
-                    self.add_calls(command, line, Vec::new(), calls, report);
-                }
+                inner.retain(|(command, _)| {
+                    !command.spec.flags.intersects(excluded) && rules::treatment(command) != Treatment::Skip
+                });
+                call.requests.extend(inner.into_iter().map(|(command, line)| Request::new(command, line)));
+                call.verdict.get_or_insert(Verdict::NotCovered(Cause::NoCode));
             }
-            return;
         }
-        times::rewrite(command, &mut args, unix_us / 1000);
-        let comparison = match script {
-            Script::Known(id) => {
-                let commands = inner
-                    .iter_mut()
-                    .filter_map(|line| Some((self.resolve(line, report)?, line.args.as_argv())));
-                let commands = Vec::from_iter(commands);
-                self.scripts.comparison(id, &commands)
-            }
-            _ => rules::comparison(command, args.as_argv()),
-        };
-        calls.push(Call { command, db, args, comparison, inner });
+        call
     }
+}
+
+/// MONITOR shows only commands that the source has, so it is a difference if Balas lacks one. Such a command is sent to no
+/// server, because nothing is known about what it can reach. Only its name is shown, because any argument can be a password.
+fn unknown_command(line: &Line) -> Box<Example> {
+    let argv = line.args.as_argv();
+    let command = reply::show_command(argv.head(if table().find(argv.name()).is_some() { 2 } else { 1 }));
+    let replies = Sides { reference: "(the source ran it)".into(), balas: "(no such command)".into() };
+    Box::new(Example { command, db: line.db, replies })
 }
 
 impl NodeTraffic {
