@@ -1,6 +1,6 @@
-"""The traffic of tests/compare/replay: Celery, RQ, or a session cache with TTLs. Each checks its own results.
+"""The traffic of tests/compare/replay: Celery, RQ, rate limiters, or a session cache. Each checks its own results.
 
-Usage: recorded_work.py celery|rq|sessions|cluster-sessions COUNT     REDIS_URL names the server.
+Usage: recorded_work.py celery|rq|[cluster-]sessions|[cluster-]limiters COUNT     REDIS_URL names the server.
 """
 
 import multiprocessing
@@ -8,12 +8,37 @@ import os
 import random
 import sys
 import time
+import uuid
 
 import redis
 
 from common import TIMEOUT_S, run_in_threads
 
 URL = os.environ["REDIS_URL"]
+
+FIXED_WINDOW = """
+redis.call('SET', KEYS[1], 0, 'PX', ARGV[2], 'NX')
+local used = redis.call('INCRBY', KEYS[1], 1)
+return {used <= tonumber(ARGV[1]) and 1 or 0, used, redis.call('PTTL', KEYS[1])}
+"""
+TOKEN_BUCKET = """
+local time = redis.call('TIME')
+local now, limit, window = time[1] * 1000 + time[2] / 1000, tonumber(ARGV[1]), tonumber(ARGV[2])
+local bucket = redis.call('HMGET', KEYS[1], 'tokens', 'filled')
+local tokens = math.min(limit, (bucket[1] or limit) + (now - (bucket[2] or now)) * limit / window)
+local taken = tokens >= 1 and 1 or 0
+redis.call('HSET', KEYS[1], 'tokens', tokens - taken, 'filled', now)
+redis.call('PEXPIREAT', KEYS[1], math.ceil(now + window))
+return {taken, tostring(tokens)}
+"""
+SLIDING_LOG = """
+redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, ARGV[3] - ARGV[2])
+if redis.call('ZCARD', KEYS[1]) >= tonumber(ARGV[1]) then return {0, redis.call('TTL', KEYS[1])} end
+redis.call('ZADD', KEYS[1], ARGV[3], ARGV[3])
+redis.call('PEXPIRE', KEYS[1], ARGV[2])
+return {1, 0}
+"""
+LIMIT, WINDOW_MS = 5, 3_600_000
 
 
 def square(number):
@@ -85,7 +110,19 @@ def run_sessions(count, client=redis.Redis):
     run_in_threads(2, lambda seed: serve_requests(client.from_url(URL, protocol=2 + seed), seed, count * 5))
 
 
+def run_limiters(count, client=redis.Redis):
+    """Like most libraries, these send their code only after NOSCRIPT."""
+    server = client.from_url(URL)
+    for kind, code in enumerate([FIXED_WINDOW, TOKEN_BUCKET, SLIDING_LOG]):
+        limiter = server.register_script(code)
+        for _ in range(count // 10 + 1):
+            key = f"limit:{kind}:{uuid.uuid4()}"
+            allowed = [limiter([key], [LIMIT, WINDOW_MS, time.time() * 1000])[0] for _ in range(4 * LIMIT)]
+            assert sum(allowed) == LIMIT
+
+
 if __name__ == "__main__":
-    kinds = {"celery": run_celery, "rq": run_rq, "sessions": run_sessions}
+    kinds = {"celery": run_celery, "rq": run_rq, "sessions": run_sessions, "limiters": run_limiters}
+    kinds["cluster-limiters"] = lambda count: run_limiters(count, redis.RedisCluster)
     kinds["cluster-sessions"] = lambda count: run_sessions(count, redis.RedisCluster)
     kinds[sys.argv[1]](int(sys.argv[2]))

@@ -1,6 +1,6 @@
-"""Records Celery, BullMQ, RQ and a session cache on Redis 7.2, Redis 8.8 and Valkey 9.1, and replays them on Balas.
+"""Records Celery, BullMQ, RQ, rate limiters and a session cache on each stock server, and replays them on Balas.
 
-Exits with 1 if a replay finds a difference, or compares less than 90% of the commands. Needs BALAS_BIN, BALAS_PEERS,
+Exits with 1 if a replay finds a difference, or covers less than 90% of the commands. Needs BALAS_BIN, BALAS_PEERS,
 BALAS_PYTHON and BALAS_NODE_MODULES, which tests/setup.sh sets.
 """
 
@@ -21,10 +21,10 @@ from harness.waiting import PATIENCE_SECONDS, require, wait_until
 CLIENTS = Path(__file__).parent.parent / "clients"
 PROGRAMS = {"redis72": "redis-server", "redis8": "redis-server", "valkey9": "valkey-server"}
 PASSWORD = "password-of-the-source"
-COMPARED_MIN = 0.9
+COVERED_MIN = 0.9
 # Celery's broker and RQ need a single server.
-OF_SERVER = ["celery", "rq", "bullmq", "sessions"]
-OF_CLUSTER = ["cluster-bullmq", "cluster-sessions"]
+OF_SERVER = ["celery", "rq", "bullmq", "sessions", "limiters"]
+OF_CLUSTER = ["cluster-bullmq", "cluster-sessions", "cluster-limiters"]
 
 
 def start_source(cleanup: ExitStack, balas: str, program: Path, is_cluster: bool) -> Server:
@@ -65,7 +65,9 @@ def compare(cleanup: ExitStack, peer: str, names: list[str], count: int, keep: P
     sessions = "".join(f"SET {{user:{number}}}:session saved EX 1800\n" for number in range(20))
     run(*seed, stdin=sessions.encode())
     command = [balas, "record", f"{HOST}:{source.port}", str(recording), "--for", "1h", "-a", PASSWORD]
-    recorder = Process(command, folder, log)
+    # In production, the source has the scripts before the recording begins.
+    run_applications(cleanup, source, [name for name in names if name.endswith("limiters")], 1)
+    recorder = Process([*command, "--flush-scripts"], folder, log)
     cleanup.callback(recorder.kill)
     wait_until("the recording has begun", lambda: recorder.poll() is not None or "Recording" in log.read_text())
     run_applications(cleanup, source, names, count)
@@ -76,8 +78,8 @@ def compare(cleanup: ExitStack, peer: str, names: list[str], count: int, keep: P
     require(replay.stdout, replay.stderr.decode())
     report = json.loads(replay.stdout)
     share = report["compared_calls"] / report["calls"]
-    print(f"{peer}, {' '.join(names)}: {report['result']}, compared {share:.1%} of {report['calls']} commands")
-    has_passed = replay.returncode == 0 and share >= COMPARED_MIN
+    print(f"{peer}, {' '.join(names)}: {report['result']}, covered {share:.1%} of {report['calls']} commands")
+    has_passed = replay.returncode == 0 and share >= COVERED_MIN
     print(*(f"  note: {note}\n" for note in report["notes"]), sep="", end="", flush=True)
     if not has_passed:
         print(
