@@ -28,7 +28,7 @@ use crate::common::prelude::*;
 use crate::exec::permissions::{database_scope, deny, restricted_user};
 use acl::{AclLogContext, DenialReason};
 use keyspace::listpack::Element;
-use keyspace::types::number::{append_double, parse_double};
+use keyspace::types::number::{double_as_i64, double_text, parse_double};
 use os::clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, Module, ReplyWriter, RespVersion, glob};
@@ -42,9 +42,11 @@ pub(crate) fn element(reply: &mut ReplyWriter<'_>, element: Element<'_>) {
 /// Replies with the score of a sorted set's member.
 #[inline]
 pub(crate) fn score(reply: &mut ReplyWriter<'_>, score: f64) {
-    let mut text = Vec::with_capacity(24);
-    append_double(&mut text, score);
-    reply.double_text(&text);
+    match double_as_i64(score) {
+        // Most scores are integers, which need no allocation. Zero can have a sign.
+        Some(integer) if integer != 0 => reply.double_text(itoa::Buffer::new().format(integer).as_bytes()),
+        _ => reply.double_text(&double_text(score)),
+    }
 }
 
 /// Replies with a map of integers, whose names are simple strings.

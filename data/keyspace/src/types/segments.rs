@@ -87,6 +87,21 @@ impl<T, const SIZE: usize> SegmentedVec<T, SIZE> {
 }
 
 impl<T: Clone, const SIZE: usize> SegmentedVec<T, SIZE> {
+    /// Creates an array of `len` default items.
+    pub(super) fn of_defaults(len: usize) -> Self
+    where
+        T: Default,
+    {
+        let segment = |start: usize| {
+            let mut items = Vec::new();
+            items.grow_for(SIZE.min(len - start));
+            items.resize_with(SIZE.min(len - start), T::default);
+            items
+        };
+        let rest = (SIZE..len).step_by(SIZE).map(|start| Arc::new(Segment(segment(start)))).collect();
+        SegmentedVec { first: segment(0), rest, len }
+    }
+
     /// Returns mutable access to an item. Copies its segment first if it is shared.
     #[inline]
     pub(super) fn get_mut(&mut self, index: usize) -> &mut T {

@@ -9,6 +9,9 @@ use keyspace::{Object, ValueRef};
 use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
+/// The number of members that are looked up together.
+const BATCH: usize = ZSetValue::PREFETCHED;
+
 /// The value of an input key. Members of a plain set have the score 1.
 #[derive(Clone, Copy)]
 pub(super) enum SetOperand<'k> {
@@ -47,23 +50,27 @@ impl<'k> SetOperand<'k> {
         }
     }
 
-    fn prefetch(self, batch: &[ScoredMember<'_>]) {
-        let members = batch.iter().map(|&(member, _)| member);
+    /// Looks up a batch of members together, so that their cache misses overlap.
+    fn scores(self, batch: &[ScoredMember<'_>]) -> [Option<f64>; BATCH] {
+        let mut members = batch.iter().map(|&(member, _)| member);
         match self {
-            SetOperand::Set(live) => live.set.prefetch(members),
-            SetOperand::ZSet(zset) => zset.prefetch(members),
+            SetOperand::Set(live) => {
+                live.set.prefetch(members.clone());
+                std::array::from_fn(|_| self.score(members.next()?))
+            }
+            SetOperand::ZSet(zset) => zset.batch_scores(members),
         }
     }
 
     /// Removes from `members` every member that this source contains.
     fn remove_from(self, members: &mut Vec<ScoredMember<'_>>) {
         let mut kept = 0;
-        for index in 0..members.len() {
-            if index.is_multiple_of(ZSetValue::PREFETCHED) {
-                self.prefetch(&members[index..members.len().min(index + ZSetValue::PREFETCHED)]);
+        for start in (0..members.len()).step_by(BATCH) {
+            let batch = start..members.len().min(start + BATCH);
+            for (score, index) in self.scores(&members[batch.clone()]).into_iter().zip(batch) {
+                members[kept] = members[index];
+                kept += usize::from(score.is_none());
             }
-            members[kept] = members[index];
-            kept += usize::from(self.score(members[index].0).is_none());
         }
         members.truncate(kept);
     }
@@ -76,30 +83,34 @@ impl<'k> SetOperand<'k> {
         };
     }
 
-    /// Calls `show` for each member and its score, until it returns `Break`. Use this when `show` looks each member up
-    /// in `other`: it prefetches the memory that those lookups will read. If `may_end_early` is set, the first members are
-    /// shown one by one, because most of a batch could be wasted.
-    pub(super) fn each_for_lookup(
+    /// Calls `show` for each member that is also in `other`, with its score there, until it returns `Break`. If
+    /// `may_end_early` is set, the first members are looked up one by one, because most of a batch could be wasted.
+    pub(super) fn each_shared_with(
         self,
-        other: Option<SetOperand<'_>>,
+        other: SetOperand<'_>,
         may_end_early: bool,
-        mut show: impl FnMut((Element<'k>, f64)) -> ControlFlow<()>,
+        mut show: impl FnMut(ScoredMember<'k>, f64) -> ControlFlow<()>,
     ) {
-        let mut batch = Vec::new();
+        if self.is(other) {
+            return self.each(|pair| show(pair, pair.1));
+        }
+        let mut offer =
+            |pair, score: Option<f64>| score.map_or(ControlFlow::Continue(()), |score| show(pair, score));
+        let (mut batch, mut len) = ([(Element::Int(0), 0.0); BATCH], 0);
         let mut left = self.len();
-        let batched = if may_end_early { left.saturating_sub(ZSetValue::PREFETCHED) } else { left };
+        let batched = if may_end_early { left.saturating_sub(BATCH) } else { left };
         self.each(|pair| {
             left -= 1;
             if left >= batched {
-                return show(pair);
+                return offer(pair, other.score(pair.0));
             }
-            batch.reserve(ZSetValue::PREFETCHED - batch.len());
-            batch.push(pair);
-            if batch.len() < ZSetValue::PREFETCHED && left > 0 {
+            batch[len] = pair;
+            len += 1;
+            if len < BATCH && left > 0 {
                 return ControlFlow::Continue(());
             }
-            other.inspect(|other| other.prefetch(&batch));
-            batch.drain(..).try_for_each(&mut show)
+            let batch = &batch[..std::mem::take(&mut len)];
+            batch.iter().zip(other.scores(batch)).try_for_each(|(&pair, score)| offer(pair, score))
         });
     }
 }

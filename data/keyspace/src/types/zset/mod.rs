@@ -12,28 +12,34 @@
 //! Range commands first convert their bounds to ranks with [`ZSetValue::ranks_by_score`] or
 //! [`ZSetValue::ranks_by_lex`], then count, iterate over or remove the elements at those ranks.
 
+mod bound;
+mod build;
 mod index;
 mod leaf;
+mod matches;
 mod pack;
 mod range;
+mod scores;
 mod tree;
 
+pub use build::ZSetLoader;
 pub use range::{LexBound, LexRange, ScoreRange};
 
-use super::pairs::{ListpackPairIter, check_unique};
+use super::EncodingLimits;
+use super::pairs::ListpackPairIter;
 use super::random::{at_indices, distinct_indices};
-use super::{CorruptEncoding, EncodingLimits};
 use crate::defragmenter::Defragmenter;
-use crate::hash::hash;
 use crate::types::bytes::PackedBytes;
-use crate::types::listpack::{Element, EntryOffset, Listpack, MAX_SAFE_BYTES};
+use crate::types::listpack::{Element, EntryOffset, Listpack};
 use crate::types::object::Packing;
 use crate::types::value_type::{FromPack, ValueType};
 use blocks::shrink::with_room;
+use bound::SearchBound;
+use index::MemberHash;
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
-use tree::{ElementBound, MemberLocation, SearchBound, ZSetTree};
+use tree::{MemberLocation, ZSetTree};
 
 /// The maximum number of members in a listpack that has replaced a tree.
 const MARKED_MAX_MEMBERS: usize = 128;
@@ -55,7 +61,7 @@ enum Repr {
 #[derive(Clone, Copy)]
 enum Spot {
     Listpack(EntryOffset),
-    Tree(MemberLocation),
+    Tree(MemberLocation, MemberHash),
 }
 
 /// A view of a sorted set's encoded data, for writing RDB files. For `ZSetTree`, use [`ZSetValue::iter`] to read the
@@ -106,9 +112,9 @@ impl fmt::Display for NotANumber {
 
 impl std::error::Error for NotANumber {}
 
-fn short_hash(member: &[u8]) -> u32 {
-    hash(member) as u32
-}
+/// The error returned when a [`ZSetLoader`] gets the same member twice.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DuplicateMember;
 
 impl Default for ZSetValue {
     fn default() -> Self {
@@ -119,16 +125,6 @@ impl Default for ZSetValue {
 impl ZSetValue {
     pub fn new() -> Self {
         Self::default()
-    }
-
-    /// Creates an empty sorted set with an encoding suitable for `len` members of up to `longest_bytes` bytes each (0
-    /// if unknown).
-    pub fn with_hints(len: usize, longest_bytes: usize, limits: &EncodingLimits) -> Self {
-        let mut zset = ZSetValue::new();
-        if len > limits.zset_max_listpack_entries || longest_bytes > limits.zset_max_listpack_value_bytes {
-            zset.convert_to_tree();
-        }
-        zset
     }
 
     pub fn encoding(&self) -> ZSetEncodingView<'_> {
@@ -184,7 +180,7 @@ impl ValueType for ZSetValue {
     fn free_effort(&self) -> usize {
         match &self.repr {
             Repr::Listpack(_) => 1,
-            Repr::Tree(tree) => 1 + 4 * tree.leaf_count() + tree.long_count(),
+            Repr::Tree(tree) => 1 + 2 * tree.leaf_count() + tree.long_count(),
         }
     }
 
@@ -223,7 +219,7 @@ impl FromPack for ZSetValue {
     }
 }
 
-// ---- Building from stored elements, conversions ----------------------------------------------------------
+// ---- Conversions -----------------------------------------------------------------------------------------
 
 /// Returns the elements of a tree as a marked listpack, if they fit.
 #[cold]
@@ -241,31 +237,6 @@ fn marked_listpack(tree: &ZSetTree) -> Option<Listpack> {
 }
 
 impl ZSetValue {
-    /// Creates a set from an untrusted listpack. A duplicate member, an odd number of elements, an empty
-    /// listpack, or a score that is NaN is an error. Unsorted elements are sorted.
-    pub fn from_listpack(pack: Listpack, limits: &EncodingLimits) -> Result<Self, CorruptEncoding> {
-        check_unique(&pack, 2)?;
-        let (mut in_order, mut last) = (true, None::<(f64, Cow<'_, [u8]>)>);
-        for (member, score) in ListpackPairIter::of(&pack) {
-            let member = member.to_text();
-            let score = pack::score_of(score);
-            if score.is_nan() {
-                return Err(CorruptEncoding { offset: 0 });
-            }
-            let at = ElementBound(score, &member);
-            in_order &= last.as_ref().is_none_or(|(before, held)| at.is_before(*before, || held));
-            last = Some((score, member));
-        }
-        let mut zset = ZSetValue { repr: Repr::Listpack(pack) };
-        if zset.len() > limits.zset_max_listpack_entries || !in_order {
-            zset.convert_to_tree();
-        }
-        if !in_order {
-            zset.compact(limits);
-        }
-        Ok(zset)
-    }
-
     /// Prepares to add `count` members: converts to a tree if that many would not fit in a listpack.
     pub fn expect(&mut self, count: usize, limits: &EncodingLimits) {
         if count > limits.zset_max_listpack_entries
@@ -273,34 +244,6 @@ impl ZSetValue {
         {
             self.convert_to_tree();
         }
-    }
-
-    fn convert_to_tree(&mut self) {
-        let Repr::Listpack(pack) = &self.repr else { return };
-        let mut tree = Box::<ZSetTree>::default();
-        for (member, score) in ListpackPairIter::of(pack) {
-            let member = member.to_text();
-            tree.insert(pack::score_of(score), short_hash(&member), &member);
-        }
-        self.repr = Repr::Tree(tree);
-    }
-
-    /// Converts to a listpack if the set is within the listpack limits. Used after building a set, as in ZUNIONSTORE or
-    /// loading.
-    pub fn compact(&mut self, limits: &EncodingLimits) {
-        let Repr::Tree(tree) = &self.repr else { return };
-        if tree.len() > limits.zset_max_listpack_entries {
-            return;
-        }
-        let lens = tree.iter(0..tree.len()).map(|(member, _)| member.len());
-        let (longest, total) =
-            lens.fold((0, 0usize), |(longest, total), len| (len.max(longest), total + len));
-        if longest > limits.zset_max_listpack_value_bytes || total > MAX_SAFE_BYTES {
-            return;
-        }
-        let mut pack = Listpack::new();
-        tree.iter(0..tree.len()).for_each(|(member, score)| pack::push(&mut pack, member, score));
-        self.repr = Repr::Listpack(pack);
     }
 }
 
@@ -312,23 +255,33 @@ impl ZSetValue {
     }
 
     /// The number of members that [`ZSetValue::prefetch`] loads together.
-    pub const PREFETCHED: usize = 16;
+    pub const PREFETCHED: usize = tree::BATCH;
 
     /// Prefetches the memory needed to look up `members`.
     pub fn prefetch<'m>(&self, members: impl Iterator<Item = Element<'m>>) {
         if let Repr::Tree(tree) = &self.repr {
-            tree.prefetch(members.map(|member| short_hash(member.text(&mut itoa::Buffer::new()))));
+            tree.prefetch(members);
         }
     }
 
     /// Returns the scores of several members. Prefetching makes this faster than separate lookups.
     pub fn scores<'a>(&'a self, members: &'a [&'a [u8]]) -> impl Iterator<Item = Option<f64>> + 'a {
-        members.chunks(Self::PREFETCHED).flat_map(|some| {
-            if some.len() > 1 {
-                self.prefetch(some.iter().copied().map(Element::Bytes));
-            }
-            some.iter().map(|member| self.score(member))
+        members.chunks(Self::PREFETCHED).flat_map(|batch| {
+            self.batch_scores(batch.iter().copied().map(Element::Bytes)).into_iter().take(batch.len())
         })
+    }
+
+    /// Returns the scores of the first [`ZSetValue::PREFETCHED`] members.
+    pub fn batch_scores<'m>(
+        &self,
+        mut members: impl Iterator<Item = Element<'m>> + Clone,
+    ) -> [Option<f64>; Self::PREFETCHED] {
+        match &self.repr {
+            Repr::Tree(tree) => tree.scores(members),
+            Repr::Listpack(_) => {
+                std::array::from_fn(|_| self.score(members.next()?.text(&mut itoa::Buffer::new())))
+            }
+        }
     }
 
     /// Returns a member's score and location.
@@ -336,8 +289,9 @@ impl ZSetValue {
         match &self.repr {
             Repr::Listpack(pack) => pack::find(pack, member).map(|(pos, score)| (score, Spot::Listpack(pos))),
             Repr::Tree(tree) => {
-                let spot = tree.find(short_hash(member), member)?;
-                Some((tree.score(spot), Spot::Tree(spot)))
+                let hash = MemberHash::of(member);
+                let spot = tree.find(hash, member)?;
+                Some((tree.score(spot), Spot::Tree(spot, hash)))
             }
         }
     }
@@ -361,7 +315,7 @@ impl ZSetValue {
             if options.xx {
                 return Ok(AddOutcome::Skipped);
             }
-            self.insert_new(member, score, limits, pack::insert);
+            self.insert_new(member, score, limits);
             return Ok(AddOutcome::New(score));
         };
         if options.nx {
@@ -386,20 +340,7 @@ impl ZSetValue {
         matches!(self.add(member, score, AddOptions::default(), limits), Ok(AddOutcome::New(_)))
     }
 
-    /// Like [`ZSetValue::insert`], without a search.
-    ///
-    /// Requires: the member is new, and sorts after all existing elements.
-    pub fn push(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) {
-        self.insert_new(member, score, limits, pack::push);
-    }
-
-    fn insert_new(
-        &mut self,
-        member: &[u8],
-        score: f64,
-        limits: &EncodingLimits,
-        insert_in_pack: impl FnOnce(&mut Listpack, &[u8], f64),
-    ) {
+    fn insert_new(&mut self, member: &[u8], score: f64, limits: &EncodingLimits) {
         if let Repr::Listpack(pack) = &mut self.repr {
             let (max_members, max_member_bytes) = match pack.is_marked() {
                 true => (MARKED_MAX_MEMBERS, MARKED_MAX_MEMBER_BYTES),
@@ -409,18 +350,18 @@ impl ZSetValue {
                 && member.len() <= max_member_bytes
                 && pack.has_room_for(member.len());
             if fits {
-                return insert_in_pack(pack, member, score);
+                return pack::insert(pack, member, score);
             }
             self.convert_to_tree();
         }
         if let Repr::Tree(tree) = &mut self.repr {
-            tree.insert(score, short_hash(member), member);
+            tree.insert(score, MemberHash::of(member), member);
         }
     }
 
     fn update(&mut self, member: &[u8], spot: Spot, score: f64) {
         match (&mut self.repr, spot) {
-            (Repr::Tree(tree), Spot::Tree(spot)) => tree.update(spot, score, member),
+            (Repr::Tree(tree), Spot::Tree(spot, hash)) => tree.update(spot, score, hash, member),
             (Repr::Listpack(pack), Spot::Listpack(pos)) => {
                 pack.delete_many(pos, 2);
                 pack::insert(pack, member, score);
@@ -433,7 +374,7 @@ impl ZSetValue {
     pub fn remove(&mut self, member: &[u8]) -> Option<f64> {
         let (score, spot) = self.find(member)?;
         match (&mut self.repr, spot) {
-            (Repr::Tree(tree), Spot::Tree(spot)) => tree.remove(spot, member),
+            (Repr::Tree(tree), Spot::Tree(spot, _)) => tree.remove(spot),
             (Repr::Listpack(pack), Spot::Listpack(pos)) => _ = pack.delete_many(pos, 2),
             _ => unreachable!("the spot is from this set"),
         }
@@ -448,8 +389,8 @@ impl ZSetValue {
                 Some((rank, self.score(member)?))
             }
             Repr::Tree(tree) => {
-                let score = self.score(member)?;
-                Some((tree.rank_of(&ElementBound(score, member)), score))
+                let spot = tree.find(MemberHash::of(member), member)?;
+                Some((tree.rank(spot), tree.score(spot)))
             }
         }
     }
@@ -553,6 +494,7 @@ enum IterRepr<'a> {
 impl<'a> Iterator for Iter<'a> {
     type Item = ScoredMember<'a>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<ScoredMember<'a>> {
         match &mut self.0 {
             IterRepr::Listpack(pairs) => pairs.next().map(pack::scored),
@@ -569,6 +511,7 @@ impl<'a> Iterator for Iter<'a> {
 }
 
 impl DoubleEndedIterator for Iter<'_> {
+    #[inline(always)]
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             IterRepr::Listpack(pairs) => pairs.next_back().map(pack::scored),

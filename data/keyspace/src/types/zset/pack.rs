@@ -1,6 +1,6 @@
 //! Small sorted sets: member, score, member, score … in order, in one listpack.
 
-use super::tree::{ElementBound, SearchBound};
+use super::bound::{ElementBound, SearchBound};
 use crate::types::listpack::{Element, EntryOffset, Listpack};
 use crate::types::number::{double_as_i64, double_text, parse_stored_double};
 use crate::types::pairs::ListpackPairIter;

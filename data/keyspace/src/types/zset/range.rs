@@ -1,6 +1,6 @@
 //! Score ranges and lexicographic ranges for sorted sets.
 
-use super::tree::SearchBound;
+use super::bound::SearchBound;
 use crate::types::number::parse_double_bound;
 
 /// Scores from `min` to `max`.

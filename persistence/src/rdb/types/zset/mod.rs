@@ -4,8 +4,9 @@ use super::prelude::*;
 use crate::aof::commands::batches;
 use crate::rdb::encode::put_len;
 use keyspace::types::number::double_text;
-use keyspace::types::zset::{ZSetEncodingView, ZSetValue};
+use keyspace::types::zset::{DuplicateMember, ZSetEncodingView, ZSetLoader, ZSetValue};
 
+const DUPLICATE: &str = "Duplicate zset fields detected";
 const ZSET_LISTPACK: &str = "Zset listpack integrity check failed.";
 const ZSET_ZIPLIST: &str = "Zset ziplist integrity check failed.";
 
@@ -59,8 +60,7 @@ impl ValueCodec for ZSetValue {
 
 fn scores(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ZSetValue>, RdbError> {
     let count = decoder.input.len()?;
-    // Load into a tree, which handles unsorted members faster than a listpack. `compact` selects the final encoding.
-    let mut zset = ZSetValue::with_hints(usize::MAX, 0, decoder.limits);
+    let mut loader = ZSetLoader::default();
     for _ in 0..count {
         let member = decoder.input.string()?;
         let score =
@@ -68,11 +68,9 @@ fn scores(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ZSetV
         if score.is_nan() {
             return decoder.corrupt("Zset with NAN score detected");
         }
-        if !zset.insert(&member, score, decoder.limits) {
-            return decoder.corrupt("Duplicate zset fields detected");
-        }
+        loader.add(&member, score).or_else(|DuplicateMember| decoder.corrupt(DUPLICATE))?;
     }
-    zset.compact(decoder.limits);
+    let zset = loader.finish(decoder.limits).or_else(|DuplicateMember| decoder.corrupt(DUPLICATE))?;
     Ok((count > 0).then_some(zset))
 }
 

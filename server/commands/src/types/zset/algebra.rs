@@ -4,7 +4,8 @@ use crate::common::portable::{is_unusual_number, log_contents};
 use crate::common::prelude::*;
 use crate::common::{at_least, element, score, store_result};
 use crate::types::source::{SetOperand, subtract};
-use foldhash::{HashMap, HashMapExt};
+use foldhash::fast::RandomState;
+use indexmap::IndexMap;
 use keyspace::listpack::Element;
 use keyspace::types::number::parse_double;
 use keyspace::types::zset::ZSetValue;
@@ -144,25 +145,22 @@ impl<'a> CombineArgs<'a> {
     }
 
     /// Returns the result, ordered by score and member.
-    fn run<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
+    fn run<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(Cow<'k, [u8]>, f64)> {
         let mut result = match self.operation {
             SetOperation::Unite => self.unite(sources),
             SetOperation::Subtract => {
-                subtract(sources).into_iter().map(|(member, score)| (score, member.to_text())).collect()
+                subtract(sources).into_iter().map(|(member, score)| (member.to_text(), score)).collect()
             }
             SetOperation::Intersect => {
                 let mut result = Vec::new();
                 self.intersect(sources, |member, score| {
-                    result.push((score, member.to_text()));
+                    result.push((member.to_text(), score));
                     ControlFlow::Continue(())
                 });
                 result
             }
         };
-        // `partial_cmp` cannot fail, because no score is NaN. `total_cmp` would wrongly distinguish 0 from -0.
-        result.sort_unstable_by(|(a, x), (b, y)| {
-            a.partial_cmp(b).unwrap_or(std::cmp::Ordering::Equal).then_with(|| x.cmp(y))
-        });
+        ZSetValue::sort(&mut result);
         result
     }
 
@@ -178,21 +176,22 @@ impl<'a> CombineArgs<'a> {
         weighted
     }
 
-    fn unite<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(f64, Cow<'k, [u8]>)> {
+    fn unite<'k>(&self, sources: &[Option<SetOperand<'k>>]) -> Vec<(Cow<'k, [u8]>, f64)> {
         let weighted = self.weighted(sources);
         let largest = weighted.last().map_or(0, |(source, _)| source.len());
-        let mut scores: HashMap<Cow<'k, [u8]>, f64> = HashMap::with_capacity(largest);
+        // The map keeps the order of the inputs, which leaves less to sort.
+        let mut scores = IndexMap::with_capacity_and_hasher(largest, RandomState::default());
         for (source, weight) in weighted {
             source.each(|(member, score)| {
                 let score = nan_to_zero(self.aggregate.weigh(score, weight));
                 scores
                     .entry(member.to_text())
-                    .and_modify(|sum| *sum = self.aggregate.of(*sum, score))
+                    .and_modify(|sum: &mut f64| *sum = self.aggregate.of(*sum, score))
                     .or_insert(score);
                 ControlFlow::Continue(())
             });
         }
-        scores.into_iter().map(|(member, score)| (score, member)).collect()
+        scores.into_iter().collect()
     }
 
     fn intersect<'k>(
@@ -205,11 +204,11 @@ impl<'a> CombineArgs<'a> {
         }
         let weighted = self.weighted(sources);
         let Some((&(smallest, weight), others)) = weighted.split_first() else { return };
-        let second = others.first().map(|&(source, _)| source);
-        smallest.each_for_lookup(second, self.limit > 0, |(member, first)| {
+        let second = others.first().map_or(smallest, |&(source, _)| source);
+        smallest.each_shared_with(second, self.limit > 0, |(member, first), in_second| {
             let mut sum = nan_to_zero(self.aggregate.weigh(first, weight));
             for &(source, weight) in others {
-                let score = if source.is(smallest) { Some(first) } else { source.score(member) };
+                let score = if source.is(second) { Some(in_second) } else { source.score(member) };
                 let Some(score) = score else { return ControlFlow::Continue(()) };
                 let mut value = self.aggregate.weigh(score, weight);
                 if value.is_nan() {
@@ -259,7 +258,7 @@ fn reply_result(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation) -
     let result = query.run(&sources(&values));
     let nested = query.with_scores && reply.resp == RespVersion::V3;
     reply.array(if query.with_scores && !nested { 2 * result.len() } else { result.len() });
-    for (value, member) in result {
+    for (member, value) in result {
         if nested {
             reply.array(2);
         }
@@ -288,12 +287,7 @@ fn store(cx: &mut Cx<'_>, args: &mut Args<'_>, operation: SetOperation, event: &
     let query = CombineArgs::parse(cx, args, operation, ResultMode::Store)?;
     let limits = &cx.settings.limits;
     let values = values(&cx.keys, &query.names);
-    let result = query.run(&sources(&values));
-    let longest = result.iter().map(|(_, member)| member.len()).max().unwrap_or(0);
-    let mut zset = ZSetValue::with_hints(result.len(), longest, limits);
-    for (score, member) in result {
-        zset.push(&member, score, limits);
-    }
+    let zset = ZSetValue::from_sorted(&query.run(&sources(&values)), limits);
     store_result(cx, to, zset, event);
     if query.names_count
         || query.is_disputed.get()

@@ -10,6 +10,7 @@ mod type_commands;
 use crate::common::portable::with_decimal_numbers;
 use crate::common::prelude::*;
 use crate::common::score as reply_score;
+use keyspace::listpack::Element;
 use keyspace::types::number::parse_double;
 use keyspace::types::zset::{AddOptions, AddOutcome, ZSetValue};
 
@@ -86,6 +87,14 @@ fn scored<'a>(
     pairs.map(|(text, member)| Ok((parse_double(text).ok_or(ReplyError::NOT_FLOAT)?, member))).collect()
 }
 
+/// Prefetches the first members of `rest`, if a batch starts at `index` of a command's members.
+#[inline]
+fn prefetch_at<'m>(zset: &ZSetValue, index: usize, rest: impl ExactSizeIterator<Item = &'m [u8]>) {
+    if index.is_multiple_of(ZSetValue::PREFETCHED) && rest.len() > 1 {
+        zset.prefetch(rest.map(Element::Bytes));
+    }
+}
+
 /// Adds members to a sorted set, for ZADD, ZINCRBY and GEOADD.
 pub(crate) fn add(
     cx: &mut Cx<'_>,
@@ -109,7 +118,8 @@ pub(crate) fn add(
     let mut updated = 0;
     let mut last = AddOutcome::Skipped;
     let mut outcome = Ok(());
-    for (score, member) in elements {
+    for (index, &(score, member)) in elements.iter().enumerate() {
+        prefetch_at(&zset, index, elements[index..].iter().map(|&(_, member)| member));
         match zset.add(member, score, options, limits) {
             Ok(done) => {
                 added += usize::from(matches!(done, AddOutcome::New(_)));
@@ -142,7 +152,14 @@ pub(crate) fn add(
 fn zrem(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let key = args.key()?;
     let removed = match cx.keys.typed_mut::<ZSetValue>(key)? {
-        Some(mut zset) => args.rest().filter(|member| zset.remove(member).is_some()).count(),
+        Some(mut zset) => {
+            let (mut members, mut removed) = (args.rest(), 0);
+            for index in 0..members.len() {
+                prefetch_at(&zset, index, members.clone());
+                removed += usize::from(members.next().and_then(|member| zset.remove(member)).is_some());
+            }
+            removed
+        }
         None => 0,
     };
     cx.keys.changed_by(removed, key, EventClasses::ZSET, "zrem");

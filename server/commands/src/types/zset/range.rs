@@ -280,13 +280,8 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let limits = &cx.settings.limits;
     let mut result = ZSetValue::new();
     if let Some(zset) = cx.keys.typed::<ZSetValue>(from)? {
-        let ranks = query.ranks(&zset);
-        // The size hint affects the result's encoding. To match Redis, pass a hint only for a range by rank.
-        let hint = if matches!(query.bounds, ZrangeBounds::Rank(..)) { ranks.len() } else { 0 };
-        result = ZSetValue::with_hints(hint, 0, limits);
-        for (member, value) in zset.range(ranks) {
-            result.push(member.text(&mut itoa::Buffer::new()), value, limits);
-        }
+        let is_by_rank = matches!(query.bounds, ZrangeBounds::Rank(..));
+        result = zset.copy_range(query.ranks(&zset), is_by_rank, limits);
     }
     store_result(cx, to, result, "zrangestore");
     if matches!(query.bounds, ZrangeBounds::Score(_)) && args.argv().tail(3).iter().any(is_unusual_number) {

@@ -332,11 +332,13 @@ fn search(cx: &mut Cx<'_>, args: &mut Args<'_>, form: CommandSyntax) -> HandlerR
         query.reply(reply, &found);
         return Ok(());
     };
-    let mut result = ZSetValue::with_hints(found.len(), 0, limits);
-    for one in &found {
-        let score = if query.store_dist { one.distance } else { one.score };
-        result.insert(one.member.text(&mut itoa::Buffer::new()), score, limits);
-    }
+    let score_of = |one: &GeoMatch<'_>| if query.store_dist { one.distance } else { one.score };
+    let mut elements: Vec<_> = found.iter().map(|one| (one.member.to_text(), score_of(one))).collect();
+    elements.retain(|(_, score)| !score.is_nan());
+    ZSetValue::sort(&mut elements);
+    // The cells of a very large area can overlap.
+    elements.dedup();
+    let result = ZSetValue::from_sorted(&elements, limits);
     let event =
         if matches!(form, CommandSyntax::Search { .. }) { "geosearchstore" } else { "georadiusstore" };
     store_result(cx, target, result, event);

@@ -1,3 +1,5 @@
+mod churn;
+
 use super::*;
 use crate::types::test_config;
 use proptest::prelude::*;
@@ -25,6 +27,17 @@ impl Model {
 
 fn collected<'a>(iter: impl Iterator<Item = ScoredMember<'a>>) -> Vec<(Vec<u8>, f64)> {
     iter.map(|(member, score)| (member.to_vec(), score)).collect()
+}
+
+fn loaded(elements: &[(Vec<u8>, f64)], limits: &EncodingLimits) -> Result<ZSetValue, DuplicateMember> {
+    let mut loader = ZSetLoader::default();
+    elements.iter().try_for_each(|(member, score)| loader.add(member, *score))?;
+    loader.finish(limits)
+}
+
+/// Returns a set as it would be loaded from an RDB file.
+fn reloaded(zset: &ZSetValue, limits: &EncodingLimits) -> ZSetValue {
+    loaded(&collected(zset.iter().rev()), limits).unwrap()
 }
 
 #[derive(Clone, Debug)]
@@ -350,15 +363,17 @@ fn conversion_happens_at_the_limits() {
     assert_eq!(zset.encoding_name(), "skiplist");
     zset.remove(b"one more");
     assert_eq!(zset.encoding_name(), "skiplist");
-    zset.compact(&limits);
-    assert_eq!(zset.encoding_name(), "listpack");
+    assert_eq!(reloaded(&zset, &limits).encoding_name(), "listpack");
 
     let mut zset = ZSetValue::new();
     zset.insert(&[b'x'; 65], 1.0, &limits);
     assert_eq!(zset.encoding_name(), "skiplist");
-    assert_eq!(ZSetValue::with_hints(128, 64, &limits).encoding_name(), "listpack");
-    assert_eq!(ZSetValue::with_hints(129, 0, &limits).encoding_name(), "skiplist");
-    assert_eq!(ZSetValue::with_hints(1, 65, &limits).encoding_name(), "skiplist");
+    for (len, member_bytes, encoding) in [(128, 64, "listpack"), (129, 1, "skiplist"), (1, 65, "skiplist")] {
+        let elements: Vec<_> = (0..len).map(|n| (Cow::Owned(vec![n; member_bytes]), 1.0)).collect();
+        let zset = ZSetValue::from_sorted(&elements, &limits);
+        let copy = zset.copy_range(0..zset.len(), false, &limits);
+        assert_eq!([&zset, &copy, &reloaded(&zset, &limits)].map(ZSetValue::encoding_name), [encoding; 3]);
+    }
 }
 
 #[test]
@@ -418,11 +433,61 @@ fn a_listpack_that_replaces_a_tree_keeps_negative_zero() {
 }
 
 #[test]
-fn a_scan_visits_members_with_the_same_hash_once() {
-    let mut tree = ZSetTree::default();
-    (0..1000u32).for_each(|n| tree.insert(n.into(), n / 3, &n.to_be_bytes()));
-    let mut scores = Vec::new();
-    assert_eq!(tree.scan(0, usize::MAX, |_, score| scores.push(score as u32)), 0);
-    scores.sort_unstable();
-    assert!(scores.into_iter().eq(0..1000));
+fn members_with_the_same_hash_are_told_apart() {
+    let mut hashes: Vec<_> =
+        (0..200_000u32).map(|n| (MemberHash::of(format!("m{n}").as_bytes()), n)).collect();
+    hashes.sort_unstable();
+    let twins: Vec<_> = hashes.chunk_by(|a, b| a.0 == b.0).filter(|same| same.len() > 1).flatten().collect();
+    assert!(twins.len() >= 8, "{} members", twins.len());
+    // Twins are neighbors if they have the same score, and otherwise in different leaves.
+    for distance in [0, 200] {
+        let (limits, mut rng) = (limits(0), fastrand::Rng::with_seed(1));
+        let mut model = Model((0..400).map(|n| (format!("other{n}").into_bytes(), f64::from(n))).collect());
+        for (index, (_, n)) in (0..).zip(&twins) {
+            model.0.insert(format!("m{n}").into_bytes(), f64::from(index / 2 + index % 2 * distance));
+        }
+        let mut zset = loaded(&model.ordered(), &limits).unwrap();
+        check(&zset, &model, &mut rng);
+        for (_, n) in twins.iter().step_by(2) {
+            let member = format!("m{n}").into_bytes();
+            assert_eq!(zset.remove(&member), model.0.remove(&member));
+            assert_eq!(zset.scores(&[&member]).collect::<Vec<_>>(), [None]);
+        }
+        check(&zset, &model, &mut rng);
+    }
+}
+
+#[test]
+fn elements_are_loaded_in_any_order_and_duplicates_are_found() {
+    let (limits, mut rng) = (EncodingLimits::default(), fastrand::Rng::with_seed(1));
+    for len in [1, 2, 64, 65, 129, 700] {
+        let model = Model((0..len).map(|n| (vec![b'x'; n], f64::from(rng.u8(..50)))).collect());
+        for (is_descending, sorted_len) in
+            [(false, len), (true, len), (false, len / 2), (true, len / 2), (true, 0)]
+        {
+            let mut elements = model.ordered();
+            if is_descending {
+                elements.reverse();
+            }
+            rng.shuffle(&mut elements[sorted_len..]);
+            check(&loaded(&elements, &limits).unwrap(), &model, &mut rng);
+            // This duplicate continues the order.
+            let last_score = if is_descending { -1.0 } else { 50.0 };
+            elements.push((elements[rng.usize(..len)].0.clone(), last_score));
+            assert!(loaded(&elements, &limits).is_err());
+        }
+    }
+    let same: Vec<_> = (0..100_000).map(|n| (b"same".to_vec(), f64::from(n))).collect();
+    assert!(loaded(&same, &limits).is_err());
+}
+
+#[test]
+fn a_copied_range_loses_negative_zeros_where_redis_does() {
+    let elements: Vec<_> = (0..200).map(|n| (Cow::Owned(vec![n]), -0.0)).collect();
+    let limits = EncodingLimits::default();
+    let zset = ZSetValue::from_sorted(&elements, &limits);
+    for (len, is_len_known, negative) in [(200, true, 200), (200, false, 72), (100, true, 0)] {
+        let copy = zset.copy_range(0..len, is_len_known, &limits);
+        assert_eq!(copy.iter().filter(|(_, score)| score.is_sign_negative()).count(), negative);
+    }
 }
