@@ -52,6 +52,12 @@ fn search_ten_numbers(s: &mut Script<'_>, index: &str, keys: u64) -> Result<(), 
     s.send(&["FT.SEARCH", index, &format!("@number:[{first} {}]", first + 9)])
 }
 
+/// Asks for the scores of a hundred random members of [`BIG_ZSET`].
+fn hundred_scores(s: &mut Script<'_>, _: u64) -> Result<(), BenchError> {
+    let members: Vec<_> = (0..100).map(|_| format!("member:{}", random(s, MILLION))).collect();
+    s.words(&format!("ZMSCORE z {}", members.join(" ")))
+}
+
 /// Sends a command with a thousand random keys.
 fn thousand_keys(s: &mut Script<'_>, command: &str, with_values: bool) -> Result<(), BenchError> {
     let mut words = vec![command.to_owned()];
@@ -258,6 +264,11 @@ pub const GROUPS: &[Group] = &[
         op("ZUNIONSTORE 100 k", 5, 1, words!(|s, _| "ZUNIONSTORE z2 2 z0 z1")),
         op("ZINTERSTORE 100 k", 5, 1, words!(|s, _| "ZINTERSTORE z2 2 z0 z1")),
         op("ZRANGESTORE 100 k", 5, 1, words!(|s, _| "ZRANGESTORE z2 z0 0 -1")),
+        op("ZINTERCARD 100 k", 5, 1, words!(|s, _| "ZINTERCARD 2 z0 z1")),
+        op("ZMSCORE 100 in 1 M", 1000, 1, hundred_scores),
+        op("SORT of a sorted set, BY nosort LIMIT 0 10", 50_000, 16, words!(|s, _| "SORT z0 BY nosort LIMIT 0 10")),
+        op("DUMP, sorted set of 100 k", 10, 1, words!(|s, _| "DUMP z0")),
+        op("ZREMRANGEBYSCORE of a sliding window", 5000, 16, words!(|s, n| "ZREMRANGEBYSCORE z1 -inf {}", n * 100)),
         op("ZPOPMIN 100 in 1 M", 2000, 1, words!(|s, _| "ZPOPMIN z 100")),
         op("ZPOPMIN in 800 k", HUNDRED_THOUSAND, 16, words!(|s, _| "ZPOPMIN z")),
         op("ZREMRANGEBYRANK 100 k", 1, 1, words!(|s, _| "ZREMRANGEBYRANK z 0 99999")),

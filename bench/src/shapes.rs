@@ -34,6 +34,7 @@ const SHAPES: &[Shape] = &[
     Shape { name: "500 k sets of 5 strings", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} member:{n}", n / 5)) },
     Shape { name: "500 k sets of 5 integers", count: 2_500_000, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 5)) },
     Shape { name: "10 k sorted sets of 300", count: 3 * MILLION, add: |s, n| s.words(&format!("ZADD zset:{} {} member:{}", n / 300, n * 31 % 300, n % 300)) },
+    Shape { name: "2 k sorted sets of 500 fractions", count: MILLION, add: |s, n| s.words(&format!("ZADD zset:{} {} member:{n}", n / 500, fastrand::Rng::with_seed(n).f64())) },
     Shape { name: "40 k sets of 100 integers", count: 4 * MILLION, add: |s, n| s.words(&format!("SADD set:{} {n}", n / 100)) },
     Shape { name: "40 k sets of 100 integers, grown in turns", count: 4 * MILLION, add: |s, n| s.words(&format!("SADD set:{} {n}", n % 40_000)) },
     Shape { name: "10 k lists capped at 100", count: 1_500_000, add: |s, n| push_capped(s, n % 10_000, 20) },
