@@ -116,7 +116,7 @@ impl BroadcastTracker {
 
     /// Whether `key` matches any client's prefix.
     pub(super) fn is_wanted(&self, key: &[u8]) -> bool {
-        self.prefixes.read().keys().any(|prefix| key.starts_with(prefix))
+        prefixes_of(&self.prefixes.read(), key).next().is_some()
     }
 
     /// Drains `keys` into this thread's next broadcast. A key's flag is true if `writer` changed it.
@@ -179,8 +179,11 @@ impl ClientTracking {
             return;
         }
         let receipts: InvalidationReceipts = Some(receipts.into());
-        for (prefix, listeners) in self.broadcasts.prefixes.read().iter() {
-            let from_prefix = keys.range::<[u8], _>((Included(&**prefix), Unbounded));
+        let prefixes = self.broadcasts.prefixes.read();
+        let mut matched = BTreeMap::new();
+        matched.extend(keys.keys().flat_map(|key| prefixes_of(&prefixes, key)));
+        for (prefix, listeners) in matched {
+            let from_prefix = keys.range::<[u8], _>((Included(prefix), Unbounded));
             let changed = from_prefix.take_while(|(key, _)| key.starts_with(prefix));
             let Some(all) = message(changed.clone().map(|(key, _)| key), &receipts) else { continue };
             for &BroadcastClient { client, thread, no_loop } in listeners {
@@ -198,6 +201,27 @@ impl ClientTracking {
     }
 }
 
+/// Returns the entries of `prefixes` with which `key` starts, longest first.
+fn prefixes_of<'a, T>(
+    prefixes: &'a BTreeMap<Box<[u8]>, T>,
+    key: &[u8],
+) -> impl Iterator<Item = (&'a [u8], &'a T)> {
+    let mut longest = Some(key);
+    std::iter::from_fn(move || {
+        loop {
+            let start = longest?;
+            let (candidate, value) = prefixes.range::<[u8], _>((Unbounded, Included(start))).next_back()?;
+            let common = candidate.iter().zip(start).take_while(|(a, b)| a == b).count();
+            if common == candidate.len() {
+                longest = candidate.len().checked_sub(1).map(|len| &start[..len]);
+                return Some((&**candidate, value));
+            }
+            // A longer prefix of the key would sort after the candidate.
+            longest = Some(&start[..common]);
+        }
+    })
+}
+
 /// Builds an invalidation message for `keys`. Returns `None` if there are no keys.
 fn message<'a>(
     keys: impl Iterator<Item = &'a Arc<[u8]>>,
@@ -206,4 +230,26 @@ fn message<'a>(
     let keys: Vec<Arc<[u8]>> = keys.cloned().collect();
     let encoded = (!keys.is_empty()).then(|| array(keys.iter().map(|key| &**key)))?;
     Some(InvalidationMessage::new(Some(encoded), Some(Arc::new(keys)), receipts.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_prefixes_of_a_key_are_found() {
+        let mut rng = fastrand::Rng::with_seed(1);
+        let mut text = || Box::from_iter((0..rng.usize(..7)).map(|_| rng.u8(..3)));
+        for count in 0..200 {
+            let prefixes = BTreeMap::from_iter((0..count).map(|_| (text(), ())));
+            for key in (0..20).map(|_| text()) {
+                let expected =
+                    prefixes.keys().rev().map(|prefix| &**prefix).filter(|prefix| key.starts_with(prefix));
+                assert!(
+                    prefixes_of(&prefixes, &key).map(|(prefix, ())| prefix).eq(expected),
+                    "{key:?} in {prefixes:?}"
+                );
+            }
+        }
+    }
 }
