@@ -90,8 +90,21 @@ fn a_value_of_the_same_size_is_replaced_in_place() {
 
     let mut counter = Entry::new(b"n", NewValue::Str(b"9"), None);
     let block = address(&counter);
-    counter.set_value(NewValue::Int(i64::MAX));
-    assert_eq!((address(&counter), text(&counter)), (block, b"9223372036854775807".to_vec()));
+    counter.set_value(NewValue::Int(1 << 54));
+    assert_eq!((address(&counter), text(&counter)), (block, b"18014398509481984".to_vec()));
+}
+
+#[test]
+fn an_integer_takes_only_the_bytes_that_it_needs() {
+    let limits = (0..64).flat_map(|bits| [i64::MAX >> bits, i64::MIN >> bits]);
+    for number in limits.flat_map(|limit| [limit.wrapping_sub(1), limit, limit.wrapping_add(1)]) {
+        let len = (1..8).find(|len| matches!(number >> (8 * len - 1), 0 | -1)).unwrap_or(8);
+        for key_len in 0..=16 {
+            let entry = Entry::new(&[0xaa; 16][..key_len], NewValue::Int(number), None);
+            assert_eq!(text(&entry), number.to_string().as_bytes());
+            assert_eq!(entry.memory_bytes(), (8 + key_len + len).next_multiple_of(8), "{number}");
+        }
+    }
 }
 
 #[test]

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //!  ptr ──▶ ┌────────┬────────────┬───────────┬────────┬────────────┬────────┬─────────┐
-//!          │ header │ key length │ expire at │ word   │ key        │ string │ padding │
+//!          │ header │ key length │ expire at │ object │ key        │ string │ padding │
 //!          │ 8      │ 8 if WIDE  │ 8 if      │ 8 if   │ key length │ length │ to 8    │
-//!          │        │            │ EXPIRES   │ WORD   │            │        │         │
+//!          │        │            │ EXPIRES   │ OBJECT │            │        │         │
 //!          └────────┴────────────┴───────────┴────────┴────────────┴────────┴─────────┘
 //!
 //!  header  ┌───────┬────────┬──────────────────────────────────────────────────────────────┐
@@ -12,6 +12,8 @@
 //!          │ 1     │ 3      │ 4                                                            │
 //!          └───────┴────────┴──────────────────────────────────────────────────────────────┘
 //! ```
+//!
+//! An integer takes the place of the string: little-endian, and in as few bytes as it needs.
 //!
 //! The 26 *access bits* hold what eviction needs: the key's LRU or LFU data, and the [`BLESSED`] flag. The size of the
 //! block follows from the flags and lengths, so no capacity is stored.
@@ -41,13 +43,13 @@ const KEY_SHIFT: u32 = STRING_BITS + 2;
 /// The access bit that protects the key from eviction.
 pub(super) const BLESSED: u32 = 1 << 25;
 
-/// Flag: the value is stored in one word, which is an `Option<SharedObject>` if [`OBJECT`] is set and an `i64`
-/// otherwise.
-const WORD: u8 = 1;
+/// Flag: the string is an integer of one to eight bytes.
+const INT: u8 = 1;
 /// Flag: the key has an expiry. This bit is also set in the pointer, so a search for expiring keys can skip persistent
 /// keys without dereferencing them.
 const EXPIRES: u8 = 2;
 const WIDE: u8 = 4;
+/// Flag: the value is an `Option<SharedObject>`.
 const OBJECT: u8 = 8;
 /// The upper four flag bits hold the tag of an inline value.
 const TAG_SHIFT: u32 = 4;
@@ -178,9 +180,15 @@ impl EntryAllocation {
                 StoredValue::String { bytes, .. } => {
                     ptr::copy_nonoverlapping(bytes.as_ptr(), self.at(shape.string_at()), bytes.len());
                 }
-                StoredValue::Int(n) => self.at::<i64>(shape.word_at()).write(n),
+                StoredValue::Int(n) => {
+                    ptr::copy_nonoverlapping(
+                        n.to_le_bytes().as_ptr(),
+                        self.at(shape.string_at()),
+                        shape.string_len,
+                    );
+                }
                 StoredValue::Object(object) => {
-                    self.at::<Option<SharedObject>>(shape.word_at()).write(Some(object))
+                    self.at::<Option<SharedObject>>(shape.object_at()).write(Some(object))
                 }
             }
         }
@@ -193,9 +201,11 @@ impl EntryAllocation {
         // borrowed.
         unsafe {
             let value = if shape.has(OBJECT) {
-                StoredValue::Object(&*self.at(shape.word_at()))
-            } else if shape.has(WORD) {
-                StoredValue::Int(*self.at(shape.word_at()))
+                StoredValue::Object(&*self.at(shape.object_at()))
+            } else if shape.has(INT) {
+                // The word that ends with the integer. Its other bytes are in earlier fields, which have no gaps.
+                let word = *self.at::<[u8; WORD_BYTES]>(shape.string_at() + shape.string_len - WORD_BYTES);
+                StoredValue::Int(i64::from_le_bytes(word) >> (8 * (WORD_BYTES - shape.string_len)))
             } else {
                 let bytes = slice::from_raw_parts(self.at(shape.string_at()), shape.string_len);
                 StoredValue::String { bytes, tag: shape.flags >> TAG_SHIFT }
@@ -217,7 +227,7 @@ impl EntryAllocation {
             EntryFieldsMut {
                 header: &mut *self.at(0),
                 expire_at_ms: shape.has(EXPIRES).then(|| &mut *self.at(shape.expire_at())),
-                object: shape.has(OBJECT).then(|| &mut *self.at(shape.word_at())),
+                object: shape.has(OBJECT).then(|| &mut *self.at(shape.object_at())),
             }
         }
     }
@@ -325,8 +335,8 @@ impl EntryLayout {
     fn of(key_len: usize, value: &StoredValue<'_, SharedObject>, expires: bool) -> EntryLayout {
         let (value_flags, string_len) = match value {
             StoredValue::String { bytes, tag } => (tag << TAG_SHIFT, bytes.len()),
-            StoredValue::Int(_) => (WORD, 0),
-            StoredValue::Object(_) => (WORD | OBJECT, 0),
+            StoredValue::Int(n) => (INT, WORD_BYTES - ((n ^ n >> 63).leading_zeros() as usize - 1) / 8),
+            StoredValue::Object(_) => (OBJECT, 0),
         };
         assert!(string_len <= INLINE_MAX, "a longer string is an object");
         let expires = if expires { EXPIRES } else { 0 };
@@ -345,13 +355,13 @@ impl EntryLayout {
     }
 
     #[inline(always)]
-    const fn word_at(self) -> usize {
+    const fn object_at(self) -> usize {
         self.expire_at() + WORD_BYTES * self.has(EXPIRES) as usize
     }
 
     #[inline(always)]
     const fn key_at(self) -> usize {
-        self.word_at() + WORD_BYTES * self.has(WORD) as usize
+        self.object_at() + WORD_BYTES * self.has(OBJECT) as usize
     }
 
     #[inline(always)]
