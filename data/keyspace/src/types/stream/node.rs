@@ -7,7 +7,8 @@
 //! ```
 //!
 //! IDs are stored as deltas from the node's master ID, the ID of the first entry ever added to it. An
-//! entry with the same fields as the master entry contains only its values. The numbers are [`varint`]s.
+//! entry with the same fields as the master entry contains only its values. The numbers are [`varint`]s. The byte with
+//! the flags also holds Δms if it is 0, and Δseq if it is small, which saves two of the three bytes in a burst.
 //!
 //! In RDB files, a node is a listpack with one element for each part shown above. The listpack begins with the counts
 //! of live and deleted entries. The master entry ends with 0, and every other entry ends with its element count. Node
@@ -26,6 +27,14 @@ use std::borrow::Cow;
 
 pub(super) const DELETED: u8 = 1;
 const SAME_FIELDS: u8 = 2;
+/// The flags that RDB files have.
+const STORED_FLAGS: u8 = DELETED | SAME_FIELDS;
+/// Δms follows the flags. Otherwise, it is 0.
+const HAS_MS: u8 = 4;
+/// The position of Δseq in the byte with the flags.
+const SEQ_SHIFT: u32 = 3;
+/// In that position, this value means that Δseq follows.
+const HAS_SEQ: u8 = u8::MAX >> SEQ_SHIFT;
 /// The maximum size of a node, independent of the settings.
 const MAX_NODE_BYTES: usize = 1 << 30;
 
@@ -214,9 +223,14 @@ impl<'a> NodeEntryIter<'a> {
     fn decode(&self, element: Element<'a>) -> Option<StreamEntry<'a>> {
         let Element::Bytes(mut rest) = element else { return None };
         let flags = *rest.split_off_first()?;
-        let ms = self.master_id.ms.wrapping_add(varint::take(&mut rest)?);
-        let seq = self.master_id.seq.wrapping_add_signed(from_zigzag(varint::take(&mut rest)?));
-        Some(StreamEntry { id: StreamId { ms, seq }, flags, master: self.master, rest })
+        let ms = if flags & HAS_MS == 0 { 0 } else { varint::take(&mut rest)? };
+        let seq = match flags >> SEQ_SHIFT {
+            HAS_SEQ => varint::take(&mut rest)?,
+            small => small.into(),
+        };
+        let ms = self.master_id.ms.wrapping_add(ms);
+        let seq = self.master_id.seq.wrapping_add_signed(from_zigzag(seq));
+        Some(StreamEntry { id: StreamId { ms, seq }, flags: flags & STORED_FLAGS, master: self.master, rest })
     }
 }
 
@@ -259,20 +273,22 @@ impl<'a> EntryWriter<'a> {
     }
 
     fn begin(&mut self, flags: u8, ms: i64, seq: i64) {
-        self.number(flags.into(), flags.into());
-        self.number(ms, ms as u64);
-        self.number(seq, zigzag(seq));
+        let small_seq = zigzag(seq).min(HAS_SEQ.into()) as u8;
+        self.bytes.push(flags | if ms == 0 { 0 } else { HAS_MS } | small_seq << SEQ_SHIFT);
+        if ms != 0 {
+            varint::write(ms as u64, |byte| self.bytes.push(byte));
+        }
+        if small_seq == HAS_SEQ {
+            varint::write(zigzag(seq), |byte| self.bytes.push(byte));
+        }
+        self.elements += 3;
+        self.listpack_bytes += int_entry_len(flags.into()) + int_entry_len(ms) + int_entry_len(seq);
     }
 
     fn field_count(&mut self, count: usize) {
-        self.number(count as i64, count as u64);
-    }
-
-    #[inline(always)]
-    fn number(&mut self, in_listpack: i64, in_memory: u64) {
-        varint::write(in_memory, |byte| self.bytes.push(byte));
+        varint::write(count as u64, |byte| self.bytes.push(byte));
         self.elements += 1;
-        self.listpack_bytes += int_entry_len(in_listpack);
+        self.listpack_bytes += int_entry_len(count as i64);
     }
 
     #[inline(always)]
@@ -527,7 +543,7 @@ impl StreamNode {
         }
         entry.finish(&mut node, 0);
         for _ in 0..node.live.checked_add(node.deleted)? {
-            let flags = integer(iter)? as u8 & (DELETED | SAME_FIELDS);
+            let flags = integer(iter)? as u8 & STORED_FLAGS;
             entry.begin(flags, integer(iter)?, integer(iter)?);
             if flags & SAME_FIELDS != 0 {
                 copy(iter, master_fields, &mut entry)?;
