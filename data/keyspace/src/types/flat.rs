@@ -21,6 +21,7 @@ use super::listpack::{self, Element, Listpack, MAX_SAFE_BYTES};
 use super::{allocated, varint};
 use crate::defragmenter::Defragmenter;
 use blocks::shrink::with_room;
+use foldhash::{HashMap, HashMapExt};
 use std::array;
 use std::ops::Range;
 
@@ -33,6 +34,9 @@ const HASHTABLE_MAX_BYTES: usize = 2048;
 /// The maximum number of such records if they fit in their entry. They are so short that a table would add half to their
 /// memory.
 const HASHTABLE_MAX_INLINE_RECORDS: usize = 128;
+
+/// From this many new records, indexing all records is faster than searching for each.
+const INDEXED_MIN_RECORDS: usize = 32;
 
 /// Whether records that are reported as `hashtable` can do without a table.
 #[inline]
@@ -151,7 +155,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Whether the caller must convert to a table before it adds `count` records, as Redis does.
     #[inline]
     pub(super) fn needs_table_for(&self, count: usize, max_entries: usize) -> bool {
-        count > max_entries && !self.reports_hashtable()
+        count > if self.reports_hashtable() { HASHTABLE_MAX_INLINE_RECORDS } else { max_entries }
     }
 
     /// Whether a table that has shrunk to `len` records of `bytes` in total should turn into flat records.
@@ -275,6 +279,33 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
     /// Appends a record, or replaces the one with the same key. Returns `true` if it was appended.
     pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
         self.insert_elements(parts.map(Element::of))
+    }
+
+    /// Inserts the records in order, in linear time. Returns how many were appended.
+    pub(super) fn insert_all<'a>(&mut self, new: impl ExactSizeIterator<Item = [&'a [u8]; PARTS]>) -> usize {
+        if new.len() < INDEXED_MIN_RECORDS {
+            return new.filter(|&parts| self.insert(parts)).count();
+        }
+        let old_len = self.len();
+        let mut records = Vec::with_capacity(old_len + new.len());
+        let mut indexes = HashMap::with_capacity(old_len + new.len());
+        for record in self.iter().chain(new.map(|parts| parts.map(|part| Element::of(part)))) {
+            let index = *indexes.entry(record[0]).or_insert(records.len());
+            match records.get_mut(index) {
+                Some(earlier) => *earlier = record,
+                None => records.push(record),
+            }
+        }
+        let prefix = prefix_of(records.len(), self.reports_hashtable());
+        let len = varint::len_of(prefix) + records.iter().copied().map(record_len).sum::<usize>();
+        let mut bytes = Vec::with_capacity(allocated(len));
+        bytes.resize(len, 0);
+        let mut written = write_varint(&mut bytes, prefix);
+        for record in records {
+            written += write_record(&mut bytes[written..], record);
+        }
+        self.bytes = bytes.into();
+        self.len() - old_len
     }
 
     /// Like [`FlatRecords::insert`], but takes parsed elements.
@@ -448,6 +479,28 @@ mod tests {
                 }
                 assert!(flat.to_listpack() == model, "seed {seed}");
                 assert!(FlatRecords::<2>::from_listpack(&model).bytes == flat.bytes, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn inserting_many_records_equals_inserting_each() {
+        let mut rng = fastrand::Rng::with_seed(5);
+        for round in 0..50 {
+            let (mut all, mut each) = (FlatRecords::<2>::default(), FlatRecords::<2>::default());
+            if round % 2 == 0 {
+                all.mark_as_hashtable();
+                each.mark_as_hashtable();
+            }
+            for _ in 0..3 {
+                let records =
+                    Vec::from_iter((0..rng.usize(..100)).map(|_| [(); 2].map(|()| random_text(&mut rng))));
+                let records = records.iter().map(|[name, value]| [&name[..], &value[..]]);
+                assert_eq!(
+                    all.insert_all(records.clone()),
+                    records.filter(|&parts| each.insert(parts)).count()
+                );
+                assert!(all.bytes == each.bytes, "round {round}");
             }
         }
     }

@@ -1,834 +1,222 @@
 //! A hash table for many small records: the members of a large set, or the fields of a large hash.
 //!
-//! Allocating each record separately would cost a pointer plus allocator rounding, which is more than most members' own
-//! size. Each bucket is therefore a single block that contains all its records, about a dozen:
-//!
-//! ```text
-//!  bucket ──▶ │ count │ tag tag tag … │ record │ record │ record │ …      lengths are LEB128
-//!  record     │ length of each part │ parts │           set: member · hash: name, value
-//! ```
-//!
-//! A tag is one byte of a record's hash. A lookup compares tags first, so it rarely reads a non-matching record. A
-//! change rewrites the whole bucket.
-//!
-//! Like [`crate::table`], the table uses linear hashing, with the same scan cursors. It grows by one bucket at a time,
-//! so no insertion is slow. It grows when either the record count or the total size is too high. The size limit means
-//! that few small records share a bucket with a large one, so changing a small record rarely copies much.
+//! A change rewrites a whole [bucket](buckets), so large records are in buckets of their own. Otherwise, each change of
+//! a counter could copy the document that happens to be beside it.
 
+mod buckets;
 mod builder;
 
+pub(super) use buckets::Iter;
 pub(super) use builder::Builder;
 
 use crate::defragmenter::Defragmenter;
-use crate::hash::hash;
-use crate::linear::{bucket_of, depth_of, reversed};
-use crate::prefetch::{CACHE_LINE, prefetch};
-use crate::thin::{SharedBytes, ThinBytes};
-use crate::types::segments::SegmentedVec;
-use crate::types::{allocated, counted, varint};
+use crate::thin::SharedBytes;
 use blocks::shrink::Freed;
+use buckets::{BucketArray, MAX_BYTES, STEPS, ScanRange};
 
-/// A bucket is split when the mean number of records per bucket exceeds this limit.
-const MAX_RECORDS: usize = 16;
-/// A bucket is split when the mean bucket size in bytes exceeds this limit.
-const MAX_BYTES: usize = 320;
-/// Buckets are merged when the mean record count and the mean size both fall below `1 / MIN_SHARE` of their maximums.
-const MIN_SHARE: usize = 2;
-/// The maximum number of bucket splits per insertion. A large record can add enough bytes to need several.
-const STEPS: usize = 4;
-/// Number of bucket pointers per segment, the unit of copy-on-write during a snapshot.
-const SEGMENT: usize = 256;
-/// The width of a scan position. A record's position is this many low bits of its hash, reversed, so each bucket covers
-/// a contiguous range of positions.
-const POSITION_BITS: u32 = 48;
-
-type Bucket = Option<ThinBytes>;
+/// Records with more bytes are *large*: an insertion cannot add enough buckets to keep their mean size down.
+const LARGE_BYTES: usize = STEPS * MAX_BYTES;
 
 /// A table of records with `PARTS` parts. The first part is the key.
 ///
-/// **Invariant:** `len` and `bytes` are the sums over all buckets. An empty bucket has no block.
+/// **Invariant:** a key is in only one of the arrays, and `large` is never empty.
 #[derive(Clone, Default, Debug)]
 pub(super) struct PackedTable<const PARTS: usize> {
-    buckets: SegmentedVec<Bucket, SEGMENT>,
-    len: usize,
-    /// The total size of all blocks in bytes.
-    bytes: usize,
-    /// The size of all blocks, including the allocator's rounding.
-    allocated_bytes: usize,
+    small: BucketArray<PARTS>,
+    large: Option<Box<BucketArray<PARTS>>>,
     freed_bytes: Freed,
     /// Whether the records must stay in a table, however few they are, because a search index shares their blocks.
     pub(super) is_pinned: bool,
 }
 
-/// A view of a bucket's block, split into tags and records.
-#[derive(Clone, Copy)]
-struct BucketView<'a> {
-    tags: &'a [u8],
-    records: &'a [u8],
-}
-
-/// The location of a record in its block.
-#[derive(Clone, Copy)]
-struct RecordLocation {
-    index: usize,
-    start: usize,
-    end: usize,
-}
-
-fn tag_of(hash: u64) -> u8 {
-    (hash >> 56) as u8
-}
-
-/// Returns false only if `tag` is definitely absent. Compares up to 24 tags without a loop, to avoid a mispredicted
-/// loop exit.
 #[inline]
-fn may_contain(tags: &[u8], tag: u8) -> bool {
-    const ONES: u64 = u64::from_ne_bytes([1; 8]);
-    if !(8..=24).contains(&tags.len()) {
-        return true;
-    }
-    let zero_bytes = |at: usize| {
-        let word =
-            u64::from_ne_bytes(tags[at..at + 8].try_into().expect("8 bytes")) ^ (ONES * u64::from(tag));
-        word.wrapping_sub(ONES) & !word & ONES << 7
-    };
-    let last = tags.len() - 8;
-    zero_bytes(0) | zero_bytes(last / 2) | zero_bytes(last) != 0
+fn is_large(parts: &[&[u8]]) -> bool {
+    parts.iter().map(|part| part.len()).sum::<usize>() > LARGE_BYTES
 }
 
-// ---- Blocks ----------------------------------------------------------------------------------------------
-
-impl<'a> BucketView<'a> {
-    #[inline(always)]
-    fn of(bucket: &'a Bucket) -> Self {
-        let Some(block) = bucket else { return BucketView { tags: &[], records: &[] } };
-        let (count, header_len) = decode_len(block);
-        let (tags, records) = block[header_len..].split_at(count);
-        BucketView { tags, records }
-    }
-
-    /// Returns the byte offset of the first record in the block.
-    fn before_records(self) -> usize {
-        varint::len_of(self.tags.len() as u64) + self.tags.len()
-    }
-
-    /// Returns all records with their tags.
-    fn iter<const PARTS: usize>(self) -> impl Iterator<Item = (u8, &'a [u8], [&'a [u8]; PARTS])> {
-        let mut rest = self.records;
-        self.tags.iter().map(move |&tag| {
-            let (parts, len) = split_record(rest);
-            let (record, behind) = rest.split_at(len);
-            rest = behind;
-            (tag, record, parts)
-        })
-    }
-
-    #[inline(always)]
-    fn find<const PARTS: usize>(self, tag: u8, key: &[u8]) -> Option<(RecordLocation, [&'a [u8]; PARTS])> {
-        let (mut walked, mut start) = (0, 0);
-        if !may_contain(self.tags, tag) {
-            return None;
-        }
-        // Records are decoded sequentially, so without prefetching each cache line would stall separately.
-        (1..4).for_each(|line| prefetch(self.tags.as_ptr().wrapping_add(line * CACHE_LINE)));
-        for (index, _) in self.tags.iter().enumerate().filter(|&(_, &held)| held == tag) {
-            while walked < index {
-                start += record_len::<PARTS>(&self.records[start..]);
-                walked += 1;
-            }
-            let (parts, len) = split_record::<PARTS>(&self.records[start..]);
-            if parts[0] == key {
-                return Some((RecordLocation { index, start, end: start + len }, parts));
-            }
-        }
-        None
-    }
-
-    fn with<const PARTS: usize>(self, tag: u8, parts: [&[u8]; PARTS]) -> ThinBytes {
-        let count = encode_len(self.tags.len() + 1);
-        let lens = EncodedLengths::of(parts);
-        let head = [count.as_slice(), self.tags, &[tag], self.records, lens.as_slice()];
-        join(&head, parts, &[])
-    }
-
-    fn with_replaced<const PARTS: usize>(self, found: RecordLocation, parts: [&[u8]; PARTS]) -> ThinBytes {
-        let count = encode_len(self.tags.len());
-        let lens = EncodedLengths::of(parts);
-        let before = &self.records[..found.start];
-        join(&[count.as_slice(), self.tags, before, lens.as_slice()], parts, &self.records[found.end..])
-    }
-
-    fn without(self, found: RecordLocation) -> Bucket {
-        if self.tags.len() == 1 {
-            return None;
-        }
-        let count = encode_len(self.tags.len() - 1);
-        let tags_before = &self.tags[..found.index];
-        let tags_behind = &self.tags[found.index + 1..];
-        let before = &self.records[..found.start];
-        let behind = &self.records[found.end..];
-        Some(ThinBytes::from_parts(&[count.as_slice(), tags_before, tags_behind, before, behind]))
-    }
-
-    /// Creates a block from records of other blocks.
-    fn build(records: &[(u8, &[u8])]) -> Bucket {
-        if records.is_empty() {
-            return None;
-        }
-        let count = encode_len(records.len());
-        let tags: Vec<u8> = records.iter().map(|&(tag, _)| tag).collect();
-        let mut slices = vec![count.as_slice(), &tags];
-        slices.extend(records.iter().map(|&(_, record)| record));
-        Some(ThinBytes::from_parts(&slices))
-    }
-}
-
-/// Concatenates all slices in one block.
-fn join<const PARTS: usize>(head: &[&[u8]], parts: [&[u8]; PARTS], tail: &[u8]) -> ThinBytes {
-    let mut slices = [&[][..]; 9];
-    let all = head.iter().copied().chain(parts).chain([tail]);
-    let count = slices.iter_mut().zip(all).map(|(slot, slice)| *slot = slice).count();
-    ThinBytes::from_parts(&slices[..count])
-}
-
-// ---- Records ---------------------------------------------------------------------------------------------
-
-/// The lengths of a record's parts in LEB128.
-struct EncodedLengths {
-    bytes: [u8; 20],
-    used: usize,
-}
-
-impl EncodedLengths {
-    fn of<const PARTS: usize>(parts: [&[u8]; PARTS]) -> Self {
-        let mut lens = EncodedLengths { bytes: [0; 20], used: 0 };
-        parts.iter().for_each(|part| lens.push(part.len()));
-        lens
-    }
-
-    fn push(&mut self, len: usize) {
-        varint::write(len as u64, |byte| {
-            self.bytes[self.used] = byte;
-            self.used += 1;
-        });
-    }
-
-    fn as_slice(&self) -> &[u8] {
-        &self.bytes[..self.used]
-    }
-}
-
-fn encode_len(len: usize) -> EncodedLengths {
-    let mut lens = EncodedLengths { bytes: [0; 20], used: 0 };
-    lens.push(len);
-    lens
-}
-
-/// Decodes a length. Also returns the size of its encoding.
-#[inline]
-fn decode_len(bytes: &[u8]) -> (usize, usize) {
-    let mut rest = bytes;
-    let len = varint::take(&mut rest).expect("blocks are complete");
-    (len as usize, bytes.len() - rest.len())
-}
-
-#[inline]
-fn record_len<const PARTS: usize>(bytes: &[u8]) -> usize {
-    let mut at = 0;
-    let mut total = 0;
-    for _ in 0..PARTS {
-        let (len, used) = decode_len(&bytes[at..]);
-        at += used;
-        total += len;
-    }
-    at + total
-}
-
-/// Splits the first record in `bytes` into its parts. Also returns its length.
-#[inline]
-fn split_record<const PARTS: usize>(bytes: &[u8]) -> ([&[u8]; PARTS], usize) {
-    let mut lens = [0; PARTS];
-    let mut at = 0;
-    for len in &mut lens {
-        let (decoded, used) = decode_len(&bytes[at..]);
-        *len = decoded;
-        at += used;
-    }
-    let parts = lens.map(|len| {
-        at += len;
-        &bytes[at - len..at]
-    });
-    (parts, at)
-}
-
-// ---- The table -------------------------------------------------------------------------------------------
+// ---- Sizes -----------------------------------------------------------------------------------------------
 
 impl<const PARTS: usize> PackedTable<PARTS> {
+    #[inline]
+    fn arrays(&self) -> impl Iterator<Item = &BucketArray<PARTS>> {
+        std::iter::once(&self.small).chain(self.large.as_deref())
+    }
+
+    #[inline]
+    fn sum(&self, of: impl Fn(&BucketArray<PARTS>) -> usize) -> usize {
+        of(&self.small) + self.large.as_deref().map_or(0, of)
+    }
+
+    #[inline]
     pub(super) fn len(&self) -> usize {
-        self.len
+        self.sum(BucketArray::len)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.len == 0
+        self.len() == 0
     }
 
     /// Returns the size of the records in bytes, including their tags.
+    #[inline]
     pub(super) fn record_bytes(&self) -> usize {
-        self.bytes
+        self.sum(BucketArray::record_bytes)
     }
 
     /// Returns whether enough has been removed for the owner to check if a compact encoding can replace the table.
     #[inline]
     pub(super) fn take_has_shrunk(&mut self) -> bool {
-        self.freed_bytes.take_if_due(self.bytes) && !self.is_pinned
+        self.freed_bytes.take_if_due(self.record_bytes()) && !self.is_pinned
     }
 
     /// Makes the next [`PackedTable::take_has_shrunk`] return true.
     pub(super) fn mark_as_shrunk(&mut self) {
-        self.freed_bytes.add(self.bytes + 1);
+        self.freed_bytes.add(self.record_bytes() + 1);
     }
 
     /// Returns the size of the table and its records in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.allocated_bytes + self.buckets.memory_bytes()
+        self.sum(BucketArray::memory_bytes) + self.large.as_deref().map_or(0, size_of_val)
     }
 
     /// Returns the memory usage in bytes, excluding segments and blocks shared with a clone of the table.
     pub(crate) fn unshared_bytes(&self) -> usize {
-        self.buckets
-            .unshared_bytes(|bucket| bucket.as_ref().map_or(0, |block| counted(block.unshared_bytes())))
+        self.sum(BucketArray::unshared_bytes) + self.large.as_deref().map_or(0, size_of_val)
     }
 
     /// Returns the number of allocations.
     pub(super) fn block_count(&self) -> usize {
-        1 + self.buckets.len()
+        self.sum(BucketArray::block_count)
     }
+}
 
+// ---- Reading ---------------------------------------------------------------------------------------------
+
+impl<const PARTS: usize> PackedTable<PARTS> {
+    #[inline]
     pub(super) fn find(&self, key: &[u8]) -> Option<[&[u8]; PARTS]> {
-        if self.is_empty() {
-            return None;
-        }
-        let hash = hash(key);
-        let block = BucketView::of(self.bucket(self.index_of(hash)));
-        block.find(tag_of(hash), key).map(|(_, parts)| parts)
+        self.small.find(key).or_else(|| self.large.as_ref()?.find(key))
     }
 
     /// Returns one part of a record without copying it.
     pub(super) fn share(&self, key: &[u8], part: usize) -> Option<SharedBytes> {
-        let parts = self.find(key)?;
-        let block = self.bucket(self.index_of(hash(key))).as_ref()?;
-        Some(SharedBytes::part_of(block, parts[part]))
+        self.arrays().find_map(|array| array.share(key, part))
     }
 
     /// Prefetches the buckets for the given key hashes. Skips small tables, which are probably in the CPU cache
     /// already.
     pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         const CACHED_BYTES: usize = 256 << 10;
-        if self.bytes > CACHED_BYTES {
-            for block in hashes.filter_map(|hash| self.bucket(self.index_of(hash)).as_ref()) {
-                // Scale with `PARTS`: records that include a value span more cache lines than set members do.
-                block.prefetch(2 * PARTS);
+        if self.record_bytes() > CACHED_BYTES {
+            for hash in hashes {
+                self.arrays().for_each(|array| array.prefetch(hash));
             }
-        }
-    }
-
-    /// Inserts a record, or replaces the one with the same key. Returns `true` if it was inserted.
-    pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
-        if self.buckets.is_empty() {
-            self.buckets.push(None);
-        }
-        let hash = hash(parts[0]);
-        let index = self.index_of(hash);
-        let block = BucketView::of(self.bucket(index));
-        let found = block.find::<PARTS>(tag_of(hash), parts[0]);
-        if let Some((found, held)) = found
-            && (0..PARTS).all(|part| held[part].len() == parts[part].len())
-        {
-            // A set's record is only its key, so there is nothing to overwrite.
-            if PARTS > 1 {
-                self.overwrite(index, block.before_records() + found.end, parts);
-            }
-            return false;
-        }
-        let found = found.map(|(found, _)| found);
-        let changed = match found {
-            Some(found) => block.with_replaced(found, parts),
-            None => block.with(tag_of(hash), parts),
-        };
-        // The size limit exists so that an update does not copy many other records along with its own. Ignore that
-        // limit when updating a record that is alone in its bucket: splitting would not make its next update any
-        // faster.
-        let is_alone = found.is_some() && block.tags.len() == 1;
-        let old_bytes = self.bytes;
-        self.put(index, Some(changed));
-        self.freed_bytes.add(old_bytes.saturating_sub(self.bytes));
-        self.len += usize::from(found.is_none());
-        for _ in 0..STEPS {
-            let buckets = self.bucket_count();
-            if self.len > buckets * MAX_RECORDS || (self.bytes > buckets * MAX_BYTES && !is_alone) {
-                self.split();
-            }
-        }
-        self.merge_while_sparse();
-        found.is_none()
-    }
-
-    /// Overwrites the tail of a record in bucket `index` with `parts`, without changing any lengths. `end` is the byte
-    /// offset at which the record ends in its block.
-    fn overwrite<const LAST: usize>(&mut self, index: usize, end: usize, parts: [&[u8]; LAST]) {
-        let Some(block) = self.buckets.get_mut(index).as_deref_mut() else { return };
-        let mut end = end;
-        for part in parts.iter().rev() {
-            block[end - part.len()..end].copy_from_slice(part);
-            end -= part.len();
-        }
-    }
-
-    /// Overwrites the last bytes of a record, if it exists.
-    ///
-    /// Requires: the bytes lie within the record's last part, and that part is not the key.
-    pub(super) fn overwrite_end(&mut self, key: &[u8], bytes: &[u8]) {
-        if self.is_empty() {
-            return;
-        }
-        let hash = hash(key);
-        let index = self.index_of(hash);
-        let block = BucketView::of(self.bucket(index));
-        if let Some((found, _)) = block.find::<PARTS>(tag_of(hash), key) {
-            self.overwrite(index, block.before_records() + found.end, [bytes]);
-        }
-    }
-
-    /// Removes a record. Returns `false` if it does not exist.
-    pub(super) fn remove(&mut self, key: &[u8]) -> bool {
-        if self.is_empty() {
-            return false;
-        }
-        let hash = hash(key);
-        let index = self.index_of(hash);
-        let block = BucketView::of(self.bucket(index));
-        let Some((found, _)) = block.find::<PARTS>(tag_of(hash), key) else { return false };
-        let rest = block.without(found);
-        self.put(index, rest);
-        self.freed_bytes.add(found.end - found.start + 1);
-        self.len -= 1;
-        if self.len == 0 {
-            self.buckets = SegmentedVec::default();
-            return true;
-        }
-        self.merge_while_sparse();
-        true
-    }
-
-    /// Merges buckets while the table is sparse. The loop needs no limit: the table was not sparse before the last
-    /// change, so the number of merges is proportional to the bytes that the change freed.
-    fn merge_while_sparse(&mut self) {
-        while let buckets @ 2.. = self.bucket_count()
-            && self.len < buckets * MAX_RECORDS / MIN_SHARE
-            && self.bytes < buckets * MAX_BYTES / MIN_SHARE
-        {
-            self.merge();
         }
     }
 
     /// Returns all records, in the order of the buckets.
     pub(super) fn iter(&self) -> Iter<'_, PARTS> {
-        Iter { buckets: &self.buckets, next: 0, prefetched: 1, records: &[] }
+        self.small.iter_with(self.large.as_deref())
     }
 
     /// Visits the records of the bucket at `cursor`, and returns the next cursor. A scan begins with cursor
     /// 0, and ends when 0 is returned. A record that exists from the first to the last call is visited
-    /// exactly once, even if others are inserted and removed meanwhile.
+    /// exactly once, even if it changes, and others are inserted and removed meanwhile.
     pub(super) fn scan(&self, cursor: u64, visit: impl FnMut([&[u8]; PARTS])) -> u64 {
         let span = self.span(cursor);
         self.scan_span(span, visit);
         span.next_cursor()
     }
 
-    /// Returns the range of scan positions from `cursor` to the end of the bucket that contains it.
+    /// Returns the range of scan positions from `cursor` to the next end of a bucket.
     pub(super) fn span(&self, cursor: u64) -> ScanRange {
-        let start = reversed(cursor, POSITION_BITS);
-        let width = if self.is_empty() { 1 << POSITION_BITS } else { self.bucket_at(start).1 };
-        ScanRange { start, end: (start & !(width - 1)) + width }
+        let small = self.small.span(cursor);
+        self.large.as_ref().map_or(small, |large| large.span(cursor).min(small))
     }
 
     /// Visits the records in a *span*, a range of scan positions.
     ///
     /// Requires: the span does not extend beyond the one that [`PackedTable::span`] returns for its start.
-    pub(super) fn scan_span(
-        &self,
-        ScanRange { start, end }: ScanRange,
-        mut visit: impl FnMut([&[u8]; PARTS]),
-    ) {
-        if self.is_empty() {
-            return;
-        }
-        let (index, width) = self.bucket_at(start);
-        let position = |key| hash(key).reverse_bits() >> (64 - POSITION_BITS);
-        for (_, _, parts) in BucketView::of(self.bucket(index)).iter::<PARTS>() {
-            // Filter by position if the span covers only part of the bucket, as it can after a merge.
-            if end - start == width || (start..end).contains(&position(parts[0])) {
-                visit(parts);
-            }
-        }
+    pub(super) fn scan_span(&self, span: ScanRange, mut visit: impl FnMut([&[u8]; PARTS])) {
+        self.arrays().for_each(|array| array.scan_span(span, &mut visit));
     }
 
-    /// Returns the index of the bucket that contains a scan position, and how many positions that bucket covers.
-    fn bucket_at(&self, position: u64) -> (usize, u64) {
-        let index = self.index_of((position << (64 - POSITION_BITS)).reverse_bits());
-        (index, 1 << (POSITION_BITS - self.depth_of(index)))
-    }
-
-    /// Returns the records of the bucket to which a hash belongs.
+    /// Returns the records of the buckets to which a hash belongs.
     pub(super) fn bucket_records(&self, hash: u64) -> impl Iterator<Item = [&[u8]; PARTS]> {
-        let bucket = if self.is_empty() { &None } else { self.bucket(self.index_of(hash)) };
-        BucketView::of(bucket).iter::<PARTS>().map(|(_, _, parts)| parts)
+        self.arrays().flat_map(move |array| array.bucket_records(hash))
     }
 
     /// Returns a record chosen uniformly at random.
     pub(super) fn random(&self, rng: &mut fastrand::Rng) -> Option<[&[u8]; PARTS]> {
-        const TRIES: usize = 1024;
-        let buckets = self.bucket_count();
-        if buckets == 0 {
-            return None;
-        }
-        // Picking a bucket and then one of its records would favor records in small buckets. Instead, treat every
-        // bucket as having this many places, which few exceed, and retry if the chosen place is empty.
-        let usual_places = (4 + 4 * self.len / buckets).min(2 * MAX_RECORDS);
-        for _ in 0..TRIES {
-            let block = BucketView::of(self.bucket(rng.usize(..buckets)));
-            let held = block.tags.len();
-            let places = if buckets == 1 { held } else { held.max(usual_places) };
-            let place = rng.usize(..places.max(1));
-            if place < held {
-                return block.iter().nth(place).map(|(_, _, parts)| parts);
-            }
-        }
-        // With large records, nearly all buckets can be empty, so sampling may keep failing. Fall back to a linear
-        // scan.
-        self.iter().nth(rng.usize(..self.len.max(1)))
+        let large = self.large.as_deref().filter(|large| rng.usize(..self.len()) < large.len());
+        large.unwrap_or(&self.small).random(rng)
     }
 }
 
-/// The range of positions that one scan step visits. Spans with the same start are ordered by length.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ScanRange {
-    start: u64,
-    end: u64,
-}
-
-impl ScanRange {
-    /// Returns the cursor of the next step, or 0 at the end.
-    pub(super) fn next_cursor(self) -> u64 {
-        reversed(self.end, POSITION_BITS)
-    }
-}
-
-/// An iterator over the records of a table.
-pub(super) struct Iter<'a, const PARTS: usize> {
-    buckets: &'a SegmentedVec<Bucket, SEGMENT>,
-    /// The index of the next bucket.
-    next: usize,
-    /// The index of the next bucket to prefetch.
-    prefetched: usize,
-    /// The rest of the current bucket.
-    records: &'a [u8],
-}
-
-impl<const PARTS: usize> Iter<'_, PARTS> {
-    /// Advances to the next bucket that has records. Returns `None` at the end.
-    fn next_block(&mut self) -> Option<()> {
-        /// The maximum distance at which blocks are prefetched. With large records, most buckets are empty.
-        const AHEAD: usize = 32;
-        while self.records.is_empty() {
-            if self.next == self.buckets.len() {
-                return None;
-            }
-            self.records = BucketView::of(&self.buckets[self.next]).records;
-            self.next += 1;
-        }
-        // Blocks are scattered in memory. The distance starts small, because the caller may need only a few records.
-        while self.prefetched < (self.next + self.next.min(AHEAD)).min(self.buckets.len()) {
-            prefetch(
-                self.buckets[self.prefetched].as_ref().map_or(self.records.as_ptr(), ThinBytes::address),
-            );
-            self.prefetched += 1;
-        }
-        Some(())
-    }
-}
-
-impl<'a, const PARTS: usize> Iterator for Iter<'a, PARTS> {
-    type Item = [&'a [u8]; PARTS];
-
-    #[inline]
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.records.is_empty() {
-            self.next_block()?;
-        }
-        let (parts, len) = split_record(self.records);
-        self.records = &self.records[len..];
-        Some(parts)
-    }
-}
-
-// ---- Buckets ---------------------------------------------------------------------------------------------
+// ---- Changes ---------------------------------------------------------------------------------------------
 
 impl<const PARTS: usize> PackedTable<PARTS> {
-    fn bucket_count(&self) -> usize {
-        self.buckets.len()
-    }
-
-    fn bucket(&self, index: usize) -> &Bucket {
-        &self.buckets[index]
-    }
-
-    /// Replaces the block of a bucket.
-    fn put(&mut self, index: usize, bucket: Bucket) {
-        self.count_in(&bucket);
-        let before = std::mem::replace(self.buckets.get_mut(index), bucket);
-        self.count_out(&before);
-    }
-
-    fn count_in(&mut self, bucket: &Bucket) {
-        let bytes = bucket.as_ref().map_or(0, ThinBytes::memory_bytes);
-        self.bytes += bytes;
-        self.allocated_bytes += allocated(bytes);
-    }
-
-    fn count_out(&mut self, bucket: &Bucket) {
-        let bytes = bucket.as_ref().map_or(0, ThinBytes::memory_bytes);
-        self.bytes -= bytes;
-        self.allocated_bytes -= allocated(bytes);
-    }
-
-    /// Returns the bucket index for a hash. The index is the hash's low bits, with one bit fewer if that bucket does
-    /// not exist yet.
+    /// Inserts a record, or replaces the one with the same key. Returns `true` if it was inserted.
     #[inline]
-    fn index_of(&self, hash: u64) -> usize {
-        bucket_of(hash as usize, self.bucket_count())
-    }
-
-    /// Returns how many low bits of a hash determine this bucket.
-    fn depth_of(&self, index: usize) -> u32 {
-        depth_of(index, self.bucket_count())
-    }
-
-    /// Appends a bucket by splitting an existing bucket, which gives up about half of its records.
-    fn split(&mut self) {
-        let count = self.bucket_count();
-        let half = 1 << count.ilog2();
-        self.buckets.push(None);
-        if self.bucket(count - half).is_none() {
-            return;
-        }
-        let moves = |parts: [&[u8]; PARTS]| hash(parts[0]) as usize & half != 0;
-        let mut staying = Vec::with_capacity(2 * MAX_RECORDS);
-        let mut moving = Vec::with_capacity(2 * MAX_RECORDS);
-        for (tag, record, parts) in BucketView::of(self.bucket(count - half)).iter::<PARTS>() {
-            if moves(parts) { moving.push((tag, record)) } else { staying.push((tag, record)) }
-        }
-        if moving.is_empty() {
-            return;
-        }
-        let (staying, moving) = match staying.is_empty() {
-            // Every record moves, so hand the existing block to the new bucket. Rebuilding it would copy a possibly
-            // large block, and double its memory if a snapshot still holds the original.
-            true => (None, self.bucket(count - half).clone()),
-            false => (BucketView::build(&staying), BucketView::build(&moving)),
-        };
-        self.put(count - half, staying);
-        self.put(count, moving);
-    }
-
-    /// Removes the last bucket. Its records move to the bucket from which it was split.
-    fn merge(&mut self) {
-        let Some(taken) = self.buckets.pop() else { return };
-        self.count_out(&taken);
-        if taken.is_some() {
-            let index = self.bucket_count() & !(1 << self.bucket_count().ilog2());
-            if self.bucket(index).is_none() {
-                return self.put(index, taken);
-            }
-            let held = BucketView::of(self.bucket(index));
-            let taken = BucketView::of(&taken);
-            let all = held.iter::<PARTS>().chain(taken.iter::<PARTS>());
-            let all: Vec<_> = all.map(|(tag, record, _)| (tag, record)).collect();
-            let joined = BucketView::build(&all);
-            self.put(index, joined);
-        }
-    }
-}
-
-impl<const PARTS: usize> PackedTable<PARTS> {
-    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
-        self.buckets.defragment(defragmenter, |bucket, defragmenter| {
-            if let Some(block) = bucket {
-                block.defragment(defragmenter);
-            }
-        });
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::{BTreeMap, BTreeSet};
-
-    fn check(table: &PackedTable<2>, model: &BTreeMap<Vec<u8>, Vec<u8>>) {
-        assert_eq!(table.len(), model.len());
-        let held: BTreeMap<_, _> =
-            table.iter().map(|[name, value]| (name.to_vec(), value.to_vec())).collect();
-        assert_eq!(&held, model);
-        let blocks: usize = table.buckets.iter().flatten().map(|block| block.memory_bytes()).sum();
-        assert_eq!(table.bytes, blocks);
-        for index in 0..table.bucket_count() {
-            for (tag, _, [name, _]) in BucketView::of(table.bucket(index)).iter::<2>() {
-                assert_eq!((table.index_of(hash(name)), tag_of(hash(name))), (index, tag));
-            }
-        }
-        let (mut seen, mut cursor) = (BTreeMap::new(), 0);
-        loop {
-            cursor = table.scan(cursor, |[name, value]| {
-                assert!(seen.insert(name.to_vec(), value.to_vec()).is_none());
-            });
-            if cursor == 0 {
-                break;
-            }
-        }
-        assert_eq!(&seen, model);
-    }
-
-    #[test]
-    fn behaves_like_a_map() {
-        let mut rng = fastrand::Rng::with_seed(4);
-        let (mut table, mut model) = (PackedTable::<2>::default(), BTreeMap::new());
-        for round in 0..30_000 {
-            let name = rng.u32(..3000).to_string().into_bytes();
-            let growing = round < 12_000;
-            if rng.u8(..10) < if growing { 9 } else { 3 } {
-                let value = vec![b'v'; if rng.u8(..100) == 0 { rng.usize(..3000) } else { rng.usize(..40) }];
-                assert_eq!(table.insert([&name, &value]), model.insert(name, value).is_none());
+    pub(super) fn insert(&mut self, parts: [&[u8]; PARTS]) -> bool {
+        self.change(|table| {
+            if is_large(&parts) {
+                table.large.get_or_insert_default().insert(parts) && !table.small.remove(parts[0])
             } else {
-                assert_eq!(table.remove(&name), model.remove(&name).is_some());
+                table.small.insert(parts) && !table.remove_large(parts[0])
             }
-            if round % 1999 == 0 {
-                check(&table, &model);
-            }
-        }
-        check(&table, &model);
-        for (name, value) in &model {
-            assert_eq!(table.find(name), Some([&name[..], &value[..]]));
-        }
-        assert_eq!(table.find(b"missing"), None);
-        for name in model.keys() {
-            assert!(table.remove(name));
-        }
-        assert_eq!((table.len(), table.memory_bytes()), (0, 0));
+        })
     }
 
-    #[test]
-    fn a_built_table_is_like_one_with_inserted_records() {
-        let mut rng = fastrand::Rng::with_seed(3);
-        for len in [1, 16, 17, 500, 20_000] {
-            let (mut builder, mut inserted) = (Builder::<2>::default(), PackedTable::<2>::default());
-            let mut model = BTreeMap::new();
-            // Two thirds of the records are duplicates.
-            for _ in 0..3 * len {
-                let name = rng.usize(..len).to_string().into_bytes();
-                let value = vec![b'v'; if rng.u8(..100) == 0 { rng.usize(..3000) } else { rng.usize(..40) }];
-                builder.push([&name, &value]);
-                if inserted.find(&name).is_none() {
-                    inserted.insert([&name, &value]);
-                    model.insert(name, value);
-                }
-            }
-            let built = builder.build();
-            check(&built, &model);
-            let expected = inserted.bucket_count();
-            assert!(built.bucket_count().abs_diff(expected) <= 1 + expected / 20, "{len} records");
+    /// Inserts the records in order. Returns how many were new.
+    pub(super) fn insert_all<'a>(
+        &mut self,
+        records: impl DoubleEndedIterator<Item = [&'a [u8]; PARTS]> + Clone,
+    ) -> usize {
+        // A builder would copy large records twice.
+        if !self.is_empty() || records.clone().any(|parts| is_large(&parts)) {
+            return records.filter(|&parts| self.insert(parts)).count();
         }
+        // It keeps the first of several records with one key.
+        let mut builder = Builder::default();
+        records.rev().for_each(|parts| builder.push(parts));
+        self.small = builder.build().small;
+        self.len()
     }
 
-    #[test]
-    fn a_scan_visits_each_record_once_despite_changes() {
-        let mut rng = fastrand::Rng::with_seed(8);
-        let mut table = PackedTable::<1>::default();
-        let steady: BTreeSet<String> = (0..3000).map(|index| format!("s{index}")).collect();
-        steady.iter().for_each(|member| assert!(table.insert([member.as_bytes()])));
-        let (mut passing, mut seen, mut cursor, mut steps) = (Vec::new(), BTreeSet::new(), 0, 0);
-        loop {
-            cursor = table.scan(cursor, |[member]| {
-                if member[0] == b's' {
-                    assert!(seen.insert(String::from_utf8(member.to_vec()).unwrap()));
-                }
-            });
-            if cursor == 0 {
-                break;
-            }
-            steps += 1;
-            for _ in 0..60 {
-                if steps % 100 < 50 {
-                    passing.push(format!("p{}", rng.u64(..)));
-                    table.insert([passing[passing.len() - 1].as_bytes()]);
-                } else if let Some(member) = passing.pop() {
-                    table.remove(member.as_bytes());
-                }
-            }
-        }
-        assert_eq!(seen, steady);
+    /// Overwrites the last bytes of a record, if it exists.
+    ///
+    /// Requires: the bytes lie within the record's last part, and that part is not the key.
+    pub(super) fn overwrite_end(&mut self, key: &[u8], bytes: &[u8]) {
+        self.small.overwrite_end(key, bytes);
+        self.large.iter_mut().for_each(|large| large.overwrite_end(key, bytes));
     }
 
-    #[test]
-    fn large_records_share_a_bucket_with_few_others() {
-        let mut table = PackedTable::<2>::default();
-        for index in 0..100u32 {
-            table.insert([&index.to_be_bytes(), &[b'v'; 10_000]]);
-        }
-        let most = table.buckets.iter().map(|bucket| BucketView::of(bucket).tags.len()).max();
-        assert!(most <= Some(6), "{most:?} records of 10 KB in a bucket");
-        let mut rng = fastrand::Rng::with_seed(2);
-        let drawn: BTreeSet<_> = (0..2000).filter_map(|_| table.random(&mut rng)).collect();
-        assert_eq!(drawn.len(), 100);
-        assert_eq!(table.clone().iter().count(), 100);
+    /// Removes a record. Returns `false` if it does not exist.
+    pub(super) fn remove(&mut self, key: &[u8]) -> bool {
+        self.change(|table| table.small.remove(key) || table.remove_large(key))
     }
 
-    #[test]
-    fn a_large_record_leaves_few_empty_buckets() {
-        let (large, mut builder) = (vec![b'v'; 1 << 20], Builder::<2>::default());
-        builder.push([b"large", &large]);
-        let mut table = builder.build();
-        (1..50).for_each(|start| assert!(!table.insert([b"large", &large[start..]])));
-        assert_eq!(table.bucket_count(), STEPS);
-        (0..100).for_each(|name| assert!(table.insert([&[name], b""])));
-        table.insert([b"large", b""]);
-        assert!(table.bucket_count() < 20);
+    #[inline]
+    fn remove_large(&mut self, key: &[u8]) -> bool {
+        let Some(large) = &mut self.large else { return false };
+        let has_removed = large.remove(key);
+        self.large.take_if(|large| large.is_empty());
+        has_removed
     }
 
-    #[test]
-    fn random_records_are_evenly_distributed() {
-        let mut table = PackedTable::<1>::default();
-        for index in 0..1000 {
-            table.insert([format!("m{index}").as_bytes()]);
-        }
-        let mut rng = fastrand::Rng::with_seed(6);
-        let mut counts = BTreeMap::<&[u8], u32>::new();
-        for _ in 0..100_000 {
-            let [member] = table.random(&mut rng).unwrap();
-            *counts.entry(member).or_default() += 1;
-        }
-        assert_eq!(counts.len(), 1000);
-        assert!(counts.values().all(|count| (50..=160).contains(count)), "expected 100 each");
+    /// Applies a change, and counts the bytes that it frees.
+    #[inline]
+    fn change(&mut self, change: impl FnOnce(&mut Self) -> bool) -> bool {
+        let old_bytes = self.record_bytes();
+        let result = change(self);
+        self.freed_bytes.add(old_bytes.saturating_sub(self.record_bytes()));
+        result
     }
 
-    #[test]
-    fn a_bucket_that_moves_as_a_whole_stays_shared() {
-        let mut table = PackedTable::<1>::default();
-        table.insert([&[b'x'; 100_000]]);
-        let snapshot = table.clone();
-        (0..4096).for_each(|_| table.split());
-        (0..4096).for_each(|_| table.merge());
-        assert!(table.find(&[b'x'; 100_000]).is_some());
-        assert!(snapshot.unshared_bytes() < 10_000, "{}", snapshot.unshared_bytes());
+    pub(crate) fn defragment(&mut self, defragmenter: &mut Defragmenter) {
+        self.small.defragment(defragmenter);
+        if let Some(large) = &mut self.large {
+            defragmenter.boxed(large).defragment(defragmenter);
+        }
     }
 }

@@ -159,8 +159,15 @@ impl PlainHash {
             longest = longest.max(name.as_ref().len()).max(value.as_ref().len());
         }
         self.convert_if(|flat| !flat.prepare_for(bytes, longest, limits.hash_max_listpack_value_bytes));
-        let is_new = |(name, value): &&(F, V)| self.set(name.as_ref(), value.as_ref(), limits);
-        fields.iter().filter(is_new).count()
+        // A long element may have lowered the limit.
+        self.expect(fields.len(), limits);
+        let records = fields.iter().map(|(name, value)| [name.as_ref(), value.as_ref()]);
+        let added = match self {
+            PlainHash::FlatRecords(flat) => flat.insert_all(records),
+            PlainHash::Table(table) => return table.insert_all(records),
+        };
+        self.convert_if(|flat| flat.needs_table(limits.hash_max_listpack_entries));
+        added
     }
 
     /// Sets a field. Returns `true` if it is new.

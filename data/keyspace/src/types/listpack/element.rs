@@ -4,7 +4,7 @@ use crate::types::number::parse_i64;
 use std::borrow::Cow;
 
 /// An element. The canonical text of an `i64` is stored as an integer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Element<'a> {
     Int(i64),
     Bytes(&'a [u8]),

@@ -1,6 +1,7 @@
 //! Builds a packed table in bulk. Inserting records one at a time would rewrite a bucket's block for each record.
 
-use super::{BucketView, EncodedLengths, MAX_BYTES, MAX_RECORDS, PackedTable, STEPS, split_record, tag_of};
+use super::buckets::{BucketArray, EncodedLengths, MAX_BYTES, MAX_RECORDS, STEPS, split_record, tag_of};
+use super::{PackedTable, is_large};
 use crate::hash::hash;
 use crate::linear::bucket_of;
 
@@ -12,6 +13,7 @@ pub(crate) struct Builder<const PARTS: usize> {
     /// All records, concatenated and encoded as they are in a bucket.
     bytes: Vec<u8>,
     places: Vec<RecordOffset>,
+    has_large: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -24,6 +26,7 @@ struct RecordOffset {
 impl<const PARTS: usize> Builder<PARTS> {
     /// Adds a record. If a key is repeated, the first record wins.
     pub(crate) fn push(&mut self, parts: [&[u8]; PARTS]) {
+        self.has_large |= is_large(&parts);
         self.places.push(RecordOffset { hash: hash(parts[0]), start: self.bytes.len() });
         self.bytes.extend_from_slice(EncodedLengths::of(parts).as_slice());
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
@@ -33,21 +36,37 @@ impl<const PARTS: usize> Builder<PARTS> {
         let pushed = self.places.len();
         let mut ends = self.sort_by_bucket();
         self.remove_duplicates(&ends);
+        let mut large = Vec::new();
+        if self.has_large {
+            let is_large =
+                |place: &mut RecordOffset| is_large(&split_record::<PARTS>(&self.bytes[place.start..]).0);
+            large.extend(self.places.extract_if(.., is_large));
+        }
         if self.places.len() < pushed {
             ends = self.sort_by_bucket();
         }
-        let mut table = PackedTable { len: self.places.len(), ..PackedTable::default() };
+        let mut table = PackedTable { small: self.build_array(ends), ..PackedTable::default() };
+        if !large.is_empty() {
+            self.places = large;
+            let ends = self.sort_by_bucket();
+            table.large = Some(Box::new(self.build_array(ends)));
+        }
+        table
+    }
+
+    /// Requires: `ends` is the result of [`Builder::sort_by_bucket`].
+    fn build_array(&self, ends: Vec<usize>) -> BucketArray<PARTS> {
+        let mut array = BucketArray::default();
         let mut records = Vec::new();
         let mut start = 0;
-        for (index, end) in ends.into_iter().enumerate() {
+        for end in ends {
             let places = self.places[start..end].iter();
             records.extend(places.map(|place| (tag_of(place.hash), self.record(place).0)));
-            table.buckets.push(None);
-            table.put(index, BucketView::build(&records));
+            array.push_bucket(&records);
             records.clear();
             start = end;
         }
-        table
+        array
     }
 
     /// Returns a record and its key.
@@ -106,6 +125,6 @@ impl<const PARTS: usize> Builder<PARTS> {
 
 impl<const PARTS: usize> Default for Builder<PARTS> {
     fn default() -> Self {
-        Builder { bytes: Vec::new(), places: Vec::new() }
+        Builder { bytes: Vec::new(), places: Vec::new(), has_large: false }
     }
 }
