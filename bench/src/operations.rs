@@ -75,6 +75,21 @@ fn all_names(s: &mut Script<'_>, command: &str, prefix: &str) -> Result<(), Benc
     s.send(&words)
 }
 
+fn create_wide_hash(s: &mut Script<'_>, n: u64) -> Result<(), BenchError> {
+    let fields = String::from_iter((0..400).map(|field| format!(" field:{field} {n}")));
+    s.words(&format!("HSET wide:{n}{fields}"))
+}
+
+/// Loads one of 100 libraries, or calls its function.
+fn replace_function(s: &mut Script<'_>, n: u64) -> Result<(), BenchError> {
+    let name = format!("f{}", n / 2 % 100);
+    if n % 2 == 1 {
+        return s.send(&["FCALL", &name, "0"]);
+    }
+    let code = format!("#!lua name={name}\nredis.register_function('{name}', function() return {n} end)");
+    s.send(&["FUNCTION", "LOAD", "REPLACE", &code])
+}
+
 fn store(s: &mut Script<'_>, key: &str, len: usize) -> Result<(), BenchError> {
     s.send(&[b"SET", key.as_bytes(), &vec![b'x'; len]])
 }
@@ -199,6 +214,12 @@ pub const GROUPS: &[Group] = &[
         op("HDEL in 1 M", KEYS, 16, words!(|s, n| "HDEL h field:{n}")),
         op("DEL, hash of 800 k", 1, 1, words!(|s, _| "DEL h")),
     ] },
+    Group { fill: &[(1000, words!(|s, n| "HSET pages page:{n} {}", "x".repeat(10_000)))], operations: &[
+        op("HSET beside values of 10 KB", 20_000, 16, words!(|s, n| "HSET pages state:{} {}", random(s, 1000), ["new", "active", "completed"][n as usize % 3])),
+        op("HKEYS, values of 10 KB", 200, 1, words!(|s, _| "HKEYS pages")),
+        op("HSET that creates 400 fields", 1000, 1, create_wide_hash),
+        op("FUNCTION LOAD, then FCALL", 4000, 16, replace_function),
+    ] },
     Group { fill: &[(RECORDS, records::store_session)], operations: &[
         op("HGET, sessions", HUNDRED_THOUSAND, 16, words!(|s, _| "HGET session:{} count", random(s, RECORDS))),
         op("HSET, sessions", HUNDRED_THOUSAND, 16, words!(|s, n| "HSET session:{} state {}", random(s, RECORDS), ["new", "active", "completed"][n as usize % 3])),
@@ -288,6 +309,7 @@ pub const GROUPS: &[Group] = &[
         op("DUMP, list of 800 k", 3, 1, words!(|s, _| "DUMP l")),
         op("SORT 100 k", 5, 1, words!(|s, _| "SORT numbers")),
         op("SORT 100 k LIMIT 0 10", 5, 1, words!(|s, _| "SORT numbers LIMIT 0 10")),
+        op("SORT BY nosort LIMIT 0 10 GET", 20_000, 16, words!(|s, _| "SORT numbers BY nosort LIMIT 0 10 GET key:*")),
         op("LTRIM 800 k to 100", 1, 1, words!(|s, _| "LTRIM l 0 99")),
     ] },
     Group { fill: &[(KEYS, words!(|s, n| "PFADD log:{} user:{n}", n % 10))], operations: &[

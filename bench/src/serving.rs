@@ -37,6 +37,7 @@ const WORK: &[Work] = &[
     Work { name: "PUBLISH to 100 subscribers", run: publish },
     Work { name: "EVALSHA, two calls", run: evalsha },
     Work { name: "MULTI, ten commands, EXEC", run: transactions },
+    Work { name: "SET while 1,000 other prefixes are tracked", run: tracked_prefixes },
 ];
 
 /// Prints the servers' CPU time per command for each kind of work. The ratios are to `servers[base]`.
@@ -134,6 +135,26 @@ fn transactions(server: &Server) -> Result<Measured, BenchError> {
             }
             script.words("EXEC")?;
         }
+        script.flush().map(|()| TIMES)
+    })
+}
+
+fn tracked_prefixes(server: &Server) -> Result<Measured, BenchError> {
+    const TIMES: u64 = 100_000;
+    let mut caches = connect(server, 10)?;
+    for (number, cache) in caches.iter_mut().enumerate() {
+        let prefixes = String::from_iter((0..100).map(|n| format!(" PREFIX tenant:{number}:{n}:")));
+        exchange(
+            cache,
+            format!("CLIENT TRACKING ON BCAST{prefixes}\r\n").as_bytes(),
+            &mut [0; b"+OK\r\n".len()],
+        )?;
+    }
+    let mut script = Script::new(server)?;
+    script.set_window(PIPELINE);
+    measure(server, || {
+        (0..TIMES)
+            .try_for_each(|n| script.words(&format!("SET tenant:{}:{}:a {n}", n % 10, 100 + n % 900)))?;
         script.flush().map(|()| TIMES)
     })
 }

@@ -25,6 +25,8 @@ const SHAPES: &[Shape] = &[
     Shape { name: "sorted set of 1 M", count: MILLION, add: operations::BIG_ZSET.1 },
     Shape { name: "list of 1 M", count: MILLION, add: |s, n| s.words(&format!("RPUSH l element:{n}")) },
     Shape { name: "stream of 1 M entries", count: MILLION, add: |s, n| s.words(&format!("XADD x {}-1 user {n} action click", n + 1)) },
+    Shape { name: "stream of 1 M short entries, in bursts", count: MILLION, add: |s, n| s.words(&format!("XADD x {}-{} n {}", n / 20 + 1, n % 20, n % 100)) },
+    Shape { name: "1 M counters", count: MILLION, add: |s, n| s.words(&format!("INCRBY hits:{n} {}", n % 5000)) },
     Shape { name: "set of 1 M integers", count: MILLION, add: |s, n| s.words(&format!("SADD s {}", n * 7919)) },
     Shape { name: "100 k hashes of 20 fields", count: 2 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 20, n % 20)) },
     Shape { name: "300 k hashes of 10 fields", count: 3 * MILLION, add: |s, n| s.words(&format!("HSET hash:{} field:{} value:{n}", n / 10, n % 10)) },
