@@ -545,3 +545,10 @@ fn a_signal_ends_a_replay_and_its_servers() {
     assert_output((replay.wait().code(), log()), 2, "interrupted");
     assert_eq!(fs::read_dir(&*temporary).unwrap().count(), 0);
 }
+
+#[test]
+fn a_usage_error_does_not_count_as_a_difference() {
+    for arguments in [&["replay"][..], &["replay", "traffic", "--unknown"], &["replay", "/nonexistent"]] {
+        assert_eq!(balas_tests::server::run_ours(arguments).status.code(), Some(2), "{arguments:?}");
+    }
+}

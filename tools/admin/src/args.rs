@@ -56,7 +56,7 @@ pub(crate) enum AdminCommand {
     Restore(backup::args::RestoreArgs),
     /// Compares the data in two servers, clusters, backups or RDB files (read-only)
     Diff(Box<backup::diff::DiffArgs>),
-    /// Records the data and commands of a server, group, cluster or Sentinel deployment, for 'replay' (read-only)
+    /// Records the data and commands of a server, group, cluster or Sentinel deployment, for 'replay'
     Record(Box<replay::RecordArgs>),
     /// Runs a recording on temporary servers, and compares the replies of Balas with those of Redis or Valkey
     Replay(replay::ReplayArgs),

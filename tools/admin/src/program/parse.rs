@@ -80,8 +80,12 @@ fn explain(mut error: clap::Error, args: &[OsString], server_has: fn(&str) -> bo
             print_error!("{}", error.to_string().trim_end());
         }
     }
-    // `diff` uses a different exit code for errors, because 1 means that the data differs.
-    if begins_with("diff") { ExitCode::from(backup::diff::ERROR_EXIT_CODE) } else { ExitCode::FAILURE }
+    // These use a different exit code for errors, because 1 means that they have found a difference.
+    if begins_with("diff") || begins_with("replay") {
+        ExitCode::from(backup::diff::ERROR_EXIT_CODE)
+    } else {
+        ExitCode::FAILURE
+    }
 }
 
 fn unknown_command(
