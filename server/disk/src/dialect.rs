@@ -9,11 +9,10 @@ use config::{Identity, Settings};
 use keyspace::{Keyspace, ValueRef};
 use os::{clock, log};
 use parking_lot::Mutex;
-use persistence::rdb::{BacklenEncoding, depends_on_reader};
+use persistence::rdb::{BacklenEncoding, depends_on_reader, library};
 use persistence::{Dialect, FeatureSummary, ServerFamily};
 use protocol::DataType;
 use scripting::LibrarySet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What decides whether another server can load the base file of the AOF.
@@ -23,7 +22,8 @@ pub struct AofBaseContents {
     pub dialects: [Dialect; 2],
     /// The optional types that some key has.
     pub types: Vec<DataType>,
-    pub libraries: Arc<LibrarySet>,
+    /// Whether a library needs Valkey's global `server` in order to load.
+    pub has_valkey_library: bool,
 }
 
 #[derive(Default)]
@@ -80,12 +80,13 @@ impl DirDialect {
     }
 
     /// Records the contents of an AOF base file that is written now. Requires: the caller holds no slot lock.
-    pub(crate) fn note_aof_base(&self, settings: &Settings, keyspace: &Keyspace, libraries: Arc<LibrarySet>) {
+    pub(crate) fn note_aof_base(&self, settings: &Settings, keyspace: &Keyspace, libraries: &LibrarySet) {
         let own = self.get(settings);
         let needed = own.or_newer(FeatureSummary::of_dataset(keyspace), self.fork(settings));
         let optional = DataType::ALL.iter().copied().filter(|of| of.info().capability.is_some());
         let types = optional.filter(|&of| keyspace.first_of(of).is_some()).collect();
-        *self.aof_base.lock() = Some(AofBaseContents { dialects: [own, needed], types, libraries });
+        let has_valkey_library = libraries.iter().any(|it| library::needs_server_global(&it.body));
+        *self.aof_base.lock() = Some(AofBaseContents { dialects: [own, needed], types, has_valkey_library });
     }
 
     pub fn aof_base(&self) -> Option<AofBaseContents> {

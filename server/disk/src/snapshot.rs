@@ -306,7 +306,7 @@ impl SnapshotService {
             dialect.note_file(&settings);
         }
         if format.purpose == SnapshotPurpose::AofBase {
-            dialect.note_aof_base(&settings, self.data.keyspace(), self.scripts.libraries.current());
+            dialect.note_aof_base(&settings, self.data.keyspace(), &self.scripts.libraries.current());
         }
         self.encoding_for(format)
     }

@@ -8,13 +8,15 @@ use node::Server;
 use persistence::rdb::{BLESSED, DialectFeature, depends_on_reader, library};
 use persistence::{Dialect, ServerFamily};
 use protocol::{DataType, Module};
-use scripting::LibrarySet;
 
 /// Checks everything except the keys.
 pub(super) fn findings(server: &Server, target: &Target) -> Vec<Finding> {
     let settings = server.settings();
     let mut found = Vec::new();
-    for name in rejected_libraries(&server.scripts.libraries.current(), target) {
+    let libraries = server.scripts.libraries.current();
+    for rejected in libraries.iter().filter(|it| !target.is_valkey() && library::uses_server_global(&it.body))
+    {
+        let name = rejected.name.escape_ascii();
         found.push(Finding::blocker(format!(
             "the function library '{name}' uses the global 'server', which {target} lacks: write 'redis' instead, and \
              run 'balas change load-library'"
@@ -61,11 +63,6 @@ fn dialect_remedy(target: &Target) -> String {
     )
 }
 
-fn rejected_libraries(libraries: &LibrarySet, target: &Target) -> Vec<String> {
-    let rejected = libraries.iter().filter(|it| !target.is_valkey() && library::uses_server_global(&it.body));
-    rejected.map(|library| library.name.escape_ascii().to_string()).collect()
-}
-
 /// Whether the target can load the base file, and the statistics cover the commands after it.
 fn is_aof_known_to_load(server: &Server, own: Dialect, target: &Target) -> bool {
     let aof = server.disk.aof();
@@ -76,7 +73,7 @@ fn is_aof_known_to_load(server: &Server, own: Dialect, target: &Target) -> bool 
         chosen == own
             && target.dialect().reads(needed)
             && base.types.iter().all(|&of| has_type(target, of))
-            && rejected_libraries(&base.libraries, target).is_empty()
+            && (target.is_valkey() || !base.has_valkey_library)
             && !lacking_commands(server, target).any(|command| command.has(Flags::WRITE))
     })
 }
