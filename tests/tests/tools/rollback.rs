@@ -177,6 +177,26 @@ fn each_obstacle_is_named_with_its_place() {
 }
 
 #[test]
+fn the_configuration_must_load_the_current_data() {
+    let server = Server::start(Kind::Balas, &["enable-protected-configs yes"]);
+    let check = || tool(&server, "check-move --to redis-7.2");
+    write(&server, "FT._LIST");
+    assert_output(check(), 0, "Nothing blocks");
+    write(&server, "CONFIG SET dbfilename other.rdb");
+    assert_output(check(), 1, "another dbfilename");
+    server.add_directives(&["appendonly yes", "loadmodule /gone/rejson.so"]);
+    assert_output(check(), 1, "this server writes no AOF");
+    assert_output(check(), 1, "would load /gone/rejson.so");
+}
+
+#[test]
+fn a_stock_node_passes_only_if_it_runs_the_target() {
+    let server = Server::start(Kind::Valkey9, &[]);
+    assert_output(tool(&server, "check-move --to valkey-9.1"), 0, "Nothing blocks");
+    assert_output(tool(&server, "check-move --to redis-7.2"), 1, "NOT CHECKED: it runs Valkey 9.1");
+}
+
+#[test]
 fn sentinels_are_checked_too() {
     let mut group = Group::start(&[Kind::Balas; 2], &[Kind::Balas], &["crash-detection no"]);
     let sentinel = &mut group.sentinels[0];

@@ -77,8 +77,12 @@ fn lacking_commands<'a>(
 fn in_use(command: &Command, target: &Target) -> Option<Finding> {
     use CommandGroup::{Cluster, Connection, Sentinel, Server};
     let name = command.full_name.to_ascii_uppercase().replace('|', " ");
+    // The tools of Balas send these, but only to servers that have them.
+    if command.spec.group == Cluster || command.spec.arity == 1 {
+        return None;
+    }
     // Tools and client libraries try these, and expect that some servers lack them.
-    if matches!(command.spec.group, Cluster | Connection | Sentinel | Server) {
+    if matches!(command.spec.group, Connection | Sentinel | Server) {
         let text = format!("a client or tool has sent {name}, which {target} lacks");
         return Target::any_has_command(command).then_some(Finding(Severity::Note, text));
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use survey::NodeRole;
 
 pub(super) const NEXT_STEP: &str = "\
-Not checked: newer options of older commands, the code of EVAL scripts, and the versions of modules. 'balas record' and \
+Not checked: newer options of older commands, what scripts and functions call, and modules. 'balas record' and \
 'balas replay' check those.
 Next: take a backup, and follow \"Rollback to Redis or Valkey\" in docs/tasks/migrating.md.";
 
@@ -23,7 +23,10 @@ pub(super) fn inspect(
 ) -> Result<(), ClientError> {
     let info = InfoReply::parse(&client.call(&["INFO"])?.text());
     if !info.is_balas() {
-        report.add(Severity::Note, "it does not run Balas, so it is not checked");
+        let (program, to) = (info.program().unwrap_or_default(), args.to.as_deref().unwrap_or_default());
+        if !program.to_ascii_lowercase().replace(' ', "-").starts_with(&format!("{to}.")) {
+            report.add(Severity::Unknown, format!("it runs {program}, which is neither Balas nor {to}"));
+        }
         return Ok(());
     }
     let target = Vec::from_iter(args.to.iter().chain(&args.with_module).map(String::as_str));

@@ -113,11 +113,12 @@ pub(super) fn findings(server: &Server, target: &Target) -> Vec<Finding> {
             Source::OwnFile if subject.starts_with("user ") && is_running(subject) => continue,
             Source::OwnFile if subject.starts_with("user ") => format!("{problem}: run 'balas change save'"),
             _ if server.config.is_sentinel && remedy.starts_with("run") => {
-                format!("{problem}: remove it from the file")
+                format!("{problem}: stop this Sentinel, remove the line from its file, and start it")
             }
             Source::Running | Source::OwnFile => format!("{problem}: {remedy}"),
         }));
     }
+    found.extend(check_data_files(server, &lines, target));
     let unsaved = server.acl.unsaved().into_iter().map(|name| name.escape_ascii().to_string());
     let unsaved =
         Vec::from_iter(unsaved.chain(server.config.unsaved().into_iter().map(str::to_owned))).join(", ");
@@ -132,6 +133,31 @@ pub(super) fn findings(server: &Server, target: &Target) -> Vec<Finding> {
         found.push(Finding(Severity::Note, text));
     }
     found
+}
+
+/// Finds the directives with which the target would load other data files than this server writes.
+fn check_data_files(server: &Server, lines: &Lines, target: &Target) -> Vec<Finding> {
+    let stored = |name: &str| {
+        let mut saved = lines.all.iter().filter(|(_, source)| *source != Source::Running);
+        let (line, _) = saved.rfind(|(line, _)| line[0].eq_ignore_ascii_case(name))?;
+        line.get(1).cloned()
+    };
+    let uses_aof = stored("appendonly").is_some_and(|value| value.eq_ignore_ascii_case("yes"));
+    if uses_aof && !server.settings().aof_enabled {
+        return vec![Finding::blocker(format!(
+            "the configuration has 'appendonly yes', but this server writes no AOF, so {target} would lose data: run \
+             'balas change set appendonly yes'"
+        ))];
+    }
+    let names: &[&str] = if uses_aof { &["appendfilename", "appenddirname"] } else { &["dbfilename"] };
+    let differs = |name: &&&str| {
+        let row = row_of(name).expect("in the table");
+        let default = || PARAMS[row].default_value().to_text(&PARAMS[row]);
+        stored(name).unwrap_or_else(default) != server.config.text_of(row)
+    };
+    let describe =
+        |name| format!("the configuration has another {name} than this server: run 'balas change save'");
+    names.iter().filter(differs).map(|name| Finding::blocker(describe(name))).collect()
 }
 
 /// Adds the lines of the ACL file, and returns an obstacle in its syntax.
@@ -186,14 +212,18 @@ fn obstacle(line: &[String], target: &Target) -> Option<Obstacle> {
         "sentinel" if !target.has("sentinel", &first) => {
             let remedy = match first.as_str() {
                 "crash-detection" => "send it 'SENTINEL SET NAME crash-detection yes'",
-                _ => "remove it from the file, and restart this Sentinel",
+                _ => "stop this Sentinel, remove the line from its file, and start it",
             };
             (unknown(&format!("'sentinel {first}'")), remedy.to_owned())
         }
         "rename-command" if !table().original(first.as_bytes()).is_some_and(|it| target.has_command(it)) => {
             (unknown(&format!("'rename-command {first}'")), "remove it from the file".to_owned())
         }
-        "sentinel" | "rename-command" | "loadmodule" => return None,
+        "loadmodule" => {
+            let module = Module::of_library(&first).filter(|&module| !target.has_module(module))?;
+            (format!("{target} would load {}", args[0]), target.remedy(Some(module), "remove the line"))
+        }
+        "sentinel" | "rename-command" => return None,
         _ => {
             let module = module_of(&name);
             let known_as =

@@ -47,6 +47,12 @@ pub(super) fn findings(server: &Server, target: &Target) -> Vec<Finding> {
              CONFIG RESETSTAT and BGREWRITEAOF on each node"
         )));
     }
+    if settings.has_journal() {
+        let text = format!(
+            "{target} has no journal, so a crash loses the writes since the last snapshot: set appendonly first"
+        );
+        found.push(Finding(Severity::Note, text));
+    }
     if settings.maxmemory_bytes > 0 {
         let text = format!(
             "{target} can need more memory for the same keys: check a replica against maxmemory first"
