@@ -117,7 +117,7 @@ impl LibrarySet {
 #[derive(Default)]
 pub struct LibraryRegistry {
     set: RwLock<Arc<LibrarySet>>,
-    /// Incremented by each change that can remove libraries. Threads then drop their compiled code.
+    /// Incremented by each change. Threads then drop the libraries that have been removed.
     epoch: AtomicU64,
     next_id: AtomicU64,
 }
@@ -145,19 +145,19 @@ impl LibraryRegistry {
 
     /// FUNCTION DELETE. Returns false if there is no such library.
     pub fn delete(&self, sole: &SoleAccessProof<'_>, name: &[u8]) -> bool {
-        self.change(sole, true, |set| set.take(name).is_some())
+        self.change(sole, |set| set.take(name).ok_or(())).is_ok()
     }
 
-    /// Modifies the set, copying it first if a reader still holds it.
-    fn change<T>(
+    /// Modifies the set, copying it first if a reader still holds it. Requires: `change` leaves the set unchanged if it
+    /// fails.
+    fn change<T, E>(
         &self,
         _: &SoleAccessProof<'_>,
-        may_remove: bool,
-        change: impl FnOnce(&mut LibrarySet) -> T,
-    ) -> T {
-        let result = change(Arc::make_mut(&mut self.set.write()));
-        self.epoch.fetch_add(may_remove.into(), Ordering::Release);
-        result
+        change: impl FnOnce(&mut LibrarySet) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let result = change(Arc::make_mut(&mut self.set.write()))?;
+        self.epoch.fetch_add(1, Ordering::Release);
+        Ok(result)
     }
 }
 
@@ -184,9 +184,7 @@ impl ScriptingState {
         timeout_ms: Option<u64>,
     ) -> Result<Vec<u8>, Vec<u8>> {
         let library = self.run_library(&self.libraries.current(), body, replace, timeout_ms)?;
-        self.libraries
-            .change(sole, replace, |set| set.add(library.clone(), replace))
-            .map(|()| library.name.clone())
+        self.libraries.change(sole, |set| set.add(library.clone(), replace)).map(|()| library.name.clone())
     }
 
     fn run_library(
@@ -204,11 +202,13 @@ impl ScriptingState {
         if !replace && set.libraries.contains_key(&head.name) {
             return Err([b"Library '", &head.name[..], b"' already exists"].concat());
         }
-        let create = |engine::LoadedLibrary { functions, keeps_state }| {
-            let id = self.libraries.next_id.fetch_add(1, Ordering::Relaxed);
-            let may_search = names_search_command(body);
-            Library { id, name: head.name, body: body.into(), functions, keeps_state, may_search }
-        };
-        engine::with(self, |engine| engine.load(head.code, timeout_ms, create))
+        let engine::LoadedLibrary { functions, keeps_state } =
+            engine::with(self, |engine| engine.load(head.code, timeout_ms))?;
+        if functions.is_empty() {
+            return Err(b"No functions registered".to_vec());
+        }
+        let id = self.libraries.next_id.fetch_add(1, Ordering::Relaxed);
+        let may_search = names_search_command(body);
+        Ok(Arc::new(Library { id, name: head.name, body: body.into(), functions, keeps_state, may_search }))
     }
 }

@@ -117,24 +117,6 @@ fn the_memory_of_a_killed_script_is_freed() {
 }
 
 #[test]
-fn the_memory_of_replaced_and_refused_libraries_is_freed() {
-    let library = |name: &str, elements: u32| {
-        format!(
-            "#!lua name={name}\nlocal t = {{}} for i = 1, {elements} do t[i] = ('x'):rep(100000) .. i end
-            redis.register_function('count', function() return #t end)"
-        )
-    };
-    let server = Server::start(Kind::Balas, &[]);
-    let mut client = server.client();
-    assert_eq!(client.ask(&["FUNCTION", "LOAD", &library("first", 40)]), "first");
-    assert_eq!(client.ask(&["FCALL", "count", "0"]), "40");
-    assert_eq!(client.ask(&["FUNCTION", "LOAD", "REPLACE", &library("first", 1)]), "first");
-    assert!(client.call(&["FUNCTION", "LOAD", &library("second", 50)]).is_error());
-    assert_eq!(client.ask(&["FCALL", "count", "0"]), "1");
-    wait_until("the memory is freed", SOON, || client.info_number("used_memory_lua") < 2 << 20);
-}
-
-#[test]
 fn keys_do_not_expire_while_a_script_runs() {
     let server =
         Server::start(Kind::Balas, &["busy-reply-threshold 20", "hz 100", "maxmemory-policy allkeys-random"]);

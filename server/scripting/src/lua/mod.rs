@@ -26,7 +26,6 @@ use environment::LuaStateKind;
 use foldhash::HashMap;
 use key_access::KeyAccessScope;
 use lua::{Root, Value};
-use os::ShrinkIfSparse;
 use state::LuaState;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -62,14 +61,8 @@ struct ScriptRuntime {
 
 struct FunctionRuntime {
     state: LuaState,
-    /// The compiled libraries by ID.
-    compiled: HashMap<u64, CompiledLibrary>,
-}
-
-struct CompiledLibrary {
-    source: Weak<Library>,
-    /// The functions by name.
-    functions: HashMap<Vec<u8>, Root>,
+    /// The compiled functions, keyed by library ID and then by function name.
+    compiled: HashMap<u64, HashMap<Vec<u8>, Root>>,
 }
 
 impl ScriptRuntime {
@@ -121,28 +114,14 @@ impl FunctionRuntime {
     /// Returns a library function, first loading the library if this state has not done so. Loading cannot be
     /// interrupted here, which is acceptable because the same code has already finished within the FUNCTION LOAD
     /// timeout.
-    fn function(&mut self, library: &Arc<Library>, name: &[u8]) -> Result<Value, ErrorText> {
+    fn function(&mut self, library: &Library, name: &[u8]) -> Result<Value, ErrorText> {
         if !self.compiled.contains_key(&library.id) {
             let functions = self.compile(library.code()).and_then(|chunk| self.load(&chunk, None))?;
-            self.keep(library, functions);
+            let by_name = functions.into_iter().map(|(spec, function)| (spec.name, function));
+            self.compiled.insert(library.id, by_name.collect());
         }
-        let found = self.compiled.get(&library.id).and_then(|compiled| compiled.functions.get(name));
+        let found = self.compiled.get(&library.id).and_then(|functions| functions.get(name));
         found.map(Root::get).ok_or_else(|| b"Function not found".to_vec())
-    }
-
-    fn keep(&mut self, library: &Arc<Library>, functions: Vec<(FunctionSpec, Root)>) {
-        let functions = functions.into_iter().map(|(spec, function)| (spec.name, function)).collect();
-        self.compiled.insert(library.id, CompiledLibrary { source: Arc::downgrade(library), functions });
-    }
-
-    /// Drops the libraries that have been removed, or were never added to a set.
-    fn drop_unused(&mut self) {
-        let before = self.compiled.len();
-        self.compiled.retain(|_, compiled| compiled.source.strong_count() > 0);
-        if self.compiled.len() < before {
-            self.compiled.shrink_if_sparse();
-            self.state.expect_garbage();
-        }
     }
 }
 
@@ -172,7 +151,14 @@ impl Interpreter {
         }
         if libraries_epoch != self.libraries_epoch {
             self.libraries_epoch = libraries_epoch;
-            self.functions.iter_mut().for_each(FunctionRuntime::drop_unused);
+            let Some(functions) = &mut self.functions else { return };
+            let libraries = scripts.libraries.current();
+            let before = functions.compiled.len();
+            let kept = libraries.iter().filter_map(|library| functions.compiled.remove_entry(&library.id));
+            functions.compiled = kept.take(before).collect();
+            if functions.compiled.len() < before {
+                functions.state.collect();
+            }
         }
     }
 
@@ -186,7 +172,6 @@ impl Interpreter {
     }
 
     pub(crate) fn tidy(&mut self) {
-        self.functions.iter_mut().for_each(FunctionRuntime::drop_unused);
         for state in self.states() {
             if state.may_have_garbage(KEPT_GARBAGE_BYTES) {
                 state.collect();
@@ -203,29 +188,18 @@ impl Interpreter {
         Ok(())
     }
 
-    /// Runs a library's code, and passes the functions that it registers to `create`. This thread keeps them compiled.
-    pub fn load(
-        &mut self,
-        code: &[u8],
-        timeout_ms: Option<u64>,
-        create: impl FnOnce(LoadedLibrary) -> Library,
-    ) -> Result<Arc<Library>, ErrorText> {
+    /// Runs a library's code and returns the functions that it registers.
+    pub fn load(&mut self, code: &[u8], timeout_ms: Option<u64>) -> Result<LoadedLibrary, ErrorText> {
         let loader = self.for_functions();
         let chunk = loader.compile(code)?;
         let mut functions = loader.load(&chunk, timeout_ms.map(Duration::from_millis))?;
-        if functions.is_empty() {
-            return Err(b"No functions registered".to_vec());
-        }
         let keeps_state = loader.state.can_keep_state(functions.iter().map(|(_, function)| function));
         let proven = loader.state.reach(chunk.get(), functions.iter().map(|(_, function)| function));
         for ((spec, _), reach) in functions.iter_mut().zip(proven.unwrap_or_default()) {
             // A stateful library may have stored a key name from an earlier call, so it can access undeclared keys.
             spec.reach = if keeps_state { reach.max(KeyAccessScope::NamedKeys) } else { reach };
         }
-        let specs = functions.iter().map(|(spec, _)| spec.clone()).collect();
-        let library = Arc::new(create(LoadedLibrary { functions: specs, keeps_state }));
-        loader.keep(&library, functions);
-        Ok(library)
+        Ok(LoadedLibrary { functions: functions.into_iter().map(|(spec, _)| spec).collect(), keeps_state })
     }
 
     /// Runs a script or function.

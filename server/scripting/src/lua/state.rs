@@ -200,11 +200,6 @@ impl LuaState {
         self.least_bytes = self.used_bytes();
     }
 
-    /// Notes that any part of the memory may have become garbage.
-    pub(super) fn expect_garbage(&mut self) {
-        self.least_bytes = 0;
-    }
-
     #[inline]
     pub(super) fn may_have_garbage(&mut self, bytes: usize) -> bool {
         self.least_bytes = self.least_bytes.min(self.used_bytes());
