@@ -113,7 +113,7 @@ impl<'a> Item<'a> {
 pub(super) struct Load {
     members: usize,
     short_bytes: usize,
-    long_bytes: usize,
+    pub(super) long_bytes: usize,
 }
 
 impl Load {
@@ -275,6 +275,12 @@ impl Leaf {
     /// Returns the number of long members at these offsets.
     pub(super) fn long_count(&self, offsets: Range<usize>) -> usize {
         self.long.as_ref().map_or(0, |long| long.members[offsets].iter().flatten().count())
+    }
+
+    /// Returns the total length of the long members at these offsets.
+    pub(super) fn long_bytes(&self, offsets: Range<usize>) -> usize {
+        let members = self.long.iter().flat_map(|long| &long.members[offsets.clone()]);
+        members.flatten().map(|member| member.block.len()).sum()
     }
 
     #[inline]

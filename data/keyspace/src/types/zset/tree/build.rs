@@ -145,6 +145,7 @@ impl TreeBuilder {
             for (slot, mut leaf) in leaves.by_ref().take(MAX_LEAVES).enumerate() {
                 leaf.branch = branch.id;
                 tree.long_count = tree.long_count.wrapping_add(leaf.long_count(0..leaf.len()) as u32);
+                tree.long_bytes += leaf.long_bytes(0..leaf.len());
                 let id = tree.leaves.add(leaf);
                 branch.insert(slot, id, tree.leaves.get(id));
             }

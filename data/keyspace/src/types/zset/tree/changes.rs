@@ -36,6 +36,7 @@ impl ZSetTree {
     pub(crate) fn insert(&mut self, score: f64, hash: MemberHash, member: &[u8]) {
         let long = LongMember::of(member, hash);
         self.long_count = self.long_count.wrapping_add(long.is_some().into());
+        self.long_bytes += if long.is_some() { member.len() } else { 0 };
         let id = self.put_in(Item::new(score, hash, member, long.as_ref()));
         self.index.grow_for(self.len, self.leaves.last_id());
         self.index.insert(hash, id);
@@ -105,6 +106,7 @@ impl ZSetTree {
         let (id, offsets) = (self.id_at(place), place.offset..place.offset + count);
         let leaf = self.leaves.get(id);
         self.long_count = self.long_count.wrapping_sub(leaf.long_count(offsets.clone()) as u32);
+        self.long_bytes -= leaf.long_bytes(offsets.clone());
         change_entries(&mut self.index, leaf, offsets, |index, hash, _| index.remove(hash, id));
         self.freed_members.add(count);
         self.take_out(place, count);
@@ -202,6 +204,11 @@ impl ZSetTree {
         self.branches[place.branch].refresh(place.slot, leaf);
         let tail_id = self.add_leaf(TreePath { slot: place.slot + 1, ..place }, tail);
         repoint(&mut self.index, self.leaves.get(tail_id), id, tail_id);
+        // A very long member causes splits after a few insertions, which would leave many tiny leaves.
+        if middle < MAX_MEMBERS / 8 {
+            let shorter = [id, tail_id].into_iter().min_by_key(|&id| self.leaves.get(id).load().long_bytes);
+            self.merge_leaf(self.place_of(MemberLocation { leaf: shorter.expect("two leaves"), offset: 0 }));
+        }
     }
 
     /// Merges a leaf with a neighbor, if both fit into one with room to spare.

@@ -45,6 +45,8 @@ pub(super) struct ZSetTree {
     len: usize,
     /// The number of members that have their own block.
     long_count: u32,
+    /// Their total length.
+    long_bytes: usize,
     freed_members: Freed,
 }
 
@@ -167,16 +169,18 @@ impl ZSetTree {
         self.freed_members.take_if_due(self.len)
     }
 
-    /// Returns the memory usage in bytes, estimated from a sample of the leaves.
+    /// Returns the memory usage in bytes, estimated from a sample of the leaves. Long members are counted exactly.
     pub(super) fn memory_bytes(&self) -> usize {
         const SAMPLES: usize = 16;
         let ids = self.branches.iter().flat_map(|branch| &branch.leaves);
         let samples = ids.step_by(self.leaf_count().div_ceil(SAMPLES).max(1)).map(|&id| self.leaves.get(id));
-        let (members, bytes) = samples
-            .fold((0, 0), |(members, bytes), leaf| (members + leaf.len(), bytes + leaf.memory_bytes()));
+        let (members, bytes) = samples.fold((0, 0), |(members, bytes), leaf| {
+            (members + leaf.len(), bytes + leaf.memory_bytes() - leaf.long_bytes(0..leaf.len()))
+        });
         self.index.memory_bytes()
             + self.leaves.memory_bytes()
             + self.branch_bytes()
+            + self.long_bytes
             + bytes * self.len / members.max(1)
     }
 
@@ -226,6 +230,8 @@ impl ZSetTree {
         entries.sort_unstable();
         assert!(self.index.checked_entries() == entries);
         assert_eq!((self.len, self.leaf_count(), self.long_count()), (entries.len(), leaf_count, long_count));
+        let leaves = self.branches.iter().flat_map(|branch| &branch.leaves).map(|&id| self.leaves.get(id));
+        assert_eq!(self.long_bytes, leaves.map(|leaf| leaf.long_bytes(0..leaf.len())).sum());
         assert!(!self.leaves.has_too_many_ids());
         assert!(self.iter(0..self.len).map(|(member, score)| (score, member)).is_sorted_by(|a, b| a < b));
     }
