@@ -93,7 +93,7 @@ fn config_unset(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
         name if name.starts_with("group-") => return Err(refusal("see \"Go back\" in docs/tasks/group.md")),
         // The others could make the next start load other files, or admit other users.
         name if param.flags.immutable && super::move_check::is_in_all_servers(name) => {
-            return Err(refusal("it applies at startup, so edit the file"));
+            return Err(refusal("CONFIG cannot change it, so edit the file"));
         }
         _ => {}
     }

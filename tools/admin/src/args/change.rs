@@ -19,6 +19,7 @@ pub(crate) enum ChangeCommand {
         target: ChangeTargetArgs,
     },
     /// Restores the default of a directive on all servers, and removes it from their config files
+    #[command(mut_arg("sentinels", |arg| arg.hide(true)))]
     Unset {
         /// The directive name, as in redis.conf
         directive: String,
@@ -77,7 +78,7 @@ pub(crate) enum ChangeCommand {
     #[command(mut_arg("no_save", |arg| arg.hide(true)))]
     Save(ChangeTargetArgs),
     /// Lists the data files that the servers have preserved in replaced-data-*, and deletes them after confirmation
-    #[command(mut_arg("no_save", |arg| arg.hide(true)))]
+    #[command(mut_arg("no_save", |arg| arg.hide(true)), mut_arg("sentinels", |arg| arg.hide(true)))]
     DeletePreservedData(ChangeTargetArgs),
 }
 

@@ -73,6 +73,8 @@ const GROUPS: &[(&str, &[CommandExamples])] = &[
     ]),
     ("Change settings and users", &[
         ("change set", &["maxmemory 4gb 10.0.0.1:6379"]),
+        ("change unset", &["value-compression 10.0.0.1:6379"]),
+        ("change delete-preserved-data", &["10.0.0.1:6379"]),
         ("change set-user", &["shop 'on ~shop:* +@all -@dangerous' 10.0.0.1:6379 --password-file shop.password"]),
         ("change delete-user", &["shop 10.0.0.1:6379"]),
         ("change set-role", &["reader '~shop:* +@read' 10.0.0.1:6379"]),
@@ -93,7 +95,7 @@ const GROUPS: &[(&str, &[CommandExamples])] = &[
     ("Migrate from Redis or Valkey", &[
         ("record", &["10.0.0.1:6379 traffic", "10.0.0.1:26379 traffic --for 1h --replicas"]),
         ("replay", &["traffic --against /usr/bin/redis-server", "traffic --against valkey-server --config valkey.conf --json"]),
-        ("check-move", &["10.0.0.1:6379", "10.0.0.1:6379 --to-cluster"]),
+        ("check-move", &["10.0.0.1:6379", "10.0.0.1:6379 --to-cluster", "10.0.0.1:6379 --to redis-7.2"]),
         ("copy-indexes", &["10.0.0.1:6379 10.0.1.1:6379"]),
     ]),
     ("Set up your shell", &[

@@ -112,8 +112,9 @@ pub(super) fn findings(server: &Server, target: &Target) -> Vec<Finding> {
             _ if is_fixed(subject) => continue,
             Source::OwnFile if subject.starts_with("user ") && is_running(subject) => continue,
             Source::OwnFile if subject.starts_with("user ") => format!("{problem}: run 'balas change save'"),
-            _ if server.config.is_sentinel && remedy.starts_with("run") => {
-                format!("{problem}: stop this Sentinel, remove the line from its file, and start it")
+            // This includes Sentinels.
+            _ if server.commands.find(b"config").is_none() && remedy.starts_with("run") => {
+                format!("{problem}: stop this node, remove the line from its file, and start it")
             }
             Source::Running | Source::OwnFile => format!("{problem}: {remedy}"),
         }));
@@ -150,6 +151,7 @@ fn check_data_files(server: &Server, lines: &Lines, target: &Target) -> Vec<Find
         ))];
     }
     let names: &[&str] = if uses_aof { &["appendfilename", "appenddirname"] } else { &["dbfilename"] };
+    let names = names.iter().chain((!server.settings().cluster_enabled).then_some(&"databases"));
     let differs = |name: &&&str| {
         let row = row_of(name).expect("in the table");
         let default = || PARAMS[row].default_value().to_text(&PARAMS[row]);
@@ -157,7 +159,7 @@ fn check_data_files(server: &Server, lines: &Lines, target: &Target) -> Vec<Find
     };
     let describe =
         |name| format!("the configuration has another {name} than this server: run 'balas change save'");
-    names.iter().filter(differs).map(|name| Finding::blocker(describe(name))).collect()
+    names.filter(differs).map(|name| Finding::blocker(describe(name))).collect()
 }
 
 /// Adds the lines of the ACL file, and returns an obstacle in its syntax.
@@ -212,7 +214,7 @@ fn obstacle(line: &[String], target: &Target) -> Option<Obstacle> {
         "sentinel" if !target.has("sentinel", &first) => {
             let remedy = match first.as_str() {
                 "crash-detection" => "send it 'SENTINEL SET NAME crash-detection yes'",
-                _ => "stop this Sentinel, remove the line from its file, and start it",
+                _ => "stop this node, remove the line from its file, and start it",
             };
             (unknown(&format!("'sentinel {first}'")), remedy.to_owned())
         }
