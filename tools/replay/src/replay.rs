@@ -142,7 +142,7 @@ impl Replay<'_> {
         } else if self.manifest.nodes.iter().any(|node| node.bytes.is_none()) {
             report.notes.push("The recorder did not finish, so the last commands may be missing.".into());
         }
-        report.notes.extend(self.manifest.notes.iter().map(|note| printable(note)));
+        report.notes.extend(self.manifest.notes.iter().map(printable));
         if let Some(source) = report.other_source() {
             let reference = &report.programs.reference;
             report.notes.push(format!(

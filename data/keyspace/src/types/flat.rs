@@ -289,7 +289,7 @@ impl<const PARTS: usize> FlatRecords<PARTS> {
         let old_len = self.len();
         let mut records = Vec::with_capacity(old_len + new.len());
         let mut indexes = HashMap::with_capacity(old_len + new.len());
-        for record in self.iter().chain(new.map(|parts| parts.map(|part| Element::of(part)))) {
+        for record in self.iter().chain(new.map(|parts| parts.map(Element::of))) {
             let index = *indexes.entry(record[0]).or_insert(records.len());
             match records.get_mut(index) {
                 Some(earlier) => *earlier = record,

@@ -174,7 +174,8 @@ fn check(setup: Setup, faults: &[(&str, Fault)]) {
 
 #[test]
 fn an_incident_reads_as_causes_consequences_and_remedies() {
-    let table: [(Setup, &[(&str, Fault)], &str); 7] = [
+    type Faults = &'static [(&'static str, Fault)];
+    let table: [(Setup, Faults, &str); 7] = [
         (
             Setup::Cluster,
             &[("m1", Stopped), ("m2", Partitioned)],

@@ -179,7 +179,7 @@ impl<'a> Observer<'a> {
             sample.sentinel.iter().flat_map(|replies| &replies.views).filter(|view| !view.is_joining())
         {
             // A voter in doubt flags even a running master as down.
-            let master = Some(&view.master).filter(|_| !view.is_in_doubt());
+            let master = (!view.is_in_doubt()).then_some(&view.master);
             let entries = master.into_iter().chain(&view.replicas).chain(&view.sentinels);
             found.extend(entries.map(|entry| (self.find_entry(entry), contact_of(entry))));
         }

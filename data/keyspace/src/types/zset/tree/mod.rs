@@ -231,7 +231,7 @@ impl ZSetTree {
         assert!(self.index.checked_entries() == entries);
         assert_eq!((self.len, self.leaf_count(), self.long_count()), (entries.len(), leaf_count, long_count));
         let leaves = self.branches.iter().flat_map(|branch| &branch.leaves).map(|&id| self.leaves.get(id));
-        assert_eq!(self.long_bytes, leaves.map(|leaf| leaf.long_bytes(0..leaf.len())).sum());
+        assert_eq!(self.long_bytes, leaves.map(|leaf| leaf.long_bytes(0..leaf.len())).sum::<usize>());
         assert!(!self.leaves.has_too_many_ids());
         assert!(self.iter(0..self.len).map(|(member, score)| (score, member)).is_sorted_by(|a, b| a < b));
     }
