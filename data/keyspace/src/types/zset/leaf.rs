@@ -113,7 +113,7 @@ impl<'a> Item<'a> {
 pub(super) struct Load {
     members: usize,
     short_bytes: usize,
-    pub(super) long_bytes: usize,
+    long_bytes: usize,
 }
 
 impl Load {

@@ -204,11 +204,6 @@ impl ZSetTree {
         self.branches[place.branch].refresh(place.slot, leaf);
         let tail_id = self.add_leaf(TreePath { slot: place.slot + 1, ..place }, tail);
         repoint(&mut self.index, self.leaves.get(tail_id), id, tail_id);
-        // A very long member causes splits after a few insertions, which would leave many tiny leaves.
-        if middle < MAX_MEMBERS / 8 {
-            let shorter = [id, tail_id].into_iter().min_by_key(|&id| self.leaves.get(id).load().long_bytes);
-            self.merge_leaf(self.place_of(MemberLocation { leaf: shorter.expect("two leaves"), offset: 0 }));
-        }
     }
 
     /// Merges a leaf with a neighbor, if both fit into one with room to spare.
