@@ -43,7 +43,7 @@ pub(crate) struct Manifest {
     /// The code of the scripts that were called by SHA1, if the source showed it.
     #[serde(default)]
     pub scripts: Vec<String>,
-    /// What was not recorded.
+    /// Describes each node or script list that could not be recorded.
     #[serde(default)]
     pub notes: Vec<String>,
 }

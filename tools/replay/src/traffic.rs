@@ -30,8 +30,8 @@ pub(crate) type Key = (u64, Vec<u8>);
 pub(crate) struct Call {
     pub name: Cow<'static, str>,
     pub uses_keys: bool,
-    /// What is sent for it. The command itself comes last, after the TTL commands that it ran if it is a script. A script
-    /// without code has the commands that it ran instead.
+    /// The requests that replay this call. A script is preceded by the TTL commands that it ran on the source. If its code
+    /// is missing, the requests are all the commands that it ran.
     pub requests: Vec<Request>,
     /// The verdict, if it is known without any reply. A request that differs overrules it.
     pub verdict: Option<Verdict>,

@@ -77,7 +77,7 @@ fn lacking_commands<'a>(
 fn in_use(command: &Command, target: &Target) -> Option<Finding> {
     use CommandGroup::{Cluster, Connection, Sentinel, Server};
     let name = command.full_name.to_ascii_uppercase().replace('|', " ");
-    // The tools of Balas send these, but only to servers that have them.
+    // Our own tools send CLUSTER subcommands and listings without arguments, such as FT._LIST, so these prove no use.
     if command.spec.group == Cluster || command.spec.arity == 1 {
         return None;
     }

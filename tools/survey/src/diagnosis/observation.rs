@@ -48,7 +48,7 @@ impl ObservedNode {
     }
 }
 
-/// What is wrong with a node, in the order in which remedies are offered.
+/// A node's fault. Remedies are offered in the order of the variants.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Fault {
     /// The node is running, but has no contact with the others.
@@ -127,7 +127,7 @@ pub(crate) struct ObservedShard {
     /// The master, if there is one and it holds data.
     pub master: Option<usize>,
     pub replicas: Vec<usize>,
-    /// Who decides on a failover. `None` if there are no voters, or not all were queried.
+    /// The nodes that vote on a failover. `None` if there are no voters, or not all were queried.
     pub electorate: Option<Electorate>,
     /// Whether the master holds back writes until other nodes confirm its role or its data.
     pub is_waiting: bool,

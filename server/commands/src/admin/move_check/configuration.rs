@@ -112,7 +112,7 @@ pub(super) fn findings(server: &Server, target: &Target) -> Vec<Finding> {
             _ if is_fixed(subject) => continue,
             Source::OwnFile if subject.starts_with("user ") && is_running(subject) => continue,
             Source::OwnFile if subject.starts_with("user ") => format!("{problem}: run 'balas change save'"),
-            // This includes Sentinels.
+            // `balas change` needs CONFIG, which Sentinels lack and other servers can rename.
             _ if server.commands.find(b"config").is_none() && remedy.starts_with("run") => {
                 format!("{problem}: stop this node, remove the line from its file, and start it")
             }
