@@ -7,7 +7,7 @@
 //! * `marker-wins`: a replica with the newest restore marker refuses its master.
 //! * `only-copy-is-kept`: a replica preserves the writes that its master lacks, and does not label them superseded.
 //!
-//! Three gaps are exempt, and are listed in `docs/internals/restart-model.md`: a crash before a promotion is recorded, a
+//! Three gaps are exempt, and are listed in `docs/internals/newest-data.md`: a crash before a promotion is recorded, a
 //! crash before the end of a restore is, and a backup that a replica loads for the second time.
 //!
 //! Elections and confirmations can happen whenever the cluster or the Sentinels might allow them. `BALAS_SEQUENCE_LENGTH`

@@ -1,11 +1,16 @@
 /*
  * When a master stops waiting for a replica in `replication-mode auto`, for the model checker Spin.
- * docs/internals/restart-model.md has the rules. `run` sets the sizes and switches rules off, through the environment.
+ * docs/internals/life-of-a-write.md explains the protocol. `run` sets the sizes and switches rules off, through the
+ * environment.
  *
  * There is a master, its replica, and voters: the masters of the other shards, or Sentinels. One failure happens. A
  * partition cuts any set of the master's links at once, in one or both directions, and the links heal one by one. All
  * other messages can arrive at any time, or never. There are no clocks: a timeout can expire at any time, but only for a
  * peer that the failure has silenced. The master ignores its lease, so it can acknowledge more writes than a real one.
+ *
+ * The model assumes that a voter that has exchanged messages with the master after a failure does not time out because of
+ * that failure. A partition that spreads is a second failure. tests/simulation checks the real timeouts, five masters, and
+ * shards with two replicas.
  */
 
 #define BIT(i) (1 << (i))
@@ -23,7 +28,22 @@ hidden byte shards, sentinels, quorum;
 #define MAJORITY ((IS_CLUSTER -> shards : sentinels) / 2 + 1)
 #define ALL (BIT(VOTERS) - 1)
 
-/* The rules, each of which can be switched off. The page has them by these names. */
+/*
+ * The rules, each of which can be switched off:
+ *
+ *   master_waits       a master acknowledges a write only when each awaited replica has it
+ *   drop_confirmed     it keeps waiting for a replica that it drops until a majority has confirmed it
+ *   request_fresh      only answers to requests sent after the decision count
+ *   closed_link_waits  a closed link is no exemption, because a promoted replica closes it too
+ *   restart_waits      a restarted master needs a confirmation, too, unless its replicas are back
+ *   answer_expires     in a cluster, a confirmation counts only while the promise that came with it lasts
+ *   down_denies        a voter that has flagged the master FAIL or SDOWN does not confirm it
+ *   report_denies      neither does a voter whose PFAIL report can still cause a FAIL flag. The server approximates this
+ *                      rule
+ *   vote_denies        neither does a voter with an open vote
+ *   vote_lasts         a vote stays open until its election is abandoned or the voter knows the winner
+ *   voter_sees_down    an election counts only Sentinels that see the master down, even if the quorum is below the majority
+ */
 hidden byte master_waits, drop_confirmed, request_fresh, closed_link_waits, restart_waits, answer_expires;
 hidden byte down_denies, report_denies, vote_denies, vote_lasts, voter_sees_down;
 

@@ -1,6 +1,6 @@
 /*
  * The lease and the re-election of an asynchronous shard in a cluster, for the model checker Spin.
- * docs/internals/restart-model.md has the rules. `run` sets the sizes and switches rules off, through the environment.
+ * docs/internals/cluster-bus.md explains the lease. `run` sets the sizes and switches rules off, through the environment.
  *
  * Node 0 is the master at first, and node 1 is its replica. The voters are the masters of the other shards. A request can
  * reach any voter at any time, or never. So a candidate can win without a voter hearing of it. There are no clocks: a
@@ -19,7 +19,20 @@ hidden byte shards, max_elections;
 #define VOTERS (shards - 1)
 #define QUORUM (shards / 2 + 1)
 
-/* The rules and the limit, each of which can be switched off. The page has them by these names. */
+/*
+ * The rules and the limit, each of which can be switched off:
+ *
+ *   lease_needed            a master writes only with a lease
+ *   promise_binds           a voter votes only after its promise expires, or with evidence that the master has exited
+ *   evidence_ends           a new lease invalidates that evidence
+ *   vote_binds              an open vote forbids a lease for the master
+ *   reelect_stands          a master whose candidate has disappeared stands for election
+ *   reelect_half            it needs the votes of half of the masters
+ *   reelect_owner           a voter that knows the winner denies that vote
+ *   reelect_binds           that vote forbids a lease for the winner
+ *   limit_unnoticed_winner  the search tolerates a winner that appears after its votes have expired, which is a documented
+ *                           limit
+ */
 hidden byte lease_needed, promise_binds, vote_binds, evidence_ends;
 hidden byte reelect_stands, reelect_half, reelect_owner, reelect_binds, limit_unnoticed_winner;
 

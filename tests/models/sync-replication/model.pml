@@ -1,6 +1,6 @@
 /*
- * Synchronous replication, for the model checker Spin. docs/internals/sync-replication.md has the rules. `run` sets the
- * sizes and switches rules off, through the environment.
+ * Synchronous replication, for the model checker Spin. docs/internals/sync-replication.md defines the terms. `run` sets
+ * the sizes and switches rules off, through the environment.
  *
  * Only shard 0 has data and sets. The other shards supply voters, and any of their replicas may be elected.
  *
@@ -10,6 +10,22 @@
  *
  * A term is one election, and the time as master that follows if it is won. Terms 0 to shards - 1 are those of the first
  * masters. Groups of nodes, terms and writes are masks of bits.
+ *
+ * A node can restart with any portion of the writes, even from an older history.
+ *
+ * No configuration exceeds five masters, three members, two writes, three restarts or two elections in the shard. None
+ * combines a change of voters with restarts, or with five masters or a re-election, which need more than 2 GB.
+ *
+ * The model leaves out:
+ *
+ * - reads, leases, min-sync-replicas, manual failovers, a rolled-back nodes.conf, and healing during voter changes;
+ * - the duration of full syncs and nodes.conf saves, and the delay of the echo that says whether a replica is intact;
+ * - a candidate that requests votes in several epochs simultaneously, and an in-doubt master that re-adds its only intact
+ *   witness;
+ * - more than one synchronous shard, and everything outside the guarantee, except for data loss on all members;
+ * - additional checks that the invariant does not depend on. A voter rejects a proposal if it knows of a master with a
+ *   higher epoch, and rejects a candidate whose master is outdated. A candidate checks its own membership. A replica
+ *   refuses a restarted master that is behind it.
  */
 
 #define MAX 8
@@ -29,7 +45,54 @@ hidden byte shard_of[MAX];
 hidden byte max_elections, max_voter_elections, max_changes, max_writes, max_restarts, max_retreats;
 hidden byte own_vote, only_master, reelections, heals;
 
-/* The rules, each of which can be switched off. The page has them by these names. */
+/*
+ * The rules, each of which can be switched off:
+ *
+ *   commit_waits        a master replies when the members of its last stored set have acknowledged
+ *   commit_proposed     it also waits for the members of all later proposals
+ *   commit_after_store  after startup, promotion or re-election, it must first get its own set stored
+ *   join_caught_up      it first starts waiting for a replica, and adds it to a set only when the replica has all earlier
+ *                       writes
+ *   drop_stored         it waits for a dropped member until a set without that member is stored
+ *   store_stamp         a voter rejects a proposal if it has a newer set
+ *   store_pledge        it also rejects a proposal if it has voted for another node of the shard in a higher epoch
+ *   vote_once           a voter votes once per epoch
+ *   vote_member         it votes only for a member of its newest set. No FAIL flag is required
+ *   first_members       the winner's first set contains only members of the newest set that it knows
+ *   pledge_won          a pledge ends when the candidate reports that it has withdrawn, and has a configuration epoch below
+ *                       the pledge's. With a higher epoch, the candidate may have won and been replaced
+ *   pledge_stays        a pledge to a winner persists until the voter has a set from the epoch of that election or a later
+ *                       one
+ *   hand_sets           with each vote, the candidate receives and adopts all of the voter's sets
+ *   hand_pledges        it adopts the voter's pledges too. A master gets only those concerning other shards
+ *   back_answers        each vote and confirmation lists the voters that its sender backs. A quorum is a majority whose
+ *                       voters all back each other
+ *   back_own            the node that counts the answers must back them, too
+ *   back_self           each of them must also back itself
+ *   back_epoch          the lists include epochs. An answer is ignored if another answer, or the counting node, has a
+ *                       higher epoch for its sender
+ *   back_set            a set with a higher epoch counts as a pledge
+ *   intact_stands       only an intact replica stands
+ *   intact_source       a replica becomes intact by catching up with an intact master
+ *   intact_role         it persists which master it follows before acknowledging anything to that master
+ *   doubt_waits         a restarted master waits until its data is accepted by a replica
+ *   doubt_intact        that replica must be intact
+ *   doubt_member        that replica must be in the master's newest set
+ *   doubt_spares        meanwhile, the master refuses a full sync to a member that may be intact, unless the member's data
+ *                       is a prefix of its own. A refused member stands, as if the master were silent
+ *   spare_outsiders     the same holds for a replica outside its set, because the voters may have an older set
+ *   doubt_leaving       if all members have accepted its data and none is intact, the master proposes its set. Here, a
+ *                       replica still counts as a member if the master was dropping it, or has refused writes ever since
+ *                       dropping it (leavingMember in nodes.conf)
+ *   loss_stored         the master becomes intact once that set is stored, which is impossible if the master was replaced
+ *   reelect_stands      a master stands for election once a voter reports an overdue pledge against it
+ *   reelect_half        it needs votes from half of the voters, excluding itself
+ *   reelect_set         it gives up if a vote carries a successor's set. Otherwise, it takes the epoch, and proposes its
+ *                       set again
+ *   winner_spares       until its first set is stored, a master sends no full sync to an intact replica
+ *   winner_source       until then, it makes no replica intact
+ *   winner_doubts       until then, it does not become intact itself
+ */
 hidden byte commit_waits, commit_proposed, commit_after_store, join_caught_up, drop_stored;
 hidden byte store_stamp, store_pledge, vote_once, vote_member, first_members, pledge_won, pledge_stays;
 hidden byte hand_sets, hand_pledges, back_answers, back_own, back_self, back_epoch, back_set;

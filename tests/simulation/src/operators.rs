@@ -1,11 +1,11 @@
 //! An operator seeds, empties, rolls back and clones the directories of a shard, and restarts whole deployments.
 //!
-//! These guarantees are checked, in a cluster and under Sentinel:
+//! These guarantees of `docs/reference/failover.md` are checked, in a cluster and under Sentinel:
 //!
-//! 1. A restarted master is overruled only by a node with writes that it has lost, and a shard that never had a key yields to a dump.
-//! 2. A node that starts as a master keeps the files that it has loaded, and the advice in its log brings them back.
-//! 3. No write waits silently, and no shard waits for data that cannot exist.
-//! 4. The operator can make the data of any node win, in any state, and the latest choice holds.
+//! 4. A restarted master is overruled only by a node with writes that it has lost, and a shard that never had a key yields to a dump.
+//! 5. No write waits silently, and no shard waits for data that cannot exist.
+//! 6. A node that starts as a master keeps the files that it has loaded, and the advice in its log brings them back.
+//! 7. The operator can make the data of any node win, in any state, and the latest choice holds.
 
 pub(crate) mod files;
 mod recoveries;
