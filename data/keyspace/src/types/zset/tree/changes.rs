@@ -194,6 +194,7 @@ impl ZSetTree {
         id
     }
 
+    /// Makes room for an insertion at `place`.
     #[cold]
     fn split_leaf(&mut self, place: TreePath) {
         let id = self.id_at(place);
@@ -204,11 +205,26 @@ impl ZSetTree {
         self.branches[place.branch].refresh(place.slot, leaf);
         let tail_id = self.add_leaf(TreePath { slot: place.slot + 1, ..place }, tail);
         repoint(&mut self.index, self.leaves.get(tail_id), id, tail_id);
+        // A leaf with a very long member splits at a few members, so the half that does not grow can be tiny. Only that
+        // half merges, and not with the other one, or the insertion might never find room.
+        if place.offset > middle {
+            let head = self.place_of(MemberLocation { leaf: id, offset: 0 });
+            self.merge_pair(head, head.slot.saturating_sub(1)..head.slot);
+        } else {
+            let tail = self.place_of(MemberLocation { leaf: tail_id, offset: 0 });
+            self.merge_pair(tail, tail.slot..tail.slot + 1);
+        }
     }
 
     /// Merges a leaf with a neighbor, if both fit into one with room to spare.
     #[inline]
     fn merge_leaf(&mut self, place: TreePath) {
+        self.merge_pair(place, place.slot.saturating_sub(1)..place.slot + 1);
+    }
+
+    /// Merges the first leaf at `slots` of a branch that fits into one with its successor, with room to spare.
+    #[inline]
+    fn merge_pair(&mut self, place: TreePath, mut slots: Range<usize>) {
         let Branch { leaves, counts, .. } = &self.branches[place.branch];
         let load = |slot: usize| self.leaves.get(leaves[slot]).load();
         // The counts rule out most neighbors without a cache miss.
@@ -217,7 +233,7 @@ impl ZSetTree {
                 && with_room(usize::from(counts[left] + counts[left + 1])) <= MAX_MEMBERS
                 && (load(left) + load(left + 1)).fits_with_room()
         };
-        if let Some(left) = (place.slot.saturating_sub(1)..place.slot + 1).find(may_merge) {
+        if let Some(left) = slots.find(may_merge) {
             self.merge_with_next(TreePath { slot: left, ..place });
         }
     }
