@@ -29,9 +29,11 @@ pub(super) struct PackedTable<const PARTS: usize> {
     pub(super) is_pinned: bool,
 }
 
+/// A record with a long key stays with the small ones. Otherwise, a scan would hash that key again for each of their
+/// buckets, to find its position.
 #[inline]
 fn is_large(parts: &[&[u8]]) -> bool {
-    parts.iter().map(|part| part.len()).sum::<usize>() > LARGE_BYTES
+    parts.iter().map(|part| part.len()).sum::<usize>() > LARGE_BYTES && parts[0].len() <= LARGE_BYTES
 }
 
 // ---- Sizes -----------------------------------------------------------------------------------------------

@@ -177,6 +177,22 @@ fn changes_of_small_records_copy_no_large_one() {
 }
 
 #[test]
+fn a_scan_meets_a_long_key_in_one_step() {
+    let mut table = PackedTable::<1>::default();
+    (0..2000u32).for_each(|name| assert!(table.insert([&name.to_be_bytes()])));
+    table.insert([&[b'x'; 100_000]]);
+    let (mut steps, mut cursor) = (0, 0);
+    loop {
+        steps += table.bucket_records(cursor).filter(|[name]| name.len() > 4).count();
+        cursor = table.scan(cursor, |_| {});
+        if cursor == 0 {
+            break;
+        }
+    }
+    assert_eq!(steps, 1);
+}
+
+#[test]
 fn a_scan_visits_a_record_once_while_it_grows_and_shrinks() {
     let mut rng = fastrand::Rng::with_seed(9);
     let mut table = PackedTable::<2>::default();
