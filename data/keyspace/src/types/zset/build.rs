@@ -109,24 +109,36 @@ impl ZSetValue {
     /// Returns a set of the elements with these ranks.
     ///
     /// Redis fills a listpack first, unless it knows in advance (`is_len_known`) that there are too many elements. That
-    /// turns scores of -0 into 0, even if the result is a tree, and so does this method.
-    pub fn copy_range(&self, ranks: Range<usize>, is_len_known: bool, limits: &EncodingLimits) -> Self {
-        let elements = self.range(ranks.clone());
+    /// turns the first scores of -0 into 0, even if the result is a tree, and so does this method. With `is_reversed`,
+    /// the first ones are the highest.
+    pub fn copy_range(
+        &self,
+        ranks: Range<usize>,
+        is_reversed: bool,
+        is_len_known: bool,
+        limits: &EncodingLimits,
+    ) -> Self {
+        let lens = self.range(ranks.clone()).map(|(member, _)| member.text_len());
         let packable = match is_len_known && ranks.len() > limits.zset_max_listpack_entries {
             true => 0,
-            false => packable_count(elements.clone().map(|(member, _)| member.text_len()), limits),
+            false if is_reversed => packable_count(lens.rev(), limits),
+            false => packable_count(lens, limits),
         };
         let mut buffer = itoa::Buffer::new();
         if packable == ranks.len() {
             let mut pack = Listpack::new();
-            elements.for_each(|(member, score)| pack::push(&mut pack, member.text(&mut buffer), score));
+            for (member, score) in self.range(ranks) {
+                pack::push(&mut pack, member.text(&mut buffer), score);
+            }
             return ZSetValue { repr: Repr::Listpack(pack) };
         }
+        let first_packed = if is_reversed { ranks.end - packable } else { ranks.start };
         let mut builder = TreeBuilder::default();
-        for (member, score) in elements.take(packable) {
+        self.append_range_to(&mut builder, ranks.start..first_packed);
+        for (member, score) in self.range(first_packed..first_packed + packable) {
             builder.push(member.text(&mut buffer), if score == 0.0 { 0.0 } else { score });
         }
-        self.append_range_to(&mut builder, ranks.start + packable..ranks.end);
+        self.append_range_to(&mut builder, first_packed + packable..ranks.end);
         ZSetValue::of_tree(builder.finish())
     }
 

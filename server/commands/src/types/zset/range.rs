@@ -281,7 +281,7 @@ fn zrangestore(cx: &mut Cx<'_>, args: &mut Args<'_>) -> HandlerResult {
     let mut result = ZSetValue::new();
     if let Some(zset) = cx.keys.typed::<ZSetValue>(from)? {
         let is_by_rank = matches!(query.bounds, ZrangeBounds::Rank(..));
-        result = zset.copy_range(query.ranks(&zset), is_by_rank, limits);
+        result = zset.copy_range(query.ranks(&zset), query.reverse, is_by_rank, limits);
     }
     store_result(cx, to, result, "zrangestore");
     if matches!(query.bounds, ZrangeBounds::Score(_)) && args.argv().tail(3).iter().any(is_unusual_number) {

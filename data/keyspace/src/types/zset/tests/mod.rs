@@ -371,7 +371,7 @@ fn conversion_happens_at_the_limits() {
     for (len, member_bytes, encoding) in [(128, 64, "listpack"), (129, 1, "skiplist"), (1, 65, "skiplist")] {
         let elements: Vec<_> = (0..len).map(|n| (Cow::Owned(vec![n; member_bytes]), 1.0)).collect();
         let zset = ZSetValue::from_sorted(&elements, &limits);
-        let copy = zset.copy_range(0..zset.len(), false, &limits);
+        let copy = zset.copy_range(0..zset.len(), false, false, &limits);
         assert_eq!([&zset, &copy, &reloaded(&zset, &limits)].map(ZSetValue::encoding_name), [encoding; 3]);
     }
 }
@@ -486,8 +486,28 @@ fn a_copied_range_loses_negative_zeros_where_redis_does() {
     let elements: Vec<_> = (0..200).map(|n| (Cow::Owned(vec![n]), -0.0)).collect();
     let limits = EncodingLimits::default();
     let zset = ZSetValue::from_sorted(&elements, &limits);
-    for (len, is_len_known, negative) in [(200, true, 200), (200, false, 72), (100, true, 0)] {
-        let copy = zset.copy_range(0..len, is_len_known, &limits);
-        assert_eq!(copy.iter().filter(|(_, score)| score.is_sign_negative()).count(), negative);
+    for (len, is_reversed, is_len_known, negative) in [
+        (200, false, true, 0..200),
+        (200, false, false, 128..200),
+        (200, true, false, 0..72),
+        (100, false, true, 0..0),
+    ] {
+        let copy = zset.copy_range(0..len, is_reversed, is_len_known, &limits);
+        let signs = copy.iter().map(|(_, score)| score.is_sign_negative());
+        assert!(signs.eq((0..len).map(|rank| negative.contains(&rank))), "{negative:?}");
+    }
+}
+
+#[test]
+fn insertions_beside_a_very_long_member_fill_their_leaves() {
+    let limits = limits(0);
+    for (side, others) in [(-1.0, 0), (1.0, 0), (-1.0, 1), (1.0, 1), (-1.0, 2), (1.0, 2)] {
+        let mut zset = ZSetValue::new();
+        zset.insert(&[b'x'; 200_000], 0.0, &limits);
+        (0..others).for_each(|n| _ = zset.insert(&[n], -side, &limits));
+        (1..=3000u32).for_each(|n| _ = zset.insert(&n.to_be_bytes(), side / f64::from(n), &limits));
+        let Repr::Tree(tree) = &zset.repr else { unreachable!() };
+        tree.check();
+        assert!(tree.leaf_count() < 150, "{} leaves for {side} and {others}", tree.leaf_count());
     }
 }
