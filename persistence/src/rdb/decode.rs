@@ -1,7 +1,5 @@
 //! Decodes a value from an RDB file by dispatching to the [codec](super::types) for its type.
 
-use std::io::Read;
-
 use keyspace::entry::INLINE_MAX;
 use keyspace::listpack::Listpack;
 use keyspace::object::TypedValue;
@@ -11,7 +9,7 @@ use keyspace::{Entry, NewValue, Object, Type, with_type, with_value};
 use super::dialect::Dialect;
 use super::error::{RdbError, UnsupportedData};
 use super::format::{kind, module};
-use super::input::ChecksumReader;
+use super::input::DynReader;
 use super::types::ValueCodec;
 use super::types::hash::HashTemplateTable;
 use super::ziplist;
@@ -97,14 +95,14 @@ pub(super) fn is_value_kind(kind: u8, dialect: Dialect) -> bool {
 }
 
 /// Decodes the values of one file.
-pub(crate) struct Decoder<'a, R> {
-    pub input: &'a mut ChecksumReader<R>,
+pub(crate) struct Decoder<'a> {
+    pub input: &'a mut DynReader<'a>,
     pub limits: &'a EncodingLimits,
     pub dialect: Dialect,
     pub templates: &'a HashTemplateTable,
 }
 
-impl<R: Read> Decoder<'_, R> {
+impl Decoder<'_> {
     /// Decodes a value of the type `kind`. Returns `None` for an empty collection, which old versions of Redis could
     /// save because of a bug.
     pub(crate) fn value(&mut self, kind: u8) -> Result<Option<DecodedValue>, RdbError> {

@@ -10,8 +10,11 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// the file may be corrupt.
 const PREALLOCATED_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) struct ChecksumReader<R> {
-    inner: R,
+/// Any [`ChecksumReader`]. The decoders take this type, so that they are compiled only once. Only filling the buffer
+/// needs an indirect call.
+pub(crate) type DynReader<'r> = ChecksumReader<dyn Read + 'r>;
+
+pub(crate) struct ChecksumReader<R: ?Sized> {
     buffer: Vec<u8>,
     /// The position of the next byte in the buffer.
     at: usize,
@@ -20,6 +23,7 @@ pub(crate) struct ChecksumReader<R> {
     /// The offset of the buffer in the file.
     base: u64,
     crc: u64,
+    inner: R,
 }
 
 impl<R: Read> ChecksumReader<R> {
@@ -32,6 +36,13 @@ impl<R: Read> ChecksumReader<R> {
         ChecksumReader { inner, buffer, at: 0, summed: 0, base: 0, crc: 0 }
     }
 
+    /// Returns the bytes that are still in the buffer, and the reader.
+    pub(crate) fn into_parts(self) -> (Vec<u8>, R) {
+        (self.buffer[self.at..].to_vec(), self.inner)
+    }
+}
+
+impl<R: Read + ?Sized> ChecksumReader<R> {
     /// Returns the offset of the next byte in the file.
     pub(crate) fn offset(&self) -> u64 {
         self.base + self.at as u64
@@ -184,10 +195,5 @@ impl<R: Read> ChecksumReader<R> {
         self.base = 0;
         self.crc = 0;
         (unread, &mut self.inner)
-    }
-
-    /// Returns the bytes that are still in the buffer, and the reader.
-    pub(crate) fn into_parts(self) -> (Vec<u8>, R) {
-        (self.buffer[self.at..].to_vec(), self.inner)
     }
 }

@@ -98,7 +98,7 @@ impl<'w, 'b, 't> ModuleWriter<'w, 'b, 't> {
 }
 
 /// Reads the items of a module value, after its ID. An unexpected item type is an error.
-impl<R: Read> ChecksumReader<R> {
+impl<R: Read + ?Sized> ChecksumReader<R> {
     pub(crate) fn module_unsigned(&mut self) -> Result<u64, RdbError> {
         self.module_code(module::UINT)?;
         self.len()

@@ -8,7 +8,7 @@ use super::dump::check_footer;
 use super::encode::put_len;
 use super::error::RdbError;
 use super::format::{FOOTER_BYTES, kind, opcode};
-use super::input::ChecksumReader;
+use super::input::{ChecksumReader, DynReader};
 use super::raw::RawEncoding;
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::HashTemplateTable;
@@ -159,10 +159,7 @@ impl RawEncoding {
         (text.len() == len).then_some(text)
     }
 
-    pub(super) fn decode_from(
-        self,
-        input: &mut ChecksumReader<impl Read>,
-    ) -> Result<Option<DecodedValue>, RdbError> {
+    pub(super) fn decode_from(self, input: &mut DynReader<'_>) -> Result<Option<DecodedValue>, RdbError> {
         let (limits, templates) = (&EncodingLimits::default(), &HashTemplateTable::default());
         Decoder { input, limits, dialect: self.dialect, templates }.value(self.form.kind)
     }

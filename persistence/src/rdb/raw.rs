@@ -17,7 +17,7 @@ use super::encode::put_len;
 use super::error::RdbError;
 use super::feature::{DialectFeature, FeatureSummary};
 use super::format::{FOOTER_BYTES, kind};
-use super::input::ChecksumReader;
+use super::input::{ChecksumReader, DynReader};
 use super::supplement::{self, SUPPLEMENT};
 use super::types::hash::{FIELD_EXPIRY, HashTemplateTable};
 use super::types::set::MEMBER_EXPIRY;
@@ -271,7 +271,7 @@ impl RawEncoding {
 
     pub(super) fn parts_of<E: From<RdbError>>(
         self,
-        input: &mut ChecksumReader<&mut dyn Read>,
+        input: &mut DynReader<'_>,
         take: &mut dyn FnMut(DecodedValue) -> Result<(), E>,
     ) -> Result<(), E> {
         let Some(layout) = ValueLayout::of(self.form.kind, self.dialect).and_then(ValueLayout::items) else {
@@ -383,7 +383,7 @@ impl RawEncoding {
 
 /// Copies up to `most` items of a collection, until they have `bytes`. Returns their number.
 fn copy_items(
-    input: &mut ChecksumReader<&mut dyn Read>,
+    input: &mut DynReader<'_>,
     item: &[FieldEncoding],
     most: u64,
     bytes: u64,

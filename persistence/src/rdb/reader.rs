@@ -248,7 +248,7 @@ impl<'r> Reader<'r> {
         self.input.inner().compressed_offset().is_some()
     }
 
-    pub(super) fn decoder(&mut self) -> Decoder<'_, DecompressingReader<Box<dyn Read + 'r>>> {
+    pub(super) fn decoder(&mut self) -> Decoder<'_> {
         let Reader { input, options, templates, .. } = self;
         Decoder { input, limits: &options.limits, dialect: self.dialect, templates }
     }
@@ -407,7 +407,7 @@ impl<'r> Reader<'r> {
         self.key = Some(key);
         let mut value = match self.decoder().value(kind) {
             Err(RdbError::Unsupported { what, .. }) => {
-                if !(self.options.skip_unsupported && self.input.skip_value(kind, self.dialect)?) {
+                if !(self.options.skip_unsupported && self.decoder().skip_value(kind)?) {
                     return Err(self.unsupported(what));
                 }
                 Err(what)
@@ -444,7 +444,7 @@ impl<'r> Reader<'r> {
         if when_opcode != module::UINT {
             return Err(self.input.corrupt("bad when_opcode"));
         }
-        self.input.skip_module_value()?;
+        self.decoder().skip_module_value()?;
         Ok(RdbReadEvent::ModuleAux { name })
     }
 

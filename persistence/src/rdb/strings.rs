@@ -31,7 +31,7 @@ impl StoredString {
     }
 }
 
-impl<R: Read> ChecksumReader<R> {
+impl<R: Read + ?Sized> ChecksumReader<R> {
     #[inline]
     pub(super) fn len_or_encoding(&mut self) -> Result<LenOrEncoding, RdbError> {
         let first = self.u8()?;

@@ -5,8 +5,6 @@
 //! DUMP payload:         | value | "balas-stream" | supplement |
 //! ```
 
-use std::io::Read;
-
 use keyspace::types::EncodingLimits;
 use keyspace::{ValueRef, with_value};
 
@@ -14,7 +12,7 @@ use super::decode::DecodedValue;
 use super::encode::{Encoder, put_len};
 use super::error::RdbError;
 use super::format::opcode;
-use super::input::ChecksumReader;
+use super::input::{ChecksumReader, DynReader};
 use super::types::ValueCodec;
 use crate::streaming_buffer::StreamingBuffer;
 
@@ -49,7 +47,7 @@ impl Encoder {
 
 /// Reads a supplement from `input`, and applies it to `value`.
 pub(super) fn apply(
-    input: &mut ChecksumReader<impl Read>,
+    input: &mut DynReader<'_>,
     value: &mut DecodedValue,
     limits: &EncodingLimits,
 ) -> Result<(), RdbError> {

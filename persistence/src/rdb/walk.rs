@@ -1,12 +1,10 @@
 //! Finds the boundaries of an encoded value and its items without decoding them, optionally copying the bytes.
 
-use std::io::Read;
-
 use super::dialect::Dialect;
 use super::encode::put_len;
 use super::error::{RdbError, UnsupportedData};
 use super::format::{array, encoding, kind, length, module};
-use super::input::ChecksumReader;
+use super::input::DynReader;
 use super::strings::LenOrEncoding;
 
 #[derive(Clone, Copy)]
@@ -110,8 +108,8 @@ impl ValueLayout {
 }
 
 /// Steps through an encoded value without decoding it, measuring it and optionally copying its bytes.
-pub(super) struct ValueWalker<'w, R> {
-    input: &'w mut ChecksumReader<R>,
+pub(super) struct ValueWalker<'w> {
+    input: &'w mut DynReader<'w>,
     /// Receives a copy of the bytes read, until `bytes` exceeds `copied_bytes_max`.
     pub copy: &'w mut Vec<u8>,
     copied_bytes_max: u64,
@@ -120,12 +118,8 @@ pub(super) struct ValueWalker<'w, R> {
     pub module_id: Option<u64>,
 }
 
-impl<'w, R: Read> ValueWalker<'w, R> {
-    pub(super) fn new(
-        input: &'w mut ChecksumReader<R>,
-        copy: &'w mut Vec<u8>,
-        copied_bytes_max: u64,
-    ) -> Self {
+impl<'w> ValueWalker<'w> {
+    pub(super) fn new(input: &'w mut DynReader<'w>, copy: &'w mut Vec<u8>, copied_bytes_max: u64) -> Self {
         ValueWalker { input, copy, copied_bytes_max, bytes: 0, module_id: None }
     }
 

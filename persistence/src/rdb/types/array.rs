@@ -68,7 +68,7 @@ impl ValueCodec for ArrayValue {
         form.kind == kind::ARRAY
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let (count, mut value) = (decoder.input.len()?, ArrayValue::default());
         match decoder.input.len()? {
             0 => {}
@@ -107,7 +107,7 @@ impl ValueCodec for ArrayValue {
     }
 }
 
-fn index(decoder: &mut Decoder<'_, impl Read>) -> Result<u64, RdbError> {
+fn index(decoder: &mut Decoder<'_>) -> Result<u64, RdbError> {
     match decoder.input.len()? {
         index @ ..=INDEX_MAX => Ok(index),
         _ => decoder.corrupt("Invalid array index"),

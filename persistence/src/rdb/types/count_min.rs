@@ -61,7 +61,7 @@ impl ValueCodec for CountMinValue {
         form.module_version(Self::NAME).is_some_and(|version| version <= SIZED)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let [width, depth, total] = input.module_numbers()?;
         let cell_size = if has_cell_size(form) {

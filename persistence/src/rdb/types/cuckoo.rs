@@ -35,7 +35,7 @@ impl ValueCodec for CuckooValue {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let [tables, buckets, items, deletions] = input.module_numbers()?;
         let params = CuckooParams::from_numbers(input.module_numbers()?);

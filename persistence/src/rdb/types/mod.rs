@@ -27,10 +27,9 @@ mod prelude {
     pub(super) use crate::rdb::format::kind;
     pub(super) use crate::rdb::{Dialect, DialectFeature, Encoder, RdbError};
     pub(super) use crate::streaming_buffer::StreamingBuffer;
-    pub(super) use std::io::Read;
 }
 
-use super::input::ChecksumReader;
+use super::input::DynReader;
 use keyspace::ValueType;
 use keyspace::types::EncodingLimits;
 use prelude::*;
@@ -62,7 +61,7 @@ pub(crate) trait ValueCodec: ValueType {
     /// of a bug.
     ///
     /// Requires: [`ValueCodec::decodes`] returns true for `form`.
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError>;
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError>;
 
     /// Appends the commands that create the value, for an AOF without the RDB preamble.
     fn rebuild(&self, out: &mut StreamingBuffer<'_, '_>, key: &[u8]);
@@ -74,11 +73,7 @@ pub(crate) trait ValueCodec: ValueType {
     }
 
     /// Reads a supplement, and applies it to the decoded value.
-    fn read_supplement(
-        &mut self,
-        _: &mut ChecksumReader<impl Read>,
-        _: &EncodingLimits,
-    ) -> Result<(), RdbError> {
+    fn read_supplement(&mut self, _: &mut DynReader<'_>, _: &EncodingLimits) -> Result<(), RdbError> {
         Ok(())
     }
 

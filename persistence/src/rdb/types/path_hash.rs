@@ -45,7 +45,7 @@ impl ValueCodec for PathHashValue {
         false
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let (count, mut value) = (decoder.input.len()?, PathHashValue::default());
         for _ in 0..count {
             let path = decoder.input.string()?;

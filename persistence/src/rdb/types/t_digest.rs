@@ -13,7 +13,7 @@
 
 use super::prelude::*;
 use crate::rdb::encode::put_len;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::module_value::{ModuleWriter, rebuild_by_restore};
 use keyspace::ValueType;
 use keyspace::object::TypedValue;
@@ -46,7 +46,7 @@ impl ValueCodec for TDigestValue {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let (compression, min, max) =
             (input.module_double()? as u32, input.module_double()?, input.module_double()?);
@@ -80,11 +80,7 @@ impl ValueCodec for TDigestValue {
         Some(out)
     }
 
-    fn read_supplement(
-        &mut self,
-        input: &mut ChecksumReader<impl Read>,
-        _: &EncodingLimits,
-    ) -> Result<(), RdbError> {
+    fn read_supplement(&mut self, input: &mut DynReader<'_>, _: &EncodingLimits) -> Result<(), RdbError> {
         let (len, singles) = (input.len()?, input.len()?);
         let mut double = || input.array().map(f64::from_le_bytes);
         let centroids = (0..len)

@@ -41,7 +41,7 @@ impl ValueCodec for TopKValue {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let [k, width, depth] = input.module_numbers()?.map(|number| u32::try_from(number).unwrap_or(0));
         let params = TopKParams { k, width, depth, decay: input.module_double()? };

@@ -9,7 +9,7 @@
 //! Redis adds 2²⁴ to the top level, and ends each level with its worst link. Balas omits both, and Redis then computes them.
 
 use super::prelude::*;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::module_value::{ModuleWriter, rebuild_by_restore};
 use keyspace::ValueType;
 use keyspace::object::TypedValue;
@@ -61,7 +61,7 @@ impl ValueCodec for VectorSetValue {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let [dimensions, count, settings, flags] = input.module_numbers()?;
         let mut loader = VectorSetLoader::new(empty_set(input, dimensions as usize, settings, flags)?);
@@ -96,7 +96,7 @@ impl ValueCodec for VectorSetValue {
 
 /// Validates the header, and reads the projection that follows it.
 fn empty_set(
-    input: &mut ChecksumReader<impl Read>,
+    input: &mut DynReader<'_>,
     dimensions: usize,
     settings: u64,
     flags: u64,

@@ -5,7 +5,7 @@
 //! ```
 
 use super::prelude::*;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::module_value::{ModuleWriter, rebuild_in_chunks};
 use keyspace::object::TypedValue;
 use keyspace::types::bloom::{BloomLayer, BloomValue, GrowthPolicy, LayerParams};
@@ -44,7 +44,7 @@ impl ValueCodec for BloomValue {
         form.module_version(Self::NAME) == Some(VERSION)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, _: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let count = input.module_unsigned()?;
         let layer_count = input.module_unsigned()?;
@@ -64,7 +64,7 @@ impl ValueCodec for BloomValue {
     }
 }
 
-fn layer(input: &mut ChecksumReader<impl Read>) -> Result<BloomLayer, RdbError> {
+fn layer(input: &mut DynReader<'_>) -> Result<BloomLayer, RdbError> {
     let shape = LayerParams {
         capacity: input.module_unsigned()?,
         error_rate: input.module_double()?,

@@ -8,7 +8,7 @@ use keyspace::types::hash::HashValue;
 const HASH_LISTPACK: &str = "Hash listpack integrity check failed.";
 const HASH_ZIPLIST: &str = "Hash ziplist integrity check failed.";
 
-pub(super) fn hash(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<HashValue>, RdbError> {
+pub(super) fn hash(decoder: &mut Decoder<'_>, kind: u8) -> Result<Option<HashValue>, RdbError> {
     match kind {
         kind::HASH_ZIPMAP => hash_of_zipmap(decoder).map(Some),
         kind::HASH_LISTPACK => hash_of(decoder, kind, HASH_LISTPACK),
@@ -22,7 +22,7 @@ pub(super) fn hash(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Opt
 }
 
 /// Decodes fields and values without expire times. Returns `None` if there are none.
-pub(crate) fn decode_fields(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<HashValue>, RdbError> {
+pub(crate) fn decode_fields(decoder: &mut Decoder<'_>) -> Result<Option<HashValue>, RdbError> {
     let count = decoder.input.len()?;
     let mut hash = HashValue::for_loading(usize::try_from(count).unwrap_or(usize::MAX), decoder.limits);
     for _ in 0..count {
@@ -37,7 +37,7 @@ pub(crate) fn decode_fields(decoder: &mut Decoder<'_, impl Read>) -> Result<Opti
 /// Decodes a hash with expiring fields, in Redis' format. The earliest expire time comes first. Each field then stores
 /// `expire_time - earliest + 1`, or 0 if it does not expire. The pre-release format omits the earliest time and stores
 /// absolute times.
-fn timed_fields(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<HashValue>, RdbError> {
+fn timed_fields(decoder: &mut Decoder<'_>, kind: u8) -> Result<Option<HashValue>, RdbError> {
     let is_final = kind == kind::HASH_METADATA;
     let base = if is_final { u64::from_le_bytes(decoder.input.array()?).checked_sub(1) } else { Some(0) };
     let count = decoder.input.len()?;
@@ -52,7 +52,7 @@ fn timed_fields(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option
 }
 
 /// Decodes a hash in which each value is followed by its expire time, or by -1 if the field does not expire.
-fn timed_fields_of_valkey(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<HashValue>, RdbError> {
+fn timed_fields_of_valkey(decoder: &mut Decoder<'_>) -> Result<Option<HashValue>, RdbError> {
     let count = decoder.input.len()?;
     let mut hash = HashValue::for_loading(usize::try_from(count).unwrap_or(usize::MAX), decoder.limits);
     for _ in 0..count {
@@ -70,7 +70,7 @@ fn timed_fields_of_valkey(decoder: &mut Decoder<'_, impl Read>) -> Result<Option
 }
 
 /// Decodes a listpack of (field, value, expiry) triples. The expiry is 0 if the field does not expire.
-fn timed_listpack(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<HashValue, RdbError> {
+fn timed_listpack(decoder: &mut Decoder<'_>, kind: u8) -> Result<HashValue, RdbError> {
     if kind == kind::HASH_LISTPACK_EX {
         decoder.input.array::<8>()?;
     }
@@ -88,7 +88,7 @@ fn timed_listpack(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Hash
 }
 
 fn timed_field(
-    decoder: &Decoder<'_, impl Read>,
+    decoder: &Decoder<'_>,
     hash: &mut HashValue,
     field: &[u8],
     value: &[u8],
@@ -104,7 +104,7 @@ fn timed_field(
     if is_new { Ok(()) } else { decoder.corrupt("Duplicate hash fields detected") }
 }
 
-fn hash_of_zipmap(decoder: &mut Decoder<'_, impl Read>) -> Result<HashValue, RdbError> {
+fn hash_of_zipmap(decoder: &mut Decoder<'_>) -> Result<HashValue, RdbError> {
     let bytes = decoder.input.string()?;
     let Some(pairs) = ziplist::zipmap_pairs(&bytes) else {
         return decoder.corrupt("Zipmap integrity check failed.");
@@ -119,11 +119,7 @@ fn hash_of_zipmap(decoder: &mut Decoder<'_, impl Read>) -> Result<HashValue, Rdb
 }
 
 /// Decodes a hash stored as a single listpack or ziplist. `what` is the error message to use if the data is corrupt.
-fn hash_of(
-    decoder: &mut Decoder<'_, impl Read>,
-    kind: u8,
-    what: &'static str,
-) -> Result<Option<HashValue>, RdbError> {
+fn hash_of(decoder: &mut Decoder<'_>, kind: u8, what: &'static str) -> Result<Option<HashValue>, RdbError> {
     let pack = if kind == kind::HASH_ZIPLIST { decoder.ziplist(what)? } else { decoder.listpack(what)? };
     if pack.is_empty() {
         return Ok(None);

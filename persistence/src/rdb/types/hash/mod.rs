@@ -66,7 +66,7 @@ impl ValueCodec for HashValue {
         ) || TEMPLATE_KINDS.contains(&form.kind)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         Ok(decode::hash(decoder, form.kind)?.map(DecodedValue::of))
     }
 

@@ -1,6 +1,6 @@
 //! Redis 8.10 hashes that share their field names in a *template*. They are loaded as plain hashes.
 
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::types::prelude::*;
 use keyspace::types::hash::HashValue;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub(crate) struct HashTemplateTable(BTreeMap<u64, FieldNames>);
 
 impl HashTemplateTable {
     /// Reads a template record and stores the template under its ID.
-    pub(crate) fn read(&mut self, input: &mut ChecksumReader<impl Read>) -> Result<(), RdbError> {
+    pub(crate) fn read(&mut self, input: &mut DynReader<'_>) -> Result<(), RdbError> {
         match self.0.insert(input.len()?, counted_names(input)?) {
             Some(_) => Err(input.corrupt("Duplicate hash template ID")),
             None => Ok(()),
@@ -44,13 +44,13 @@ fn sorted(
     if all.is_empty() { Err(damaged) } else { Ok(all) }
 }
 
-fn counted_names(input: &mut ChecksumReader<impl Read>) -> Result<FieldNames, RdbError> {
+fn counted_names(input: &mut DynReader<'_>) -> Result<FieldNames, RdbError> {
     let offset = input.offset();
     sorted((0..input.len()?).map(|_| input.string()), offset)
 }
 
 /// Reads the inline field names of a value that does not refer to a shared template.
-fn own_names(decoder: &mut Decoder<'_, impl Read>) -> Result<FieldNames, RdbError> {
+fn own_names(decoder: &mut Decoder<'_>) -> Result<FieldNames, RdbError> {
     match decoder.input.len()? {
         0 => sorted(decoder.listpack(DAMAGED)?.iter().map(|name| Ok(name.to_vec())), decoder.input.offset()),
         1 => counted_names(decoder.input),
@@ -58,7 +58,7 @@ fn own_names(decoder: &mut Decoder<'_, impl Read>) -> Result<FieldNames, RdbErro
     }
 }
 
-pub(super) fn hash(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<HashValue, RdbError> {
+pub(super) fn hash(decoder: &mut Decoder<'_>, kind: u8) -> Result<HashValue, RdbError> {
     let has_names = matches!(kind, kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_ARRAY);
     let is_packed = matches!(kind, kind::HASH_TEMPLATE_LISTPACK | kind::HASH_TEMPLATE_LISTPACK_REF);
     let own = has_names.then(|| own_names(decoder)).transpose()?;

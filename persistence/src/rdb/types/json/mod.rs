@@ -27,7 +27,7 @@ impl ValueCodec for JsonValue {
         matches!(form.module_version(Self::NAME), Some(TEXT | CBOR))
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let input = &mut *decoder.input;
         let bytes = input.module_string()?;
         input.module_end()?;

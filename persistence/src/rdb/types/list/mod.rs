@@ -37,7 +37,7 @@ impl ValueCodec for ListValue {
         matches!(form.kind, kind::LIST | kind::LIST_ZIPLIST | kind::LIST_QUICKLIST | kind::LIST_QUICKLIST_2)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let list = match form.kind {
             kind::LIST => elements(decoder)?,
             kind::LIST_ZIPLIST => list_of_ziplist(decoder)?,
@@ -105,7 +105,7 @@ fn split_at_ambiguous(node: &Node) -> Option<Vec<Node>> {
     Some(nodes.collect())
 }
 
-fn elements(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<ListValue>, RdbError> {
+fn elements(decoder: &mut Decoder<'_>) -> Result<Option<ListValue>, RdbError> {
     let mut left = decoder.input.len()?;
     if left == 0 {
         return Ok(None);
@@ -119,13 +119,13 @@ fn elements(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<ListValue>, R
     failed.map_or(Ok(Some(list)), Err)
 }
 
-fn list_of_ziplist(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<ListValue>, RdbError> {
+fn list_of_ziplist(decoder: &mut Decoder<'_>) -> Result<Option<ListValue>, RdbError> {
     let pack = decoder.ziplist("List ziplist integrity check failed.")?;
     let list = ListValue::from_elements(pack.iter().map(|element| element.to_text()), decoder.limits);
     Ok((!list.is_empty()).then_some(list))
 }
 
-fn quicklist(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ListValue>, RdbError> {
+fn quicklist(decoder: &mut Decoder<'_>, kind: u8) -> Result<Option<ListValue>, RdbError> {
     let mut quick = Quicklist::new(decoder.limits);
     let count = decoder.input.len()?;
     for _ in 0..count {
@@ -142,7 +142,7 @@ fn quicklist(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<Li
     Ok((!quick.is_empty()).then(|| ListValue::from_quicklist(quick, decoder.limits)))
 }
 
-fn list_node(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<ListNode, RdbError> {
+fn list_node(decoder: &mut Decoder<'_>, kind: u8) -> Result<ListNode, RdbError> {
     if kind == kind::LIST_QUICKLIST {
         return decoder.ziplist("Ziplist integrity check failed.").map(ListNode::Packed);
     }

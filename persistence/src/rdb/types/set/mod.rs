@@ -62,7 +62,7 @@ impl ValueCodec for SetValue {
         )
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let set = match form.kind {
             kind::SET_INTSET => Some(intset(decoder)?),
             kind::SET_LISTPACK => set_of_listpack(decoder)?,
@@ -97,7 +97,7 @@ fn has_listpacks(dialect: Dialect) -> bool {
     dialect.reads(Dialect::Redis72)
 }
 
-fn members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
+fn members(decoder: &mut Decoder<'_>) -> Result<Option<SetValue>, RdbError> {
     let count = decoder.input.len()?;
     let mut set = SetValue::for_loading(usize::try_from(count).unwrap_or(usize::MAX), decoder.limits);
     for _ in 0..count {
@@ -109,7 +109,7 @@ fn members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, Rdb
     Ok((count > 0).then_some(set))
 }
 
-fn intset(decoder: &mut Decoder<'_, impl Read>) -> Result<SetValue, RdbError> {
+fn intset(decoder: &mut Decoder<'_>) -> Result<SetValue, RdbError> {
     let bytes = decoder.input.string()?;
     match Intset::from_bytes(bytes) {
         Ok(ints) => Ok(SetValue::from_intset(ints, decoder.limits)),
@@ -117,7 +117,7 @@ fn intset(decoder: &mut Decoder<'_, impl Read>) -> Result<SetValue, RdbError> {
     }
 }
 
-fn set_of_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
+fn set_of_listpack(decoder: &mut Decoder<'_>) -> Result<Option<SetValue>, RdbError> {
     let pack = decoder.listpack(SET_LISTPACK)?;
     if pack.is_empty() {
         return Ok(None);
@@ -126,7 +126,7 @@ fn set_of_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetVal
 }
 
 /// Decodes a set with expiring members, in the format written by [`timed::encode`].
-fn timed_members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
+fn timed_members(decoder: &mut Decoder<'_>) -> Result<Option<SetValue>, RdbError> {
     let base = u64::from_le_bytes(decoder.input.array()?).checked_sub(1);
     let mut set = SetValue::new();
     for _ in 0..decoder.input.len()? {
@@ -138,7 +138,7 @@ fn timed_members(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue
 }
 
 /// Decodes the earliest expiry, followed by a listpack of (member, expiry) pairs.
-fn timed_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValue>, RdbError> {
+fn timed_listpack(decoder: &mut Decoder<'_>) -> Result<Option<SetValue>, RdbError> {
     decoder.input.milliseconds()?;
     let pack = decoder.listpack(SET_LISTPACK)?;
     let mut set = SetValue::new();
@@ -153,7 +153,7 @@ fn timed_listpack(decoder: &mut Decoder<'_, impl Read>) -> Result<Option<SetValu
 /// Adds a member and its expire time to `set`. `at_ms` is 0 if the member does not expire, and `None` if the stored
 /// time is invalid.
 fn timed_member(
-    decoder: &Decoder<'_, impl Read>,
+    decoder: &Decoder<'_>,
     set: &mut SetValue,
     member: &[u8],
     at_ms: Option<u64>,

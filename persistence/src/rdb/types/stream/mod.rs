@@ -18,7 +18,7 @@ mod wrapped;
 
 use super::prelude::*;
 use crate::rdb::encode::put_len;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use keyspace::types::EncodingLimits;
 use keyspace::types::stream::{
     Consumer, ConsumerGroup, GroupLoadError, GroupLoader, StreamId, StreamMetadata, StreamNode, StreamValue,
@@ -69,7 +69,7 @@ impl ValueCodec for StreamValue {
         )
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         Ok(Some(DecodedValue::of(stream(decoder, form.kind)?)))
     }
 
@@ -84,7 +84,7 @@ impl ValueCodec for StreamValue {
 
     fn read_supplement(
         &mut self,
-        input: &mut ChecksumReader<impl Read>,
+        input: &mut DynReader<'_>,
         limits: &EncodingLimits,
     ) -> Result<(), RdbError> {
         state::read_supplement(input, self, limits)
@@ -170,15 +170,15 @@ fn put_id(out: &mut Vec<u8>, id: StreamId) {
 
 // ---- Decoding --------------------------------------------------------------------------------------------
 
-fn stream_id(input: &mut ChecksumReader<impl Read>) -> Result<StreamId, RdbError> {
+fn stream_id(input: &mut DynReader<'_>) -> Result<StreamId, RdbError> {
     Ok(StreamId { ms: input.len()?, seq: input.len()? })
 }
 
-fn raw_stream_id(input: &mut ChecksumReader<impl Read>) -> Result<StreamId, RdbError> {
+fn raw_stream_id(input: &mut DynReader<'_>) -> Result<StreamId, RdbError> {
     input.array().map(StreamId::from_bytes)
 }
 
-fn stream(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<StreamValue, RdbError> {
+fn stream(decoder: &mut Decoder<'_>, kind: u8) -> Result<StreamValue, RdbError> {
     let nodes = stream_nodes(decoder)?;
     let (len, last_id) = (decoder.input.len()?, stream_id(decoder.input)?);
     let metadata = match kind {
@@ -211,7 +211,7 @@ fn stream(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<StreamValue,
     Ok(stream)
 }
 
-fn stream_nodes(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<(StreamId, StreamNode)>, RdbError> {
+fn stream_nodes(decoder: &mut Decoder<'_>) -> Result<Vec<(StreamId, StreamNode)>, RdbError> {
     let mut nodes = Vec::new();
     let count = decoder.input.len()?;
     for index in 0..count {
@@ -234,7 +234,7 @@ fn stream_nodes(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<(StreamId, S
 }
 
 fn stream_group(
-    decoder: &mut Decoder<'_, impl Read>,
+    decoder: &mut Decoder<'_>,
     kind: u8,
     stream: &StreamValue,
 ) -> Result<ConsumerGroup, RdbError> {
@@ -261,11 +261,7 @@ fn stream_group(
     loader.finish().map_err(|what| group_corrupt(decoder, what))
 }
 
-fn stream_consumer(
-    decoder: &mut Decoder<'_, impl Read>,
-    kind: u8,
-    loader: &mut GroupLoader,
-) -> Result<(), RdbError> {
+fn stream_consumer(decoder: &mut Decoder<'_>, kind: u8, loader: &mut GroupLoader) -> Result<(), RdbError> {
     let name = decoder.input.string()?;
     let seen_time_ms = decoder.input.milliseconds()?;
     // Older formats do not store the consumer's active time, so use the seen time as the best estimate.
@@ -281,7 +277,7 @@ fn stream_consumer(
     Ok(())
 }
 
-fn group_corrupt(decoder: &Decoder<'_, impl Read>, what: GroupLoadError) -> RdbError {
+fn group_corrupt(decoder: &Decoder<'_>, what: GroupLoadError) -> RdbError {
     decoder.input.corrupt(match what {
         GroupLoadError::DuplicateEntry => "Duplicated PEL entry loading a stream consumer group",
         GroupLoadError::DuplicateConsumer => "Duplicate stream consumer detected.",

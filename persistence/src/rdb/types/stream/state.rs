@@ -12,7 +12,7 @@
 
 use super::{put_id, raw_stream_id, stream_id};
 use crate::rdb::encode::put_len;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::types::prelude::*;
 use keyspace::types::EncodingLimits;
 use keyspace::types::stream::{ConsumerGroup, IdmpCounters, IdmpKey, IdmpLimits, IdmpState, StreamValue};
@@ -63,7 +63,7 @@ pub(super) fn supplement(encoder: &Encoder, stream: &StreamValue) -> Vec<u8> {
 // ---- Decoding --------------------------------------------------------------------------------------------
 
 pub(super) fn read_idempotency(
-    input: &mut ChecksumReader<impl Read>,
+    input: &mut DynReader<'_>,
     stream: &mut StreamValue,
     directives: &EncodingLimits,
 ) -> Result<(), RdbError> {
@@ -87,7 +87,7 @@ pub(super) fn read_idempotency(
     Ok(())
 }
 
-fn read_producer(input: &mut ChecksumReader<impl Read>, stream: &mut StreamValue) -> Result<(), RdbError> {
+fn read_producer(input: &mut DynReader<'_>, stream: &mut StreamValue) -> Result<(), RdbError> {
     let (producer, count) = (input.string()?, input.len()?);
     if count > stream.idmp_limits().max_size {
         return Err(input.corrupt("Stream IDMP producer has too many entries"));
@@ -106,7 +106,7 @@ fn read_producer(input: &mut ChecksumReader<impl Read>, stream: &mut StreamValue
 }
 
 pub(super) fn read_supplement(
-    input: &mut ChecksumReader<impl Read>,
+    input: &mut DynReader<'_>,
     stream: &mut StreamValue,
     limits: &EncodingLimits,
 ) -> Result<(), RdbError> {

@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 pub(crate) const BITMAP_BYTES_MAX: u64 = 512 << 20;
 
 #[cold]
-pub(super) fn decode(decoder: &mut Decoder<'_, impl Read>) -> Result<Vec<u8>, RdbError> {
+pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Vec<u8>, RdbError> {
     let (len, portable) = (decoder.input.len()?, decoder.input.string()?);
     if len > BITMAP_BYTES_MAX {
         return Err(RdbError::Unsupported {

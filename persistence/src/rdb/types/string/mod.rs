@@ -28,7 +28,7 @@ impl ValueCodec for StringValue {
         matches!(form.kind, kind::STRING | kind::BITMAP)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         if form.kind == kind::BITMAP {
             return Ok(Some(DecodedValue::Str(bitmap::decode(decoder)?)));
         }

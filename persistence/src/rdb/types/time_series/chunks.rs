@@ -12,10 +12,9 @@
 
 use super::INVALID;
 use crate::rdb::RdbError;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::module_value::ModuleWriter;
 use series::Sample;
-use std::io::Read;
 
 const STEP_WIDTHS: [u32; 6] = [5, 8, 11, 15, 32, 64];
 /// The leading zeros and the length of a window.
@@ -34,10 +33,7 @@ pub(super) fn write_plain(items: &mut ModuleWriter<'_, '_, '_>, samples: &[Sampl
     items.string(&bytes);
 }
 
-pub(super) fn read_plain<R: Read>(
-    input: &mut ChecksumReader<R>,
-    out: &mut Vec<Sample>,
-) -> Result<(), RdbError> {
+pub(super) fn read_plain(input: &mut DynReader<'_>, out: &mut Vec<Sample>) -> Result<(), RdbError> {
     let [_first_time, count, _size] = input.module_numbers()?;
     let bytes = input.module_string()?;
     let pairs =
@@ -128,10 +124,7 @@ pub(super) fn write_compressed(items: &mut ModuleWriter<'_, '_, '_>, samples: &[
     items.incompressible(&bytes);
 }
 
-pub(super) fn read_compressed<R: Read>(
-    input: &mut ChecksumReader<R>,
-    out: &mut Vec<Sample>,
-) -> Result<(), RdbError> {
+pub(super) fn read_compressed(input: &mut DynReader<'_>, out: &mut Vec<Sample>) -> Result<(), RdbError> {
     let [_size, count, _used_bits, first_value, first_time, _, _, _, _, _] = input.module_numbers()?;
     let bytes = input.module_string()?;
     if count > SAMPLES_MAX {

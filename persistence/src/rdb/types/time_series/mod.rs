@@ -13,7 +13,7 @@ mod rules;
 mod summaries;
 
 use super::prelude::*;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::module_value::{ModuleWriter, rebuild_by_restore};
 use keyspace::object::TypedValue;
 use keyspace::types::EncodingLimits;
@@ -60,7 +60,7 @@ impl ValueCodec for TimeSeriesValue {
         form.module_version(Self::NAME).is_some_and(|version| VERSIONS.contains(&version))
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let (input, version) = (&mut *decoder.input, form.module_version(Self::NAME).unwrap_or(WITH_NAN));
         let mut series = TimeSeries { name: input.module_string()?.into(), ..TimeSeries::default() };
         let [retention, chunk_bytes, encoding, _last_time] = input.module_numbers()?;
@@ -97,18 +97,14 @@ impl ValueCodec for TimeSeriesValue {
         summaries::write(self.rules())
     }
 
-    fn read_supplement(
-        &mut self,
-        input: &mut ChecksumReader<impl Read>,
-        _: &EncodingLimits,
-    ) -> Result<(), RdbError> {
+    fn read_supplement(&mut self, input: &mut DynReader<'_>, _: &EncodingLimits) -> Result<(), RdbError> {
         summaries::read(input, self.links.as_mut().map_or(&mut [], |links| &mut links.rules))
     }
 }
 
-fn list<R: Read, T>(
-    input: &mut ChecksumReader<R>,
-    read: impl Fn(&mut ChecksumReader<R>) -> Result<T, RdbError>,
+fn list<T>(
+    input: &mut DynReader<'_>,
+    read: impl Fn(&mut DynReader<'_>) -> Result<T, RdbError>,
 ) -> Result<Vec<T>, RdbError> {
     (0..input.module_unsigned()?).map(|_| read(input)).collect()
 }

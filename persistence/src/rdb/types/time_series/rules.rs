@@ -11,12 +11,11 @@
 
 use super::{INVALID, WITH_NAN};
 use crate::rdb::RdbError;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use crate::rdb::module_value::ModuleWriter;
 use series::{
     Aggregator, Aggregator::*, Bucket, Buckets, OVERFLOW_SCALE, Rule, Sample, Totals, WeightedMean,
 };
-use std::io::Read;
 
 const NOT_OPEN: u64 = u64::MAX;
 
@@ -69,7 +68,7 @@ pub(super) fn write(items: &mut ModuleWriter<'_, '_, '_>, rule: &Rule, version: 
     }
 }
 
-pub(super) fn read(input: &mut ChecksumReader<impl Read>, version: u64) -> Result<Rule, RdbError> {
+pub(super) fn read(input: &mut DynReader<'_>, version: u64) -> Result<Rule, RdbError> {
     let destination = input.module_string()?.into();
     let [duration, alignment, number, start] = input.module_numbers()?;
     let aggregator = Aggregator::ALL.get(number.wrapping_sub(1) as usize).filter(|_| duration > 0);
@@ -130,7 +129,8 @@ mod tests {
         // The rule says that the bucket from 20 has no samples, but its state counts two.
         let head = [&b"\x05\x01d"[..], &numbers(&[10, 0, Twa as u8 + 1, 20, 0])].concat();
         let state = [&double[..], &numbers(&[25]), &double, &numbers(&[20, 30, 21, 25, 1, 2, 0])].concat();
-        let rule = read(&mut ChecksumReader::new(&[head, state].concat()[..]), WITH_NAN).unwrap();
+        let rule =
+            read(&mut crate::rdb::input::ChecksumReader::new(&[head, state].concat()[..]), WITH_NAN).unwrap();
         let open = rule.open_bucket().unwrap();
         assert_eq!((open.totals.count, open.weighted.begin, open.weighted.previous), (0, None, None));
     }

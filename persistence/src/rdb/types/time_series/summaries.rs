@@ -11,9 +11,8 @@
 use super::INVALID;
 use crate::rdb::RdbError;
 use crate::rdb::encode::put_len;
-use crate::rdb::input::ChecksumReader;
+use crate::rdb::input::DynReader;
 use series::{Bucket, Buckets, OpenBucket, Rule, Sample, Spread, Totals, WeightedMean};
-use std::io::Read;
 
 /// A supplement with another layout is ignored.
 const LAYOUT: u64 = 0;
@@ -36,7 +35,7 @@ pub(super) fn write(rules: &[Rule]) -> Option<Vec<u8>> {
     Some(out.0)
 }
 
-pub(super) fn read(input: &mut ChecksumReader<impl Read>, rules: &mut [Rule]) -> Result<(), RdbError> {
+pub(super) fn read(input: &mut DynReader<'_>, rules: &mut [Rule]) -> Result<(), RdbError> {
     if input.len()? != LAYOUT {
         return Ok(());
     }
@@ -95,12 +94,12 @@ impl StateWriter {
     }
 }
 
-struct StateReader<'i, R> {
-    input: &'i mut ChecksumReader<R>,
+struct StateReader<'i> {
+    input: &'i mut DynReader<'i>,
     buckets: Buckets,
 }
 
-impl<R: Read> StateReader<'_, R> {
+impl StateReader<'_> {
     fn number(&mut self) -> Result<u64, RdbError> {
         self.input.len()
     }

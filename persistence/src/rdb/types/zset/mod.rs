@@ -44,7 +44,7 @@ impl ValueCodec for ZSetValue {
         matches!(form.kind, kind::ZSET | kind::ZSET_2 | kind::ZSET_LISTPACK | kind::ZSET_ZIPLIST)
     }
 
-    fn decode(decoder: &mut Decoder<'_, impl Read>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
+    fn decode(decoder: &mut Decoder<'_>, form: RdbType) -> Result<Option<DecodedValue>, RdbError> {
         let zset = match form.kind {
             kind::ZSET_LISTPACK => zset_of(decoder, form.kind, ZSET_LISTPACK)?,
             kind::ZSET_ZIPLIST => zset_of(decoder, form.kind, ZSET_ZIPLIST)?,
@@ -58,7 +58,7 @@ impl ValueCodec for ZSetValue {
     }
 }
 
-fn scores(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ZSetValue>, RdbError> {
+fn scores(decoder: &mut Decoder<'_>, kind: u8) -> Result<Option<ZSetValue>, RdbError> {
     let count = decoder.input.len()?;
     let mut loader = ZSetLoader::default();
     for _ in 0..count {
@@ -76,11 +76,7 @@ fn scores(decoder: &mut Decoder<'_, impl Read>, kind: u8) -> Result<Option<ZSetV
 
 /// Decodes a sorted set stored as a single listpack or ziplist. `what` is the error message to use if the data is
 /// corrupt.
-fn zset_of(
-    decoder: &mut Decoder<'_, impl Read>,
-    kind: u8,
-    what: &'static str,
-) -> Result<Option<ZSetValue>, RdbError> {
+fn zset_of(decoder: &mut Decoder<'_>, kind: u8, what: &'static str) -> Result<Option<ZSetValue>, RdbError> {
     let pack = if kind == kind::ZSET_ZIPLIST { decoder.ziplist(what)? } else { decoder.listpack(what)? };
     if pack.is_empty() {
         return Ok(None);
