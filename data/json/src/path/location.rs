@@ -56,6 +56,8 @@ impl ValueLocation {
     ///
     /// Names are sorted as in Redis. Removing a member moves the object's last member into the gap, so the order of
     /// removals decides the order of the remaining members.
+    // Otherwise, each sort has dozens of copies of it.
+    #[inline(never)]
     pub fn change_order(&self, other: &ValueLocation) -> Ordering {
         let index = |edge: &Value| match edge.view() {
             JsonValueView::Number(Number::Int(index)) => Some(index as u64),
