@@ -1,5 +1,5 @@
 //! Definitions that only make sense with the commands there are: users' rules, secrets, the table, queued transactions and
-//! scripts.
+//! scripts. As unit tests, they would compile all commands a second time.
 
 fn register() {
     balas_commands::register();
@@ -221,6 +221,32 @@ mod rows {
                     assert!(fits || all, "{}", command.full_name);
                 }
             }
+        }
+    }
+}
+
+mod syntax {
+    use balas_commands::{ArgumentDoc, ArgumentKind, arguments_of};
+    use command_table::{Command, CommandTable, ProcessMode};
+
+    fn check(arguments: &[ArgumentDoc], command: &Command) {
+        let (name, key_specs) = (&command.full_name, 0..command.spec.keys.len() as i64);
+        for argument in arguments {
+            assert!(!argument.name.is_empty(), "{name}");
+            assert!(argument.key_spec.is_none_or(|at| key_specs.contains(&at)), "{name}");
+            if let ArgumentKind::OneOf(inner) | ArgumentKind::Block(inner) = &argument.kind {
+                assert!(argument.display.is_none(), "{name}");
+                check(inner, command);
+            }
+        }
+    }
+
+    #[test]
+    fn every_syntax_parses_completely_and_names_existing_key_specs() {
+        super::register();
+        let tables = [ProcessMode::Server, ProcessMode::Sentinel].map(|mode| CommandTable::new(mode, &[]));
+        for command in tables.iter().flat_map(CommandTable::each) {
+            check(&arguments_of(command.docs.syntax), command);
         }
     }
 }

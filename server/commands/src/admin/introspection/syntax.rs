@@ -21,7 +21,10 @@ pub(super) fn reply(reply: &mut ReplyWriter<'_>, line: &'static str) {
 
 /// Parses a command's `syntax` string.
 pub fn arguments_of(line: &'static str) -> Vec<ArgumentDoc> {
-    if line.is_empty() { Vec::new() } else { Parser { rest: line }.all(' ') }
+    let mut parser = Parser { rest: line };
+    let arguments = if line.is_empty() { Vec::new() } else { parser.all(' ') };
+    debug_assert_eq!(parser.rest, "", "{line}");
+    arguments
 }
 
 /// An argument as COMMAND DOCS describes it.
@@ -32,7 +35,7 @@ pub struct ArgumentDoc {
     pub token: Option<&'static str>,
     pub kind: ArgumentKind,
     pub display: Option<&'static str>,
-    key_spec: Option<i64>,
+    pub key_spec: Option<i64>,
     pub is_optional: bool,
     pub is_multiple: bool,
     pub repeats_token: bool,
@@ -183,36 +186,11 @@ fn write(reply: &mut ReplyWriter<'_>, argument: &ArgumentDoc) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use command_table::{Command, CommandTable, ProcessMode};
-
-    #[test]
-    fn every_syntax_parses_completely_and_names_existing_key_specs() {
-        fn check(arguments: &[ArgumentDoc], command: &Command) {
-            let (name, key_specs) = (&command.full_name, 0..command.spec.keys.len() as i64);
-            for argument in arguments {
-                assert!(!argument.name.is_empty(), "{name}");
-                assert!(argument.key_spec.is_none_or(|at| key_specs.contains(&at)), "{name}");
-                if let ArgumentKind::OneOf(inner) | ArgumentKind::Block(inner) = &argument.kind {
-                    assert!(argument.display.is_none(), "{name}");
-                    check(inner, command);
-                }
-            }
-        }
-        crate::register();
-        let tables = [ProcessMode::Server, ProcessMode::Sentinel].map(|mode| CommandTable::new(mode, &[]));
-        for command in
-            tables.iter().flat_map(CommandTable::each).filter(|command| !command.docs.syntax.is_empty())
-        {
-            let mut parser = Parser { rest: command.docs.syntax };
-            check(&parser.all(' '), command);
-            assert_eq!(parser.rest, "", "{}", command.full_name);
-        }
-    }
 
     #[test]
     fn all_marks_are_parsed() {
         let line = "==equal:token [GET=by/x#1+...@6.2.0] at{a:key [B!1.0]}...";
-        let read = Parser { rest: line }.all(' ');
+        let read = arguments_of(line);
         let [equal, by, at] = &read[..] else { panic!("{read:?}") };
         assert_eq!(
             (equal.token, equal.name, &equal.kind),
