@@ -63,6 +63,9 @@ class Engine:
             return False
         return True
 
+    def has_or_pulls(self, image: str) -> bool:
+        return self.attempt("image", "inspect", image) or self.attempt("pull", image)
+
     def inspect(self, container: str) -> Any:
         return json.loads(self.run("container", "inspect", container))[0]
 
