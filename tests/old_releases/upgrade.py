@@ -6,6 +6,7 @@ Clients write values of all types meanwhile. Afterwards, each acknowledged write
 import argparse
 import random
 import shlex
+import signal
 import sys
 import threading
 import time
@@ -232,6 +233,8 @@ def main() -> None:
     parser.add_argument("old", type=Path, help="the program of the previous release")
     parser.add_argument("new", type=Path, help="the program of this release")
     options = parser.parse_args()
+    # SIGTERM stops the servers, as Ctrl-C does.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     for upgrade in (cluster, sentinel):
         try:
             with ExitStack() as cleanup:
