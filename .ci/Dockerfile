@@ -11,7 +11,7 @@ RUN ln -s ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm
 RUN rustup component add clippy rustfmt && rustup target add aarch64-unknown-linux-gnu
 RUN apt-get update && apt-get install -y --no-install-recommends \
     build-essential debhelper debootstrap dnsmasq-base gcc-aarch64-linux-gnu iproute2 libc6-dev-arm64-cross \
-    lintian procps python3-venv qemu-user-static tcl
+    lintian nftables procps python3-venv qemu-user-static tcl
 
 # The checkout belongs to the user of the host.
 RUN git config --system safe.directory '*'

@@ -23,12 +23,17 @@ jobs:
           - name: advisories
             command: .ci/in-container tests/advisories
           - name: fuzzing
-            command: .ci/in-container sh -c 'cargo install --locked cargo-fuzz && tests/fuzz/run'
+            command: .ci/in-container tests/fuzz/run
             evidence: target/fuzz/failures
           - name: sanitizer
             command: .ci/in-container tests/sanitizer
           - name: simulation
             command: .ci/in-container tests/simulation/run
+          - name: soak
+            command: >-
+              .ci/in-container sh -c 'cargo build --locked --release --package balas &&
+              tests/compare/run --soak --minutes 60 --binary target/release/balas'
+            evidence: target/faults
           - name: packages
             command: .ci/in-container .ci/packages
           - name: macos-on-linux
@@ -59,6 +64,9 @@ jobs:
           path: target/redis
           persist-credentials: false
       - run: ${{ matrix.command }}
+      - name: Make the files of the container readable
+        if: failure() && matrix.evidence
+        run: sudo chown -R "$(id -u)" target
       - name: Keep the logs or the inputs that have failed
         if: failure() && matrix.evidence
         uses: actions/upload-artifact@v7
