@@ -34,6 +34,7 @@ class Engine:
     program: str
     # The beginning of the names of all containers, volumes, networks and images of this run.
     prefix: str
+    podman_compose: str = "podman-compose"
 
     @staticmethod
     def find(wanted: str | None, prefix: str) -> "Engine":
@@ -50,7 +51,7 @@ class Engine:
 
     @property
     def compose(self) -> list[str]:
-        return ["docker", "compose"] if self.program == "docker" else ["podman-compose"]
+        return ["docker", "compose"] if self.program == "docker" else [self.podman_compose]
 
     def run(self, *arguments: str, stdin: bytes = b"", timeout: float = 300) -> str:
         return run(self.program, *arguments, stdin=stdin, timeout=timeout)

@@ -23,6 +23,8 @@ from harness.process import run
 from harness.waiting import Failure, require
 
 PARTS: dict[str, Callable[[Engine], None]] = {"image": image.test, "cluster": cluster.test, "sentinel": sentinel.test}
+# The version in Debian 12 cannot read the network aliases of deploy/compose/sentinel.
+PODMAN_COMPOSE = "podman-compose==1.6.0"
 CLONE_NEWNET = 0x40000000
 
 
@@ -56,6 +58,15 @@ def build(engine: Engine, options: argparse.Namespace, tag: str, source: Path, b
         engine.run(*command, str(source), timeout=3600)
 
 
+def install_podman_compose() -> str:
+    """Returns the path of the program."""
+    venv = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"), "podman-compose").resolve()
+    if not (venv / "bin/pip").exists():
+        run(sys.executable, "-m", "venv", str(venv))
+    run(str(venv / "bin/pip"), "install", PODMAN_COMPOSE)
+    return str(venv / "bin/podman-compose")
+
+
 def enter_new_network() -> None:
     """Keeps the bridges and firewall rules of Podman out of the host's network."""
     require(ctypes.CDLL(None).unshare(CLONE_NEWNET) == 0, "cannot create a network namespace")
@@ -69,6 +80,8 @@ def main() -> None:
     if not Path("/run/systemd/system").exists() and shutil.which("runc"):
         os.environ.setdefault("CONTAINERS_CONF", str(Path(__file__).with_name("podman-without-systemd.conf")))
     engine = Engine.find(options.engine, prefix=f"balastest{os.getpid()}")
+    if engine.program == "podman":
+        engine.podman_compose = install_podman_compose()
     old_image = f"{engine.image}-old"
     base, haproxy = options.base_image or stand_ins.BASE, os.environ.get("HAPROXY_IMAGE", stand_ins.HAPROXY)
     replaced: list[str] = []
