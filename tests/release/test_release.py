@@ -203,8 +203,10 @@ class Release(unittest.TestCase):
         for check in checks:
             cleanup = 'sleep 0.2; rm "$WORK/$name.running"; exit 0'
             self.write(check, f"trap '{cleanup}' TERM; touch \"$WORK/$name.running\"; sleep 60 & wait")
-        for number in [signal.SIGTERM, signal.SIGHUP]:
-            with subprocess.Popen([self.command, *checks], env=self.env, stdout=subprocess.DEVNULL) as process:
+        # A background job would inherit signals that are ignored.
+        command = ["env", "--default-signal", self.command, *checks]
+        for number in [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]:
+            with subprocess.Popen(command, env=self.env, stdout=subprocess.DEVNULL) as process:
                 wait_until("both checks run", lambda: len(list(self.work.glob("*.running"))) == 2)
                 process.send_signal(number)
             self.assertEqual(process.returncode, 128 + number)
