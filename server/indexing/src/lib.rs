@@ -79,6 +79,8 @@ const INDEXER_BATCH_DELAY: Duration = Duration::from_millis(1);
 /// The number of steps that the indexer spends on one index before moving to the next.
 const INDEXER_STEPS: usize = 32;
 
+type ReplyJob = dyn FnOnce(&SearchService, &mut Vec<u8>) -> Result<()> + Send;
+
 /// Runs this node's searches and background indexing.
 pub struct SearchService {
     data: Arc<Dataset>,
@@ -235,6 +237,17 @@ impl SearchService {
         lane: Option<usize>,
         session: &Session,
         job: impl FnOnce(&SearchService, &mut Vec<u8>) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        self.submit_boxed(reach, lane, session, Box::new(job))
+    }
+
+    /// Not generic, because there are dozens of kinds of jobs.
+    fn submit_boxed(
+        self: &Arc<Self>,
+        reach: JobKind,
+        lane: Option<usize>,
+        session: &Session,
+        job: Box<ReplyJob>,
     ) -> Result<()> {
         let searches = self.clone();
         let client = session.id();
