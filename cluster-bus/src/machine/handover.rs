@@ -21,14 +21,14 @@ const REQUEST_INTERVAL_MS: i64 = 100;
 /// How long a master waits for missing links, which take a few ticks to connect after a restart.
 const AWAIT_LINKS_MS: i64 = 500;
 
-/// The progress of a handover during shutdown.
+/// The progress of a handover during shutdown, in a cluster or under Sentinel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HandoverProgress {
-    /// No replica has caught up with the master yet, or a bus link is not connected yet.
+    /// No replica is taking over yet. In a cluster, none has caught up, or a bus link is not connected.
     Waiting,
-    /// A replica is taking over. This is limited by the manual failover timeout, five seconds by default.
+    /// A replica is taking over. In a cluster, the manual failover timeout limits this to five seconds by default.
     Running,
-    /// Nothing is left to hand over: this node neither owns nor imports any slots.
+    /// Nothing is left to hand over. In a cluster, this node neither owns nor imports any slots.
     Done,
     /// No replica can take over, or an attempt has failed.
     Impossible,

@@ -46,6 +46,7 @@ mod full_sync;
 mod master;
 mod target;
 mod failover;
+mod sentinel_handover;
 mod attempt;
 mod payload;
 mod preserve_files;
@@ -71,6 +72,7 @@ pub use read_ahead::{REPORTS_RECEIVED, REPORTS_REPLY};
 pub use recovery::PERSISTS_NOTHING;
 pub use redis_marks::follows_redis;
 pub use replica::{ConnectedReplica, replica_label};
+pub use sentinel_handover::SentinelHandover;
 pub use sentinel_monitoring::SentinelWatchHandle;
 pub use target::MasterEndpoint;
 
@@ -277,7 +279,7 @@ impl Replication {
     }
 
     /// Whether a connected replica is willing to take over. One that is shutting down is not.
-    pub fn has_promotable_replica(&self) -> bool {
+    pub(crate) fn has_promotable_replica(&self) -> bool {
         self.replicas.lock().values().any(|replica| replica.is_promotable)
     }
 

@@ -13,19 +13,13 @@ use sentinel::{
 use session::{ClientMode, Conn, PauseOwner, Session, SessionFlags};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 use threads::ExclusiveProof;
-
-/// The timeout for each step of a handover (a coordinated failover before shutdown). The handover is abandoned if it
-/// does not begin within this time, or loses its replica or all Sentinels for this long.
-const HANDOVER_STEP_MS: i64 = 2000;
-const HANDOVER_POLL: Duration = Duration::from_millis(5);
 
 /// A handle to a server's Sentinel-related state.
 #[derive(Clone, Copy)]
 pub struct SentinelWatchHandle<'a> {
-    replication: &'a Arc<Replication>,
-    watch: &'a Mutex<SentinelWatch>,
+    pub(crate) replication: &'a Arc<Replication>,
+    pub(crate) watch: &'a Mutex<SentinelWatch>,
 }
 
 /// Creates the state machine with the restart rules that the previous process saved. Returns `None` in cluster and
@@ -138,55 +132,6 @@ impl SentinelWatchHandle<'_> {
     /// Handles REPLICAOF NO ONE, which confirms this server as a master regardless of the Sentinels.
     pub fn role_was_set(&self) {
         self.change(SentinelWatch::role_was_set);
-    }
-
-    /// Whether the Sentinels can perform a coordinated failover from this server to one of its replicas.
-    pub fn can_hand_over(&self, acl: &Acl) -> bool {
-        let replication = self.replication;
-        self.is_watched()
-            && self.can_become_replica(acl)
-            && self.watch.lock().has_links()
-            && !replication.is_replica()
-            // The Sentinels may choose any promotable replica.
-            && matches!(replication.fit_successors(), (fit, true) if !fit.is_empty())
-    }
-
-    /// Asks the Sentinels for a coordinated failover, and waits for it to finish. Returns whether this server has
-    /// become a replica and a Sentinel reports another master. Gives up as soon as `may_wait` returns false.
-    pub fn hand_over(&self, deadline_ms: i64, may_wait: impl Fn() -> bool) -> bool {
-        let replication = self.replication;
-        let mut until_ms = clock::steady_ms() + HANDOVER_STEP_MS;
-        let is_done = || replication.is_replica() && self.watch.lock().has_successor();
-        // Once the handover has begun, keep waiting even if no replicas are connected: a master disconnects them when
-        // its role changes.
-        let is_possible = || {
-            replication.has_promotable_replica()
-                || replication.failover.is_under_way()
-                || replication.is_replica()
-        };
-        let has_new_master = || !matches!(replication.link_state(), LinkState::Down | LinkState::Connecting);
-        let is_needed =
-            (1..replication.replica_count()).contains(&replication.settings().required_replicas());
-        self.set_leaving(true);
-        while !is_done() && is_possible() && clock::steady_ms() < until_ms && may_wait() {
-            if replication.failover_awaits_replica() || has_new_master() && self.watch.lock().has_links() {
-                until_ms = until_ms.max(deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS));
-            }
-            std::thread::sleep(HANDOVER_POLL);
-        }
-        self.set_leaving(false);
-        // Stay connected as a replica for a short time, so that the new master meets `min-replicas-to-write` until the
-        // Sentinels have reconfigured the other replicas.
-        let until_ms = deadline_ms.min(clock::steady_ms() + HANDOVER_STEP_MS);
-        while is_needed && is_done() && has_new_master() && clock::steady_ms() < until_ms && may_wait() {
-            std::thread::sleep(HANDOVER_POLL);
-        }
-        is_done()
-    }
-
-    fn set_leaving(&self, is_leaving: bool) {
-        self.change(|watch| watch.set_leaving(is_leaving));
-        self.ask_for_info();
     }
 
     /// Prompts Balas Sentinels to request INFO immediately.
@@ -308,7 +253,7 @@ impl SentinelWatchHandle<'_> {
 
     /// Whether this server could replicate from an identically configured one. If not, it could not rejoin after a
     /// failover.
-    fn can_become_replica(&self, acl: &Acl) -> bool {
+    pub(crate) fn can_become_replica(&self, acl: &Acl) -> bool {
         let settings = self.replication.settings();
         let can_log_in = !settings.masterauth.is_empty()
             || self.replication.logs_in_with_own_password(&settings)
@@ -345,7 +290,7 @@ impl SentinelWatchHandle<'_> {
     }
 
     /// Calls the state machine, then pauses or resumes writes accordingly.
-    fn change<R>(&self, f: impl FnOnce(&mut SentinelWatch) -> R) -> R {
+    pub(crate) fn change<R>(&self, f: impl FnOnce(&mut SentinelWatch) -> R) -> R {
         let mut watch = self.watch.lock();
         let rules = watch.restart_rules();
         let result = f(&mut watch);

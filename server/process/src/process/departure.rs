@@ -5,11 +5,13 @@
 //!  in a cluster     pause writes ─▶ a replica takes over ─▶ redirect the clients ─────────────┼─▶ replicas catch up
 //!  otherwise, or without `failover`   pause writes ───────────────────────────────────────────┘
 //! ```
+//!
+//! A member of a group leaves as it would under Sentinel.
 
 use cluster::{Cluster, HandoverProgress};
 use node::Server;
 use os::{ShutdownOptions, clock, log};
-use replication::ConnectedReplica;
+use replication::{ConnectedReplica, SentinelWatchHandle};
 use session::{ClientType, ExclusiveAccess, PauseOwner, Session, SessionFlags};
 use std::cell::Cell;
 use std::time::Duration;
@@ -27,6 +29,20 @@ const CLIENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) fn wait_while(deadline_ms: i64, condition: impl Fn() -> bool) {
     while condition() && clock::steady_ms() < deadline_ms {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Polls a handover until it has ended, or until `may_wait` returns false. Returns its last progress.
+fn drive_handover(
+    mut advance: impl FnMut() -> HandoverProgress,
+    may_wait: impl Fn() -> bool,
+) -> HandoverProgress {
+    loop {
+        let progress = advance();
+        if matches!(progress, HandoverProgress::Done | HandoverProgress::Impossible) || !may_wait() {
+            return progress;
+        }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -63,17 +79,13 @@ impl<'s> Departure<'s> {
             }
             !server.shutdown.is_aborted()
         };
-        if let Some(watched) = server.replication.watched()
-            && self.how.failover
-            && watched.can_hand_over(&server.acl)
-            && !watched.hand_over(self.deadline_ms, may_wait)
-        {
-            log::warning("The Sentinels did not promote a replica before the shutdown.");
+        if let Some(watched) = server.replication.watched().filter(|_| self.how.failover) {
+            self.hand_over_by_sentinels(watched, may_wait);
         }
         self.set_leaving(true);
         if let Some(cluster) = server.cluster.as_ref().filter(|_| self.how.failover) {
             self.finish_promotion(cluster);
-            self.hand_over(cluster, may_wait);
+            self.hand_over_in_cluster(cluster, may_wait);
             self.redirect_clients();
         }
         self.wait_for_replicas(may_wait);
@@ -104,8 +116,17 @@ impl<'s> Departure<'s> {
         });
     }
 
+    /// Lets the Sentinels fail over to a replica, if they can.
+    fn hand_over_by_sentinels(&self, watched: SentinelWatchHandle<'_>, may_wait: impl Fn() -> bool) {
+        let Some(mut handover) = watched.begin_handover(&self.server.acl, self.deadline_ms) else { return };
+        drive_handover(|| handover.advance(), may_wait);
+        if !handover.finish() {
+            log::warning("The Sentinels did not promote a replica before the shutdown.");
+        }
+    }
+
     /// Fails over to a replica, if there is one.
-    fn hand_over(&self, cluster: &Cluster, may_wait: impl Fn() -> bool) {
+    fn hand_over_in_cluster(&self, cluster: &Cluster, may_wait: impl Fn() -> bool) {
         let replication = &self.server.replication;
         if replication.is_replica()
             || !replication.has_replicas() && !cluster.view(|machine| machine.may_have_successor())
@@ -114,7 +135,7 @@ impl<'s> Departure<'s> {
         }
         let connected_by_ms = clock::steady_ms() + MIN_HANDOVER_MS;
         let deadline_ms = self.deadline_ms.max(connected_by_ms);
-        loop {
+        let advance = || {
             let (fit, _) = replication.fit_successors();
             let is_fit = |id: &str| fit.iter().any(|name| name == id);
             let may_begin = match replication.has_replicas() {
@@ -123,19 +144,20 @@ impl<'s> Departure<'s> {
                 false => clock::steady_ms() < connected_by_ms,
             };
             match cluster.with(|machine, cx| machine.hand_over(cx, self.server.data.log().end(), is_fit)) {
-                HandoverProgress::Done => break,
-                _ if !may_wait() => return,
-                HandoverProgress::Running => {}
-                HandoverProgress::Waiting if may_begin => {}
-                HandoverProgress::Waiting | HandoverProgress::Impossible => {
-                    return log::warning(
-                        "Unable to find a replica to perform the auto failover on shutdown.",
-                    );
-                }
+                HandoverProgress::Waiting if !may_begin => HandoverProgress::Impossible,
+                progress => progress,
             }
-            std::thread::sleep(POLL_INTERVAL);
+        };
+        match drive_handover(advance, may_wait) {
+            HandoverProgress::Done => {
+                wait_while(deadline_ms.max(clock::steady_ms() + MIN_HANDOVER_MS), || !cluster.is_settled());
+            }
+            HandoverProgress::Impossible => {
+                log::warning("Unable to find a replica to perform the auto failover on shutdown.");
+            }
+            // The shutdown is aborted.
+            HandoverProgress::Waiting | HandoverProgress::Running => {}
         }
-        wait_while(deadline_ms.max(clock::steady_ms() + MIN_HANDOVER_MS), || !cluster.is_settled());
     }
 
     /// Keeps answering with MOVED shortly after a failover. A client that only sees its connection close cannot tell
