@@ -4,7 +4,6 @@
 //!   [`BusAction`]s for the caller to execute.
 //! * [`wire`] encodes and decodes messages, and splits byte streams into frames.
 //! * [`RoutingTable`] is a snapshot of slot ownership, for the threads that run commands.
-//! * [`ReplicaRoster`] decides which replicas a synchronous master waits for.
 //! * [`NodesConf`] is the parsed content of nodes.conf.
 //! * `sim`, behind the feature of the same name, is a deterministic, single-threaded cluster simulator.
 //!
@@ -35,8 +34,6 @@ mod flags;
 mod id;
 mod for_clients;
 mod in_sync;
-mod roster;
-mod confirmed_roster;
 mod routing;
 mod transfer;
 mod nodes_conf;
@@ -46,7 +43,6 @@ mod machine;
 #[cfg(feature = "sim")]
 pub mod sim;
 
-pub use confirmed_roster::{ConfirmedRoster, ReplicaProgress};
 pub use flags::NodeFlags;
 pub use for_clients::{ClientConnectionKind, ClientFacingInfo};
 pub use id::{Epoch, ID_LEN, MigrationId, NodeAddress, NodeId, NodeIp, ShardId};
@@ -55,6 +51,5 @@ pub use machine::*;
 pub use nodes_conf::{ConfError, NodeLineFormat, NodeRecord, NodesConf, NodesConfErrorKind};
 pub use open_slot_list::{OpenSlotList, encode_open_slots, parse_open_slots};
 pub use protocol::slot_set::{SLOT_BITMAP_LEN, SlotBitmap, SlotSet, bitmap_has, bitmap_slots};
-pub use roster::{DropReason, ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 pub use routing::{RouteNode, RoutingTable};
 pub use transfer::{SlotTransfer, TransferStage};

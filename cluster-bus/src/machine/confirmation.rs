@@ -1,4 +1,4 @@
-//! Confirms that this node is still a master, before it [stops waiting](crate::ConfirmedRoster) for a replica.
+//! Confirms that this node is still a master, before it [stops waiting](roster::ConfirmedRoster) for a replica.
 //!
 //! A confirmation consists of [lease](super::lease) grants from a majority of the voters, for requests that were sent
 //! after the master asked for it. A grant counts only until it expires, because it may have been delayed. It does not
@@ -7,7 +7,7 @@
 use super::{BusStateMachine, Cx};
 use crate::flags::NodeFlags;
 use crate::id::{NodeId, NodeIp};
-use recovery::DropConfirmation;
+use roster::DropConfirmation;
 
 /// A replica of this master that could be elected in its place.
 #[derive(Clone, Debug)]

@@ -167,7 +167,7 @@ impl BusStateMachine {
     fn awaits_confirmation(&self, cx: &Cx<'_>) -> bool {
         self.state.is_restarted_master
             && self.awaits_replicas()
-            && self.drop_confirmation(cx.steady_ms) == recovery::DropConfirmation::Pending
+            && self.drop_confirmation(cx.steady_ms) == roster::DropConfirmation::Pending
     }
 
     /// Whether this master has restarted, and waits for more than the consent of the voters.

@@ -10,7 +10,7 @@
 use super::net::Host;
 use super::parcels::Reply;
 use super::world::World;
-use crate::RosterReviewContext;
+use roster::RosterReviewContext;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum duration of a full sync.

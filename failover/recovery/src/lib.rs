@@ -46,7 +46,6 @@
 //! `tests/sequences.rs` checks the guarantees that need two nodes, and `docs/internals/newest-data.md` explains the rules.
 
 mod address;
-mod confirmation;
 mod rules;
 mod run;
 mod restart_wait;
@@ -68,7 +67,6 @@ mod step;
 pub mod sim;
 
 pub use address::Address;
-pub use confirmation::DropConfirmation;
 pub use event::{Decision, Event, Facts, Startup};
 pub use history::{History, ReplicationIds};
 pub use lineage::{FileOrigin, Lineage, LineageRelation, LineageTerm};

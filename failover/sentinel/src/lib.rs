@@ -40,7 +40,7 @@ pub use notice::{
     AssignedRole, MasterConfirmation, MonitoredServerStatus, SentinelCapability, SentinelMessage,
     SentinelNotice,
 };
-pub use recovery::{Address, DropConfirmation};
+pub use recovery::Address;
 pub use scripts::{PendingScript, ScriptAction, ScriptExit, ScriptId, ScriptQueue};
 pub use settings::{Epoch, GlobalOptions, MasterConf, MasterOptions, SentinelConf, SentinelId};
 pub use timing::TimingConfig;

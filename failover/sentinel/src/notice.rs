@@ -31,7 +31,7 @@ impl SentinelMessage {
     }
 }
 
-/// A Sentinel's statement of whether it [confirms drops](crate::DropConfirmation). It precedes hello messages on a
+/// A Sentinel's statement of whether it [confirms drops](roster::DropConfirmation). It precedes hello messages on a
 /// connection that has carried no notice, and is the last message after SENTINEL REMOVE. The reply is ignored.
 ///
 /// Other servers deliver it to their subscribers, and Sentinels ignore it like any malformed hello message.
@@ -89,7 +89,7 @@ pub struct SentinelNotice {
     pub down_after_ms: i64,
     /// Whether a server that may have the newest data is still loading. If so, the recipient restarts its timeouts.
     pub awaits_loading: bool,
-    /// Whether the Sentinel supports [drop confirmation](crate::DropConfirmation).
+    /// Whether the Sentinel supports [drop confirmation](roster::DropConfirmation).
     pub can_confirm: bool,
     /// The last [`MonitoredServerStatus::drops`] seen on this connection, if the Sentinel confirms the master.
     pub confirmed_drops: Option<u64>,
@@ -192,7 +192,7 @@ pub struct MonitoredServerStatus {
     pub allows_fast_failover: bool,
     /// The server is a master that is about to shut down, and requests a coordinated failover.
     pub is_leaving: bool,
-    /// The number of requests for [drop confirmation](crate::DropConfirmation), or `None` if the server does not wait
+    /// The number of requests for [drop confirmation](roster::DropConfirmation), or `None` if the server does not wait
     /// for replicas.
     pub drops: Option<u64>,
     /// The replication offset.

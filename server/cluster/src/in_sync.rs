@@ -4,8 +4,8 @@
 use crate::{Cluster, LockedClusterState};
 use cluster_bus::NodeId;
 use os::clock;
-use recovery::DropConfirmation;
 use replication::{CommitRule, PromotableReplica, Voters};
+use roster::DropConfirmation;
 use session::{CommitTicket, PauseOwner};
 use std::sync::atomic::Ordering::Relaxed;
 use store::{CommitStatus, PublishedMessage};

@@ -4,10 +4,11 @@
 use crate::in_sync::{CommitRule, GETACK};
 use crate::replica::address_in;
 use crate::{ConnectedReplica, Replication};
-use cluster_bus::{ConfirmedRoster, DropReason, ReplicaProgress, RosterChange, RosterReviewContext};
 use config::ReplicationMode;
 use os::{clock, log};
-use recovery::DropConfirmation;
+use roster::{
+    ConfirmedRoster, DropConfirmation, DropReason, ReplicaProgress, RosterChange, RosterReviewContext,
+};
 use session::{IoThreadMessage, PauseOwner};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;

@@ -12,10 +12,10 @@
 
 use crate::Replication;
 use crate::round_trips::AckRequest;
-use cluster_bus::RosterReviewContext;
 use config::NoFailoverMode;
 use os::clock;
 use parking_lot::Mutex;
+use roster::RosterReviewContext;
 use session::IoThreadMessage;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64};

@@ -4,7 +4,8 @@ use crate::awaited::{PromotableReplica, UNCONFIRMED, Voters};
 use crate::replica::CallState;
 use crate::round_trips::NEARBY;
 use crate::{ConnectedReplica, Replication};
-use recovery::{Address, DropConfirmation};
+use recovery::Address;
+use roster::DropConfirmation;
 
 /// The failures after which every acknowledged write remains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]

@@ -6,7 +6,8 @@ use config::{Config, Settings};
 use os::{clock, log};
 use parking_lot::Mutex;
 use protocol::link::CloseKind;
-use recovery::{Address, DropConfirmation, Event, RestartRules, RestartWaitReason};
+use recovery::{Address, Event, RestartRules, RestartWaitReason};
+use roster::DropConfirmation;
 use sentinel::{
     Group, HelloMessage, MonitoredServerStatus, SentinelCapability, SentinelNotice, SentinelWatch, StartRole,
 };

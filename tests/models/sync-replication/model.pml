@@ -191,7 +191,7 @@ inline learn(term) {
     refresh(me)
 }
 
-/* ---- Commit, join and drop (master.rs, roster.rs) ---- */
+/* ---- Commit, join and drop (master.rs, failover/roster) ---- */
 
 #define IS_ACTIVE(n) (!only_master || only_master == 1 + bits[of_shard[0] & (BIT(reign[n]) - 1)] || continued[n])
 #define LEADS (me < members && IS_MASTER(me) && HAS(intact, me) && IS_ACTIVE(me))

@@ -23,8 +23,8 @@ use crate::id::NodeId;
 use crate::in_sync::{InSyncSet, InSyncSetVersion};
 use crate::machine::node::{Node, NodeIdx};
 use crate::machine::{BusStateMachine, Cx, LinkId, LogLevel, log, notice};
-use crate::roster::{ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 use crate::wire::{HeartbeatKind, PingExtension, ShortMessage};
+use roster::{ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 
 /// The duration of the lease that a member's echo grants this master, measured from the echoed beat. To allow for clock
 /// drift, it is shorter than the time that the member waits before running for election.

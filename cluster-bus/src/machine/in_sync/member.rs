@@ -13,8 +13,8 @@ use crate::in_sync::InSyncSetVersion;
 use crate::machine::node::NodeIdx;
 use crate::machine::send::PongRecipients;
 use crate::machine::{BusStateMachine, Cx, DatasetOrigin, LinkId, LogLevel, MasterLinkState, log};
-use crate::roster::STEP_MAX_MS;
 use crate::wire::{HeartbeatKind, ShortMessage};
+use roster::STEP_MAX_MS;
 
 /// How long a member waits without a beat before it runs for election. The master may serve clients for almost this
 /// long on its last lease. A member that is promoted sooner, as in a manual failover, therefore needs its old master's

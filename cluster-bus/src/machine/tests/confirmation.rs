@@ -1,7 +1,7 @@
 //! The confirmation that a master needs before it stops waiting for a replica.
 
 use super::*;
-use recovery::DropConfirmation::{self, Confirmed, NotNeeded, Pending};
+use roster::DropConfirmation::{self, Confirmed, NotNeeded, Pending};
 
 impl Cluster {
     fn confirmation(&self) -> DropConfirmation {

@@ -1,8 +1,9 @@
 //! Synchronous shards: cases that the simulator has found.
 
 use super::*;
+use crate::VotePledge;
 use crate::wire::PingExtension;
-use crate::{RosterReviewContext, VotePledge};
+use roster::RosterReviewContext;
 
 /// Three masters, and node 3 as a member of the set of node 0.
 fn with_member() -> Cluster {

@@ -1,4 +1,4 @@
-//! The Sentinel's side of [drop confirmation](crate::DropConfirmation).
+//! The Sentinel's side of [drop confirmation](roster::DropConfirmation).
 //!
 //! A master that waits for its replicas acknowledges writes without one of them once enough Sentinels confirm its role.
 //! That replica must not replace it, so two rules keep a Sentinel from both confirming a master and helping to replace

@@ -5,7 +5,7 @@ use super::data::Data;
 use super::scenario::{Plan, settle};
 use super::server::Dir;
 use super::world::{DOWN_AFTER_MS, Host, World};
-use crate::DropConfirmation;
+use roster::DropConfirmation;
 use std::collections::{BTreeSet, VecDeque};
 
 /// How long a master waits for a replica before it decides to drop it.

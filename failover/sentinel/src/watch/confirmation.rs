@@ -19,7 +19,7 @@ use crate::notice::{AssignedRole, SentinelCapability, SentinelNotice};
 use crate::settings::SentinelId;
 use crate::timing::TimingConfig;
 use protocol::link::EndpointsDigest;
-use recovery::DropConfirmation;
+use roster::DropConfirmation;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The size of the group of Sentinels, as one of them sees it.

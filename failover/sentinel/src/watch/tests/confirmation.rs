@@ -1,8 +1,8 @@
 //! Tests of the confirmation of drops.
 
 use super::*;
-use crate::DropConfirmation::{Confirmed, NotNeeded, Pending};
 use crate::notice::SentinelMessage;
+use roster::DropConfirmation::{Confirmed, NotNeeded, Pending};
 
 /// Returns the notice of a capable Sentinel that echoes `drops`.
 fn capable(sentinel: &str, drops: Option<u64>) -> SentinelNotice {

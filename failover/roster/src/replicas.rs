@@ -29,7 +29,7 @@ const TIMEOUT_IF_NEEDED_MS: i64 = 5000;
 const JOIN_LAG_MS: i64 = 400;
 /// The maximum time that one round or tick counts toward a peer's timeout. A longer gap means that this process was
 /// stalled, which must not count against the peer.
-pub(crate) const STEP_MAX_MS: i64 = 200;
+pub const STEP_MAX_MS: i64 = 200;
 
 /// The master's state during one review of its replicas. There are about ten rounds per second.
 #[derive(Clone, Copy, Debug, Default)]
@@ -227,7 +227,8 @@ impl<Id: Clone + PartialEq> ReplicaRoster<Id> {
         self.electable().chain(complete).filter(|id| self.listed().all(|listed| listed != *id))
     }
 
-    pub(crate) fn is_silent(&self, id: &Id) -> bool {
+    /// Whether an awaited replica has been silent for long enough to be dropped.
+    pub fn is_silent(&self, id: &Id) -> bool {
         self.awaited.iter().any(|replica| replica.id == *id && replica.silent_ms >= TIMEOUT_MS)
     }
 

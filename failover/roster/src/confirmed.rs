@@ -10,8 +10,8 @@
 //! after the drop. A master that the voters can replace gets no such answer, so it acknowledges no write that its
 //! successor lacks. `tests/models/dropping` checks this rule.
 
-use crate::roster::{DropReason, ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
-use recovery::DropConfirmation;
+use crate::confirmation::DropConfirmation;
+use crate::replicas::{DropReason, ReplicaObservation, ReplicaRoster, RosterChange, RosterReviewContext};
 
 /// A confirmation that takes this long shows that the master itself was cut off. The voters may then be about to flag
 /// it as failed, and the replica may be about to reconnect. The master therefore waits as long again, and asks once more.
