@@ -106,6 +106,7 @@ pub struct BalasHeaderFields {
 }
 
 impl BalasHeaderFields {
+    // Balas 0.7.0 always sets the other bits of this byte, and 2 in the status byte, so they cannot get a meaning.
     const CANDIDATE: u8 = 1;
     const EARLY: u8 = 2;
     const RESCUER: u8 = 8;
@@ -114,10 +115,6 @@ impl BalasHeaderFields {
     const STARTING: u8 = 1;
     const KNOWS_IMPORTS: u8 = 4;
     const UNSOLICITED: u8 = 8;
-
-    /// Bits of the two bytes that are always sent and never read. Balas 0.6.0 takes a node without them for one that
-    /// lacks in-sync sets, re-elections, idle links and the migration protocols.
-    const ALWAYS_SET: [u8; 2] = [4 | 16 | 32 | 64, 2];
 
     fn decode(frame: &[u8]) -> Result<Option<BalasHeaderFields>, WireError> {
         let election = field::<1>(frame, ELECTION)?[0];
@@ -138,16 +135,14 @@ impl BalasHeaderFields {
     }
 
     fn election_byte(self) -> u8 {
-        Self::ALWAYS_SET[0]
-            + u8::from(self.is_candidate) * Self::CANDIDATE
+        u8::from(self.is_candidate) * Self::CANDIDATE
             + u8::from(self.is_early) * Self::EARLY
             + u8::from(self.is_on_idle_link) * Self::ON_IDLE_LINK
             + u8::from(self.is_rescuer) * Self::RESCUER
     }
 
     fn status_byte(self) -> u8 {
-        Self::ALWAYS_SET[1]
-            + u8::from(self.is_starting) * Self::STARTING
+        u8::from(self.is_starting) * Self::STARTING
             + u8::from(self.knows_imports) * Self::KNOWS_IMPORTS
             + u8::from(self.is_unsolicited) * Self::UNSOLICITED
     }

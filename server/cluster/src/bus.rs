@@ -325,8 +325,8 @@ impl<'s> BusEventLoop<'s> {
                 }
             };
             let text = format!(
-                "Refusing the unknown node {ip}:{port}: {reason}. To add a node that has no password, or runs Redis, \
-                 Valkey or Balas 0.6, send this node: CLUSTER MEET {ip} {port} {bus_port}"
+                "Refusing the unknown node {ip}:{port}: {reason}. To add a node that has no password, or runs Redis \
+                 or Valkey, send this node: CLUSTER MEET {ip} {port} {bus_port}"
             );
             warn_once_per_second(&LAST_SECOND, &text);
         }

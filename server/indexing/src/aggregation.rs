@@ -64,11 +64,6 @@ impl ShardRequest for AggregationPlan {
         if lacks_keys.get() && searches.is_gone(live) { Err(search::Error::Altered.into()) } else { Ok(rows) }
     }
 
-    fn args_for_shards() -> Vec<Vec<u8>> {
-        // Without this parameter, a shard that runs Balas 0.6.0 rounds large integers.
-        ["PARAMS", "2", "node:integers", "1"].map(Vec::from).into()
-    }
-
     fn encode(&self, rows: &RowQueue) -> Vec<u8> {
         rows.encode()
     }

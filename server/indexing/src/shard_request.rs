@@ -42,7 +42,7 @@ impl<Q: ShardRequest> ShardQuery for PreparedQuery<Q> {
         let head =
             vec![Q::NAME.into(), self.index.definition.name().into(), self.index.version.to_string().into()];
         let mut tail = patterns::words(self.patterns.as_deref());
-        tail.extend(self.args.as_argv().iter().map(Vec::from).chain(Q::args_for_shards()));
+        tail.extend(self.args.as_argv().iter().map(Vec::from));
         (head, tail)
     }
 
@@ -88,11 +88,6 @@ pub trait ShardRequest: Sized + Send + 'static {
         scope: Option<&KeyScope<'_>>,
         access: IndexerLockMode,
     ) -> Result<Self::Part>;
-
-    /// Returns extra arguments that advertise to other nodes which encodings [`ShardRequest::decode`] supports.
-    fn args_for_shards() -> Vec<Vec<u8>> {
-        Vec::new()
-    }
 
     fn encode(&self, part: &Self::Part) -> Vec<u8>;
 

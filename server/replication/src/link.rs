@@ -2,7 +2,7 @@
 
 use crate::attempt::{MasterLinkAttempt, sync_error};
 use crate::full_sync::MARK_LEN;
-use crate::master_check::{CAPABILITY, CAPABLE_REPLY, FOR_LAST_RELEASE, MasterCheckResult, READS_RDB_17};
+use crate::master_check::{CAPABILITY, CAPABLE_REPLY, MasterCheckResult, READS_RDB_17};
 use crate::payload::SnapshotFileError;
 use crate::read_ahead::{LinkReader, REPORTS_RECEIVED, REPORTS_REPLY};
 use crate::target::MasterEndpoint;
@@ -251,7 +251,6 @@ impl MasterLinkAttempt<'_> {
         let capabilities =
             ["eof", "psync2", CAPABILITY, REPORTS_RECEIVED, READS_RDB_17, crate::RESTORES_PARTS]
                 .into_iter()
-                .chain(FOR_LAST_RELEASE)
                 .chain(persistence::rdb::Capability::ALL.map(|capability| capability.word()))
                 .chain((!settings.persists()).then_some(PERSISTS_NOTHING))
                 .chain(protocol::TypeSet::supported().capabilities());

@@ -27,9 +27,6 @@ use std::io::{self, Read};
 pub const CAPABILITY: &str = "balas";
 /// Announced after [`CAPABILITY`] by a replica that can read Redis 8.12 snapshots.
 pub const READS_RDB_17: &str = "balas-rdb-17";
-/// Capabilities that are sent but never read. Without them, a master that runs Balas 0.6.0 would neither announce its
-/// clean shutdown nor send all JSON writes.
-pub(crate) const FOR_LAST_RELEASE: [&str; 2] = ["balas-stop", "balas-json-marks"];
 /// The capability announced by a replica or a migration target that has the command RESTORE-PARTS.
 pub const RESTORES_PARTS: &str = "balas-restore-parts";
 /// Precedes the run ID of a replica outside a cluster, in a capability.
