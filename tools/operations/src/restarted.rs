@@ -60,8 +60,7 @@ impl<'a> ShardFacts<'a> {
         // counters; `sync_full` also counts backups.
         let has_had_replica =
             ["sync_partial_ok", "sync_partial_err"].iter().any(|name| info.text(name) != "0");
-        // Release 0.6.0 reports this field only if it has keys.
-        let may_lack_data = info.number("may_lack_data").map_or(info.keys() == 0, |flag| flag == 1);
+        let may_lack_data = info.number("may_lack_data") != Some(0);
         let is_doubtful = holds_back || may_lack_data && !has_had_replica;
         let may_have_more = |replica: &&ClusterNode| match self.others.get(replica.id.as_str()) {
             Some(own) if own.refuses_master() => true,
@@ -184,7 +183,7 @@ mod tests {
             ),
             ("connected_slaves:0 may_lack_data:0 cluster_state:fail", "failed", "may have restarted"),
             ("connected_slaves:0", "failed", "may have restarted"),
-            ("connected_slaves:0 db0:keys=1", "failed", ""),
+            ("connected_slaves:0 db0:keys=1", "failed", "may have restarted"),
             ("in_sync_status:waiting", "failed", "serves no keys"),
             ("silent", "failed", "has not told"),
             ("refused", "failed", "has not told"),

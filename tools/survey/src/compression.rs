@@ -4,11 +4,9 @@ pub use keyspace::compression::CompressionMode;
 
 use client::InfoReply;
 
-/// Returns a node's `value-compression`, or `None` if it lacks the directive. Balas up to 0.6 compresses only strings.
+/// Returns a node's `value-compression`, or `None` if it lacks the directive.
 pub fn mode_of(info: &InfoReply) -> Option<CompressionMode> {
-    let is_enabled = info.number("compression_enabled")? == 1;
-    let of_older = if is_enabled { CompressionMode::Strings } else { CompressionMode::Off };
-    Some(CompressionMode::named(info.text("compression_mode")).unwrap_or(of_older))
+    CompressionMode::named(info.text("compression_mode"))
 }
 
 /// The memory that a node saves, by the setting that another node needs to save as much.
@@ -25,7 +23,7 @@ pub struct SavedMemory {
 impl SavedMemory {
     pub fn of(info: &InfoReply) -> SavedMemory {
         let all_bytes = info.number("compression_saved_bytes").unwrap_or(0);
-        let string_bytes = info.number("compression_saved_string_bytes").unwrap_or(all_bytes);
+        let string_bytes = info.number("compression_saved_string_bytes").unwrap_or(0);
         let list_bytes = info.number("compression_saved_list_bytes").unwrap_or(0);
         let collection_bytes = all_bytes.saturating_sub(string_bytes).saturating_sub(list_bytes);
         SavedMemory { string_bytes, collection_bytes, list_bytes }

@@ -47,7 +47,7 @@ pub enum ProtectionCause {
 }
 
 impl FailoverProtection {
-    /// Returns `None` for replicas, Redis, Valkey, and Balas up to 0.6, which do not report it.
+    /// Returns `None` for replicas, Redis and Valkey, which do not report it.
     pub fn of(info: &InfoReply) -> Option<FailoverProtection> {
         let level = info.text("failover_protection").parse().ok()?;
         let field = |name| Some(info.text(name)).filter(|text| !text.is_empty());

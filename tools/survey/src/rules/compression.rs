@@ -76,15 +76,15 @@ mod tests {
     #[test]
     fn each_node_is_charged_for_the_types_that_it_does_not_compress() {
         let master = info(
-            "used_memory:100 compression_enabled:1 compression_mode:all compression_saved_bytes:730 \
+            "used_memory:100 compression_mode:all compression_saved_bytes:730 \
              compression_saved_string_bytes:200 compression_saved_list_bytes:30",
         );
         for (fields, has_plain_lists, needed) in [
-            ("compression_enabled:1 compression_mode:all", false, None),
-            ("compression_enabled:1 compression_mode:all", true, Some(130)),
-            ("compression_enabled:1 compression_mode:yes", false, Some(600)),
-            ("compression_enabled:1", true, Some(630)),
-            ("compression_enabled:0 compression_mode:no", false, Some(800)),
+            ("compression_mode:all", false, None),
+            ("compression_mode:all", true, Some(130)),
+            ("compression_mode:yes", false, Some(600)),
+            ("compression_mode:yes", true, Some(630)),
+            ("compression_mode:no", false, Some(800)),
             ("", true, Some(830)),
         ] {
             let found = finding("a", &info(&format!("maxmemory:120 {fields}")), has_plain_lists, &master);
@@ -97,13 +97,13 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_compress_is_compared_with_the_plain_size() {
-        let master = info("used_memory:300 compression_saved_bytes:600 compression_enabled:1");
-        let found = |fields| finding("a", &info(fields), true, &master);
-        assert_eq!(found("maxmemory:400 compression_enabled:1"), None);
-        assert_eq!(found("maxmemory:900 compression_enabled:0"), None);
-        assert!(
-            found("maxmemory:899 compression_enabled:0").is_some_and(|text| text.contains("(maxmemory)"))
+        let master = info(
+            "used_memory:300 compression_mode:yes compression_saved_bytes:600 compression_saved_string_bytes:600",
         );
+        let found = |fields| finding("a", &info(fields), true, &master);
+        assert_eq!(found("maxmemory:400 compression_mode:yes"), None);
+        assert_eq!(found("maxmemory:900 compression_mode:no"), None);
+        assert!(found("maxmemory:899 compression_mode:no").is_some_and(|text| text.contains("(maxmemory)")));
         assert!(found("maxmemory:0 total_system_memory:500").is_some_and(|text| text.contains("loses keys")));
         assert!(
             found("maxmemory:0").is_some_and(|text| text.ends_with("900 B for the uncompressed dataset"))

@@ -77,8 +77,7 @@ pub fn summary(masters: &[MasterInfo<'_>]) -> Vec<String> {
 /// Returns a master's level with the reason for it, or `None` if the level is unknown.
 fn state(info: &InfoReply) -> Option<(ProtectionLevel, String)> {
     let Some(protection) = FailoverProtection::of(info) else {
-        let is_async = info.is_master() && !SyncReplicationInfo::of(info).is_used();
-        let program = info.program().filter(|_| is_async)?;
+        let program = info.program().filter(|_| info.is_master() && !info.is_balas())?;
         return Some((ProtectionLevel::None, format!("{program} replicates asynchronously")));
     };
     let summary = protection.cause.filter(|_| is_explained(&protection, info)).map(ProtectionCause::summary);
@@ -123,8 +122,8 @@ mod tests {
     #[test]
     fn the_summary_covers_masters_without_the_fields() {
         let full = "failover_protection:full";
-        let old_sync = "balas_version:0.6.0\nreplication_mode:sync";
-        let (problems, summary) = report(&[full, "redis_version:7.2.6", full, old_sync]);
+        let unknown = "balas_version:9.0.0\nfailover_protection:a-later-level";
+        let (problems, summary) = report(&[full, "redis_version:7.2.6", full, unknown]);
         assert!(problems.is_empty());
         assert_eq!(
             summary,

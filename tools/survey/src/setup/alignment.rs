@@ -19,10 +19,7 @@ pub struct MissingSetting<'a> {
 pub fn gaps<'a>(node: &'a NodeSetup, models: &NodeSetups<'a>) -> Vec<MissingSetting<'a>> {
     let gap = |(topic, name): (SetupCategory, &'a [u8])| {
         let own = node.get(topic, name);
-        let mut wanted = differences::variants(models, topic, name).first()?.0?;
-        if topic == SetupCategory::Directive && name == b"replication-mode" {
-            wanted = replication_mode(node, models, wanted);
-        }
+        let wanted = differences::variants(models, topic, name).first()?.0?;
         let can_be_set = match topic {
             SetupCategory::Role | SetupCategory::User => node.topics.contains_key(&topic),
             SetupCategory::Directive => own.is_some() && !IMMUTABLE.contains(&name),
@@ -39,17 +36,6 @@ pub fn gaps<'a>(node: &'a NodeSetup, models: &NodeSetups<'a>) -> Vec<MissingSett
         })
     };
     differences::items(models).into_iter().filter_map(gap).collect()
-}
-
-/// Returns the mode for `node` if the models have the mode `usual`. Balas up to 0.6 rejects `auto` and defaults to
-/// `async`, so these two count as equal between such a release and a later one.
-fn replication_mode<'a>(node: &NodeSetup, models: &NodeSetups<'_>, usual: &'a [u8]) -> &'a [u8] {
-    let is_auto = node.get(SetupCategory::Directive, b"replication-mode") == Some(b"auto");
-    match usual {
-        b"auto" if !is_auto && !node.supports_auto => b"async",
-        b"async" if is_auto && !models.iter().any(|(_, model)| model.supports_auto) => b"auto",
-        _ => usual,
-    }
 }
 
 /// Finds a reference node whose `maxmemory` equals `bytes`, and returns the setting as a percentage if it was
@@ -82,34 +68,6 @@ impl MissingSetting<'_> {
         match self.topic {
             SetupCategory::Directive => format!("{} '{}'", printable(self.name), printable(self.wanted)),
             topic => topic.naming(&[self.name]),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use client::Address;
-
-    #[test]
-    fn the_default_replication_mode_is_not_copied_between_releases() {
-        let setup = |(mode, supports_auto): (&str, bool)| NodeSetup {
-            topics: [(SetupCategory::Directive, [("replication-mode".into(), mode.into())].into())].into(),
-            supports_auto,
-            ..NodeSetup::default()
-        };
-        let (old, new) = (false, true);
-        for (node, model, copied) in [
-            (("async", old), ("auto", new), None),
-            (("auto", new), ("async", old), None),
-            (("auto", new), ("sync", old), Some("sync")),
-            (("auto", new), ("async", new), Some("async")),
-            (("async", new), ("auto", new), Some("auto")),
-            (("sync", old), ("auto", new), Some("async")),
-        ] {
-            let (address, own, usual) = (Address::local(1), setup(node), setup(model));
-            let gaps = gaps(&own, &[(&address, &usual)]);
-            assert_eq!(gaps.first().map(|gap| gap.wanted), copied.map(str::as_bytes), "{node:?} {model:?}");
         }
     }
 }

@@ -5,7 +5,6 @@ pub mod differences;
 pub mod alignment;
 
 use crate::group;
-use crate::protection::FailoverProtection;
 use client::{Client, ClientError, InfoReply, MasterLinkStatus, Value, field, printable};
 use common::Error;
 use rules::Credentials;
@@ -13,8 +12,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// The directives that should match on all nodes, because clients would notice a difference after a failover or
-/// migration. Their defaults are the same in all servers that have them, except that Balas up to 0.6 defaults to
-/// `replication-mode async`.
+/// migration. Their defaults are the same in all servers that have them.
 #[rustfmt::skip]
 const SHARED_DIRECTIVES: &[&str] = &[
     "maxmemory", "maxmemory-policy", "maxmemory-clients", "appendonly", "appendfsync", "save", "value-compression",
@@ -88,8 +86,6 @@ pub struct NodeSetup {
     /// Whether the node is a member of a group, or a voter.
     pub is_in_group: bool,
     is_balas: bool,
-    /// Whether the node is a master that supports `replication-mode auto`. The INFO of a replica does not show this.
-    supports_auto: bool,
     /// `INFO setup`, which only Balas has.
     pub report: InfoReply,
 }
@@ -106,11 +102,7 @@ impl NodeSetup {
     }
 
     pub fn read(info: &InfoReply, ask: RequestFn<'_>) -> Result<NodeSetup, ClientError> {
-        let mut setup = NodeSetup {
-            is_balas: info.is_balas(),
-            supports_auto: FailoverProtection::of(info).is_some(),
-            ..NodeSetup::default()
-        };
+        let mut setup = NodeSetup { is_balas: info.is_balas(), ..NodeSetup::default() };
         if setup.is_balas {
             setup.report =
                 InfoReply::parse(&ask(&["INFO", "setup"])?.map(|reply| reply.text()).unwrap_or_default());

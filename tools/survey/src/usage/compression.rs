@@ -48,15 +48,13 @@ impl ValueSamples {
     ) -> Result<(), String> {
         let below = |mode| Vec::from_iter(nodes.iter().filter(|(_, info)| mode_of(info) < Some(mode)));
         let new_nodes = below(CompressionMode::Strings).len();
-        let sources =
-            &mut ValueSources { nodes: below(CompressionMode::Strings), auth, are_strings: true, hits };
+        let sources = &mut ValueSources { nodes: below(CompressionMode::Strings), auth, hits };
         let string_bytes = (self.strings.saving_bytes(sources))
             .map_err(|error| format!("The savings from value-compression are unknown: {error}"))?;
         savings.possible_saving_bytes = Some(CompressionSavings::net_bytes(string_bytes, new_nodes));
 
         let unknown = |error| format!("The savings from value-compression all are unknown: {error}");
-        let sources =
-            &mut ValueSources { nodes: below(CompressionMode::All), auth, are_strings: false, hits };
+        let sources = &mut ValueSources { nodes: below(CompressionMode::All), auth, hits };
         let hash_bytes = self.hashes.saving_bytes(sources).map_err(unknown)?;
         let text_bytes = CompressionSavings::net_bytes(string_bytes + hash_bytes, new_nodes);
         let stream_bytes = self.streams.saving_bytes(sources).map_err(unknown)?;

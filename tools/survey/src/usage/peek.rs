@@ -30,7 +30,6 @@ pub(super) type NumberedKeys<'k> = [(usize, &'k SampledKeyRef)];
 pub(super) struct ValueSources<'a> {
     pub nodes: Vec<&'a (&'a Address, InfoReply)>,
     pub auth: &'a ConnectConfig,
-    pub are_strings: bool,
     /// The `keyspace_hits` that the reads have caused.
     pub hits: &'a mut u64,
 }
@@ -50,9 +49,7 @@ impl ValueSources<'_> {
                 continue;
             }
             own.sort_by_key(|(_, key)| key.database);
-            // Up to 0.6, `balas-peek` applies only to GETRANGE.
-            let can_peek =
-                mode_of(info).is_some() && (self.are_strings || !info.text("compression_mode").is_empty());
+            let can_peek = mode_of(info).is_some();
             let client = connect(address, self.auth, info, can_peek)?;
             let mut reader = ValueReader { client, info, hits: (!can_peek).then_some(&mut *self.hits) };
             for keys in own.chunk_by(|(_, one), (_, next)| one.database == next.database) {
