@@ -162,9 +162,8 @@ impl IndexCopier {
 
     fn synonyms(&mut self, name: &[u8]) -> Result<(), Error> {
         let mut groups = BTreeMap::<_, CommandArgv>::new();
-        for [term, names] in
-            self.read("FT.SYNDUMP", name, "The source does not list synonyms.")?.items().as_chunks().0
-        {
+        let terms = self.read("FT.SYNDUMP", name, "The source does not list synonyms.")?;
+        for (term, names) in client::pairs(&terms) {
             for group in texts(names) {
                 let command =
                     groups.entry(group.clone()).or_insert(vec!["FT.SYNUPDATE".into(), name.into(), group]);

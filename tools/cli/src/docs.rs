@@ -6,6 +6,7 @@ mod help;
 use crate::link::ServerConnection;
 use crate::output::escape::harmless_line;
 use crate::words::{self, starts_with};
+use client::{field, pairs};
 use protocol::{DecodeLimits, Decoder, Value};
 use std::collections::BTreeSet;
 use syntax::{ArgumentKind, ArgumentSpec};
@@ -85,8 +86,8 @@ impl CommandDocTable {
 
     /// Adds the commands from a map of names to descriptions, ignoring malformed entries.
     fn add(&mut self, map: &Value) {
-        for pair in map.items().as_chunks::<2>().0 {
-            let (Some(name), description) = (pair[0].bytes(), &pair[1]) else { continue };
+        for (name, description) in pairs(map) {
+            let Some(name) = name.bytes() else { continue };
             self.commands.push(CommandDoc {
                 name: harmless_line(&name.to_ascii_uppercase()).replace('|', " "),
                 summary: text(description, "summary").unwrap_or_default(),
@@ -94,7 +95,9 @@ impl CommandDocTable {
                 group: text(description, "group").unwrap_or_default(),
                 arguments: arguments(description),
             });
-            self.add(field(description, "subcommands"));
+            if let Some(subcommands) = field(description, "subcommands") {
+                self.add(subcommands);
+            }
         }
     }
 
@@ -128,25 +131,24 @@ fn strip_prefix_in_any_case<'a>(text: &'a str, prefix: &str) -> Option<&'a str> 
     start.eq_ignore_ascii_case(prefix).then_some(rest)
 }
 
-fn field<'a>(map: &'a Value, name: &str) -> &'a Value {
-    let mut pairs = map.items().as_chunks::<2>().0.iter();
-    pairs.find(|pair| pair[0].bytes() == Some(name.as_bytes())).map_or(&Value::Null, |pair| &pair[1])
+fn items<'a>(map: &'a Value, name: &str) -> &'a [Value] {
+    field(map, name).map_or(&[], Value::items)
 }
 
 fn text(map: &Value, name: &str) -> Option<String> {
-    field(map, name).bytes().map(harmless_line)
+    field(map, name)?.bytes().map(harmless_line)
 }
 
 fn arguments(description: &Value) -> Vec<ArgumentSpec> {
-    field(description, "arguments").items().iter().map(argument).collect()
+    items(description, "arguments").iter().map(argument).collect()
 }
 
 fn argument(description: &Value) -> ArgumentSpec {
-    let has = |flag: &str| field(description, "flags").items().iter().any(|given| given.text() == flag);
+    let has = |flag: &str| items(description, "flags").iter().any(|given| given.text() == flag);
     ArgumentSpec {
         name: text(description, "display_text").or_else(|| text(description, "name")).unwrap_or_default(),
         token: text(description, "token"),
-        kind: match field(description, "type").text().as_str() {
+        kind: match text(description, "type").unwrap_or_default().as_str() {
             "integer" | "unix-time" => ArgumentKind::Integer,
             "double" => ArgumentKind::Double,
             "pure-token" => ArgumentKind::Token,

@@ -14,9 +14,8 @@ impl InfoReply {
 
     /// Parses an array of alternating names and values, as found in CONFIG GET and SENTINEL MASTERS replies.
     pub fn from_pairs(reply: &Value) -> InfoReply {
-        let pairs = reply.items().as_chunks::<2>().0.iter();
         let text = |value: &Value| value.integer().map_or_else(|| value.text(), |number| number.to_string());
-        InfoReply(pairs.map(|pair| (pair[0].text(), text(&pair[1]))).collect())
+        InfoReply(pairs(reply).map(|(name, value)| (name.text(), text(value))).collect())
     }
 
     /// Returns the value of a field, or an empty string if the field does not exist.
@@ -54,15 +53,14 @@ impl InfoReply {
     }
 }
 
-/// Looks up `name` in an array of alternating names and values.
-pub fn field<'a>(pairs: &'a Value, name: &str) -> Option<&'a Value> {
-    pairs
-        .items()
-        .as_chunks::<2>()
-        .0
-        .iter()
-        .find(|pair| pair[0].bytes() == Some(name.as_bytes()))
-        .map(|pair| &pair[1])
+/// Returns the names and values of a map, or of an array in which they alternate.
+pub fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
+    reply.items().as_chunks().0.iter().map(|[name, value]| (name, value))
+}
+
+/// Looks up `name` among the [`pairs`] of a reply.
+pub fn field<'a>(reply: &'a Value, name: &str) -> Option<&'a Value> {
+    pairs(reply).find(|(own, _)| own.bytes() == Some(name.as_bytes())).map(|(_, value)| value)
 }
 
 /// Parses a FUNCTION LIST WITHCODE reply into a map from library name to source code.

@@ -35,7 +35,7 @@ pub use address::{Address, Endpoint, IpFamily};
 pub use connection::Connection;
 pub use error::{ClientError, NodeError, Refusable, Refusal};
 pub use identity::KnownNodes;
-pub use info::{InfoReply, attribute, field, libraries};
+pub use info::{InfoReply, attribute, field, libraries, pairs};
 pub use node::{Client, ConnectConfig};
 pub use protocol::Value;
 pub use router::{ClusterRouter, Redirect};

@@ -91,8 +91,7 @@ fn announced_offsets(cluster: &mut ConnectedCluster) -> Result<HashMap<String, u
     let mut offsets: HashMap<String, u64> = HashMap::new();
     for member in &mut cluster.members {
         let Ok(reply) = member.client.ask(&["CLUSTER", "SHARDS"])? else { continue };
-        let fields = reply.items().iter().flat_map(|shard| shard.items().as_chunks::<2>().0.iter());
-        let nodes = fields.filter(|field| field[0].bytes() == Some(b"nodes")).map(|field| &field[1]);
+        let nodes = reply.items().iter().filter_map(|shard| client::field(shard, "nodes"));
         for node in nodes.flat_map(Value::items).map(InfoReply::from_pairs) {
             let known = offsets.entry(node.text("id").to_owned()).or_default();
             *known = node.number("replication-offset").unwrap_or(0).max(*known);

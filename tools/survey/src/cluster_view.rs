@@ -1,8 +1,8 @@
 //! The state of a cluster as reported by one node.
 
-use super::link::{NodeConnection, count, field};
+use super::link::{NodeConnection, count};
 use client::topology::{ClusterNode, TopologyView};
-use client::{Address, ClientError, InfoReply, Value, printable};
+use client::{Address, ClientError, InfoReply, Value, field, printable};
 use std::collections::HashMap;
 
 /// The endpoint reported for a node without a hostname when `cluster-preferred-endpoint-type` is `hostname`.

@@ -1,8 +1,8 @@
 //! Reads one node's clients, slow log, hot slots and hot keys. The caller fills in each row's node address.
 
 use super::details::{ClientRow, DetailSelection, DetailTable, HotKeyRow, SlotRow, SlowLogRow};
-use super::link::{CLIENT_NAME, CommandRefusal, NodeConnection, count, field, pairs};
-use client::{ClientError, InfoReply, Value, attribute, printable_key};
+use super::link::{CLIENT_NAME, CommandRefusal, NodeConnection, count};
+use client::{ClientError, InfoReply, Value, attribute, field, pairs, printable_key};
 use protocol::SLOT_COUNT;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! The connection used to poll one node.
 
-use client::{Address, Client, ClientError, ConnectConfig, InfoReply, ReplyLimit, Value, printable};
+use client::{Address, Client, ClientError, ConnectConfig, InfoReply, ReplyLimit, Value, field, printable};
 use common::clock::Stopwatch;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -238,13 +238,6 @@ impl CommandRefusal {
         CommandRefusal { is_denied, reason }
     }
 }
-
-/// Iterates over the key-value pairs of a map reply.
-pub(crate) fn pairs(reply: &Value) -> impl Iterator<Item = (&Value, &Value)> {
-    reply.items().as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1]))
-}
-
-pub(crate) use client::field;
 
 /// Converts a reply to a non-negative integer.
 pub(crate) fn count(reply: &Value) -> Option<u64> {

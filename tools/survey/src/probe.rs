@@ -3,7 +3,7 @@
 use super::cluster_view::ClusterView;
 use super::details::DetailSelection;
 use super::inspect::{DetailCollector, UNREQUESTED_MS};
-use super::link::{DENIED_PAUSE_MS, NodeConnection, OptionalReply, field};
+use super::link::{DENIED_PAUSE_MS, NodeConnection, OptionalReply};
 use super::overview::DeploymentKind;
 use super::rates::{CommandCounts, CounterHistory, CounterSnapshot, LatencyHistogram};
 use super::required_commands::RequiredCommandReport;
@@ -12,7 +12,7 @@ use super::sentinel::{SentinelCapabilities, SentinelReplies};
 use crate::facts::{Fact, Needs};
 use crate::migration::MigrationStatus;
 use crate::setup::NodeSetup;
-use client::{Address, ClientError, ConnectConfig, InfoReply, Value};
+use client::{Address, ClientError, ConnectConfig, InfoReply, Value, field};
 use common::clock::Stopwatch;
 use common::table::{bytes, plural};
 use std::sync::Arc;

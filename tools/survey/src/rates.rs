@@ -1,8 +1,8 @@
 //! Computes recent rates from a node's cumulative counters, for the `DeploymentSurvey` that polls it.
 
-use super::link::{count, field, pairs};
+use super::link::count;
 use super::overview::NodeMetrics;
-use client::{InfoReply, Value, attribute, printable};
+use client::{InfoReply, Value, attribute, field, pairs, printable};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The minimum interval over which rates are computed. Shorter intervals are too noisy.

@@ -271,8 +271,7 @@ impl SourceServerInspector<'_> {
     /// Checks the directives and ACLs. Returns the lines of ACL LIST and the value of `masteruser`.
     fn configuration(&mut self, info: &InfoReply) -> CheckResult<(Vec<String>, String)> {
         let directives = self.ask(&["CONFIG", "GET", "*"])?;
-        let directives =
-            directives.items().as_chunks::<2>().0.iter().map(|pair| (pair[0].text(), pair[1].text()));
+        let directives = client::pairs(&directives).map(|(name, value)| (name.text(), value.text()));
         let acl_lines: Vec<String> = self.ask(&["ACL", "LIST"])?.items().iter().map(Value::text).collect();
         let mut directives = BTreeMap::from_iter(directives);
         let (errors, warnings) = (self.abilities.review)(&directives, &acl_lines);

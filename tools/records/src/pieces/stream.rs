@@ -62,7 +62,7 @@ impl PieceReader<'_> {
             for entry in reply.items() {
                 let [id, items] = entry.items() else { return Err(invalid_reply()) };
                 let mut fields = Vec::new();
-                for [name, value] in items.items().as_chunks().0 {
+                for (name, value) in client::pairs(items) {
                     fields.push((bytes(name)?, bytes(value)?));
                 }
                 stream

@@ -117,8 +117,7 @@ impl ValueReader<'_> {
     }
 }
 
-/// Returns the names and values in a flat array.
-pub(super) fn pairs(reply: &Value) -> Vec<(&[u8], &[u8])> {
-    let pairs = reply.items().as_chunks::<2>().0.iter();
-    pairs.filter_map(|pair| pair[0].bytes().zip(pair[1].bytes())).collect()
+/// Returns the fields and values of a hash or a stream entry.
+pub(super) fn byte_pairs(reply: &Value) -> Vec<(&[u8], &[u8])> {
+    client::pairs(reply).filter_map(|(name, value)| name.bytes().zip(value.bytes())).collect()
 }

@@ -1,7 +1,7 @@
 //! Estimates what `value-compression all` would save on the streams of running nodes. It rebuilds a few nodes of each
 //! sampled stream from their entries, with the default limits, and compresses them as a server would.
 
-use super::peek::{SampledKeyRef, ValueReader, ValueSources, pairs};
+use super::peek::{SampledKeyRef, ValueReader, ValueSources, byte_pairs};
 use super::sums::SampledKey;
 use client::{ClientError, Value};
 use keyspace::compression::{LENGTHS, ReservoirSample};
@@ -98,7 +98,7 @@ fn read_node(
         let len_before = stream.len();
         for entry in reply[0].items() {
             let (Some(id), Some(fields)) = (id_of(entry), entry.items().get(1)) else { return Ok(None) };
-            if stream.append(XaddIdSpec::Exact(id), &pairs(fields), 0, &limits).is_err() {
+            if stream.append(XaddIdSpec::Exact(id), &byte_pairs(fields), 0, &limits).is_err() {
                 return Ok(None);
             }
             if stream.node_count() > 1 {

@@ -1,6 +1,6 @@
 //! Estimates what `value-compression` would save on the strings or hashes of running nodes, by reading some of them.
 
-use super::peek::{NumberedKeys, SampledKeyRef, ValueReader, ValueSources, pairs};
+use super::peek::{NumberedKeys, SampledKeyRef, ValueReader, ValueSources, byte_pairs};
 use super::sums::SampledKey;
 use client::{ClientError, InfoReply, attribute};
 use keyspace::compression::{
@@ -85,7 +85,7 @@ fn read_hashes(
         reader.ask(keys.iter().map(|(_, key)| [&b"HSCAN"[..], &key.name, b"0", b"COUNT", b"512"]))?;
     let mut found = Vec::from_iter(keys.iter().zip(&replies).filter_map(|((number, key), reply)| {
         let [cursor, fields] = reply.items() else { return None };
-        let fields = (cursor.bytes()? == b"0").then(|| pairs(fields))?;
+        let fields = (cursor.bytes()? == b"0").then(|| byte_pairs(fields))?;
         Some((*number, text_of_hash(&fields)?, &key.name[..], fields.len().to_string(), fields))
     }));
     if has_field_expiries(reader.info) {
