@@ -9,7 +9,7 @@ use crate::slot_mover::SlotMove;
 use client::{Address, attribute};
 use common::{Error, InterruptCounter, table};
 use std::collections::BTreeMap;
-use survey::compression::{self, CompressionMode, SavedMemory};
+use survey::compression::{self, CompressionMode, CompressionTotals};
 
 /// A round displaces at most `1 / ROUND_DIVISOR` of a target's evictable memory, unless that would take more than
 /// [`ROUNDS_MAX`] rounds.
@@ -40,7 +40,7 @@ struct NodeMemory {
     compression: CompressionMode,
     /// Whether `list-compress-depth` is known to be 0.
     has_plain_lists: bool,
-    saved: SavedMemory,
+    savings: CompressionTotals,
 }
 
 impl NodeMemory {
@@ -79,14 +79,14 @@ impl NodeMemory {
             volatile_share,
             compression,
             has_plain_lists: list_depth.as_deref() == Some("0"),
-            saved: SavedMemory::of(&info),
+            savings: compression::savings_of(&info),
         })
     }
 
     /// Returns the factor by which this node's keys grow on `target`, if that compresses less.
     fn growth_on(&self, target: &NodeMemory) -> f64 {
-        let list_bytes = if target.has_plain_lists { self.saved.list_bytes } else { 0 };
-        let lost_bytes = self.saved.lost_bytes(target.compression).saturating_add(list_bytes);
+        let list_bytes = if target.has_plain_lists { self.savings.saved_list_bytes } else { 0 };
+        let lost_bytes = self.savings.lost_bytes(target.compression).saturating_add(list_bytes);
         1.0 + lost_bytes as f64 / self.dataset_bytes.max(1) as f64
     }
 

@@ -10,7 +10,7 @@ use super::{
     CheckVerdict, DeploymentCredentials, DeploymentLayout, DeploymentOverview, DeploymentSurvey,
     DetailSelection, DiscoveryState, HealthProblem, RunningMigration, Severity, health, migrations,
 };
-use crate::compression::SavedMemory;
+use crate::compression::savings_of;
 use crate::setup::differences::SetupFinding;
 use client::topology::{ClusterNode, TopologyView};
 use client::{Address, Client, InfoReply};
@@ -86,7 +86,7 @@ impl DeploymentSurvey {
     /// Describes the nodes that need more memory than their master because they compress less.
     pub fn compression_shortages(&mut self) -> Result<Vec<SetupFinding>, Error> {
         // The nodes' directives matter only for compressed lists, and reading a setup takes further permissions.
-        let has_lists = |info: &InfoReply| SavedMemory::of(info).list_bytes > 0;
+        let has_lists = |info: &InfoReply| savings_of(info).saved_list_bytes > 0;
         if self.targets.values().filter_map(PollTarget::current).any(|sample| has_lists(&sample.info)) {
             *self = DeploymentSurvey::with_needs(self.seed.clone(), self.logins.clone(), self.needs)
                 .ask_once(true)?;

@@ -63,7 +63,7 @@ impl Entry {
 impl CompressionTotals {
     /// Returns the additional memory that the strings, hashes and streams would need in `mode`.
     pub fn lost_bytes(&self, mode: CompressionMode) -> u64 {
-        let value_bytes = self.saved_bytes - self.saved_list_bytes;
+        let value_bytes = self.saved_bytes.saturating_sub(self.saved_list_bytes);
         match mode {
             CompressionMode::Off => value_bytes,
             CompressionMode::Strings => value_bytes.saturating_sub(self.saved_string_bytes),

@@ -14,7 +14,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use survey::NodeRole;
-use survey::compression::{CompressionMode, SavedMemory};
+use survey::compression::{CompressionMode, savings_of};
 use survey::setup::rules::Credentials;
 use survey::setup::{SetupCategory, command};
 
@@ -132,12 +132,11 @@ fn shortage(node: &mut TargetNode, name: &str, value: &str) -> Result<Option<Max
         "maxmemory" => (limit_bytes(value, &info)?, info.text("maxmemory_policy")),
         "maxmemory-policy" => (info.number("maxmemory"), value),
         "value-compression" => {
-            let lost_bytes =
-                CompressionMode::named(value).map(|mode| SavedMemory::of(&info).lost_bytes(mode));
+            let lost_bytes = CompressionMode::named(value).map(|mode| savings_of(&info).lost_bytes(mode));
             return Ok(shortage_after_reload(&info, lost_bytes.unwrap_or(0)));
         }
         "list-compress-depth" if value == "0" => {
-            return Ok(shortage_after_reload(&info, SavedMemory::of(&info).list_bytes));
+            return Ok(shortage_after_reload(&info, savings_of(&info).saved_list_bytes));
         }
         _ => return Ok(None),
     };

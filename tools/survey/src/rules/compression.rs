@@ -1,6 +1,6 @@
 //! Finds nodes that would have to store a compressed dataset with less compression.
 
-use crate::compression::{CompressionMode, SavedMemory, mode_of};
+use crate::compression::{CompressionMode, mode_of, savings_of};
 use crate::layout::{DeploymentLayout, DiscoveredNode};
 use crate::overview::NodeRole;
 use crate::setup::SetupCategory;
@@ -33,9 +33,9 @@ pub(crate) fn findings(layout: &DeploymentLayout, targets: &PollTargetsByAddress
 /// Returns a warning if `node` would have to store some of `master`'s compressed values uncompressed. `node` may be the
 /// master itself, if its compression has been turned off.
 fn finding(address: &str, node: &InfoReply, has_plain_lists: bool, master: &InfoReply) -> Option<String> {
-    let (saved, mode) = (SavedMemory::of(master), mode_of(node));
-    let value_bytes = saved.lost_bytes(mode.unwrap_or_default());
-    let list_bytes = if has_plain_lists { saved.list_bytes } else { 0 };
+    let (savings, mode) = (savings_of(master), mode_of(node));
+    let value_bytes = savings.lost_bytes(mode.unwrap_or_default());
+    let list_bytes = if has_plain_lists { savings.saved_list_bytes } else { 0 };
     let of_values = match mode {
         None => "does not support value-compression",
         Some(CompressionMode::Off) => "has value-compression off",
