@@ -24,8 +24,6 @@ mod synchronous;
 
 use at_rest::Resources;
 use clap::Parser;
-use hosts::namespace::{self, NamespaceHost};
-use hosts::simulated::{self, SimulatedHost};
 use kernel::Kernel;
 use nix::sys::signal::Signal;
 use nix::sys::wait::WaitStatus;
@@ -76,9 +74,6 @@ struct Options {
     /// Find the faults without which this seed does not fail
     #[arg(long, value_name = "SEED")]
     shrink: Option<u64>,
-    /// Run real processes of this server in network namespaces instead. Repeat the option for mixed groups
-    #[arg(long, value_name = "PROGRAM")]
-    real: Vec<PathBuf>,
 }
 
 impl Options {
@@ -89,9 +84,9 @@ impl Options {
             Some(Promise::SurvivesOneFailure) => plan::one_failure::plan(seed),
             _ => Plan::new(seed),
         };
-        // The other promises hold in `async`, too. Real processes may be stock servers, which lack the directive.
+        // The other promises hold in `async`, too.
         let needs_mode = plan.is_synchronous() || plan.promise == Promise::SurvivesOneFailure;
-        if self.asynchronous || seed % 4 == 3 && !needs_mode && self.real.is_empty() {
+        if self.asynchronous || seed % 4 == 3 && !needs_mode {
             plan.make_asynchronous();
         }
         if self.compression {
@@ -100,16 +95,12 @@ impl Options {
         if self.count_losses {
             plan.count_losses();
         }
-        if !self.real.is_empty() {
-            plan.adapt_to_real_processes();
-        }
         plan
     }
 
     /// The command line with the options that a seed needs to be repeated.
     fn command(&self) -> String {
         let losses = if self.count_losses { " --count-losses" } else { "" };
-        let real: String = self.real.iter().map(|program| format!(" --real {}", program.display())).collect();
         let promise = match self.promise {
             Some(Promise::Synchronous) => " --promise synchronous",
             Some(Promise::SurvivesOperators) => " --promise survives-operators",
@@ -118,14 +109,13 @@ impl Options {
         };
         let mode = if self.asynchronous { " --asynchronous" } else { "" };
         let compression = if self.compression { " --compression" } else { "" };
-        format!("simulate{promise}{mode}{compression}{losses}{real}")
+        format!("simulate{promise}{mode}{compression}{losses}")
     }
 
     /// The folder for the files of all runs. Simulated disks are in memory: this is faster, and the number of an inode is
     /// not used again there.
     fn dir(&self) -> PathBuf {
-        let parent = if self.real.is_empty() { "/dev/shm".into() } else { std::env::temp_dir() };
-        parent.join(format!("balas-simulation-{:07}", std::process::id()))
+        format!("/dev/shm/balas-simulation-{:07}", std::process::id()).into()
     }
 }
 
@@ -149,15 +139,13 @@ fn prepare_environment() {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    if options.real.is_empty() {
-        prepare_environment();
-        let starts = match options.promise {
-            Some(Promise::Synchronous) => plan::synchronous::MAX_STARTS,
-            Some(Promise::SurvivesOperators | Promise::SurvivesOneFailure) => plan::operators::MAX_STARTS,
-            _ => plan::MAX_STARTS,
-        };
-        simulated::load_library(starts).expect("the library can be copied and loaded");
-    }
+    prepare_environment();
+    let starts = match options.promise {
+        Some(Promise::Synchronous) => plan::synchronous::MAX_STARTS,
+        Some(Promise::SurvivesOperators | Promise::SurvivesOneFailure) => plan::operators::MAX_STARTS,
+        _ => plan::MAX_STARTS,
+    };
+    hosts::load_library(starts).expect("the library can be copied and loaded");
     let has_passed = match options.shrink {
         Some(seed) => shrink(&options, seed),
         None => run_seeds(&options),
@@ -267,12 +255,8 @@ fn start(options: &Options, plan: &Plan, detail: Detail, processor: usize) -> i3
     }
     nix::unistd::alarm::set(LONGEST_RUN_SECONDS);
     std::panic::set_hook(Box::new(|panic| report::violation(&panic.to_string())));
-    if options.real.is_empty() {
-        real::stay_on_processor(processor);
-        simulate(plan, detail, &dir);
-    } else {
-        run_real_processes(plan, detail, &dir, &options.real);
-    }
+    real::stay_on_processor(processor);
+    simulate(plan, detail, &dir);
     report::pass()
 }
 
@@ -281,26 +265,17 @@ fn simulate(plan: &Plan, detail: Detail, dir: &Path) {
     kernel.add_process(report::CLIENTS_IP);
     kernel::begin(kernel);
     report::begin(detail);
-    run(plan, dir, |node, dir| Box::new(SimulatedHost { ip: hosts::ip(node).into(), dir: dir.to_owned() }));
+    run(plan, dir);
     // These figures differ if a seed does not give the same order of events twice.
     report::note(&kernel::now(|kernel, _| {
         format!("{} changes of thread\n{}", kernel.switches, kernel.describe_threads())
     }));
 }
 
-fn run_real_processes(plan: &Plan, detail: Detail, dir: &Path, programs: &[PathBuf]) {
-    namespace::isolate_run();
-    report::begin(detail);
-    run(plan, dir, |node, _| {
-        let program = &programs[(plan.seed as usize + node) % programs.len()];
-        Box::new(NamespaceHost::new(hosts::ip(node), program.clone()))
-    });
-}
-
 /// Starts the servers, runs the plan, and checks all rules.
-fn run(plan: &Plan, dir: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn hosts::Host>) {
+fn run(plan: &Plan, dir: &Path) {
     report::note(&plan.to_string());
-    let servers = Servers::new(plan, dir, new_host);
+    let servers = Servers::new(plan, dir);
     if plan.promise == Promise::SurvivesOperators {
         return operators::run(plan, &servers);
     }

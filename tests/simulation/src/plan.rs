@@ -299,19 +299,6 @@ impl Plan {
         self.servers[0].get("replication-mode") == Some(&"async")
     }
 
-    /// Leaves out what only a simulation can do, and allows for the delays of a real machine.
-    pub(crate) fn adapt_to_real_processes(&mut self) {
-        self.faults.retain(|timed| !matches!(timed.fault, Fault::Clock { .. } | Fault::Defect { .. }));
-        for timed in &mut self.faults {
-            if let Fault::Return { address, .. } = &mut timed.fault {
-                *address = Address::Same;
-            }
-        }
-        self.tuning.latency_ns = (0, MS);
-        self.tuning.sync_ns = (0, 100 * MS);
-        self.tuning.longest_stall_ns = 20 * MS;
-    }
-
     /// Whether the loss of an acknowledged write is an error.
     pub(crate) fn keeps_all_writes(&self) -> bool {
         self.counts_losses

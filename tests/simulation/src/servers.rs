@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Mutex;
 use std::thread::sleep;
 use std::time::Duration;
@@ -30,9 +30,7 @@ const COMMON_SETTINGS: [(&str, &str); 8] = [
 ];
 
 struct Server {
-    host: Box<dyn Host>,
-    ip: Mutex<Ipv4Addr>,
-    dir: PathBuf,
+    host: Host,
     args: Vec<String>,
     /// Held while the server restarts.
     restart: Mutex<()>,
@@ -43,8 +41,8 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Creates the hosts and the directories. `new_host` gets the number and the directory of each server.
-    pub(crate) fn new(plan: &Plan, dir: &Path, new_host: impl Fn(usize, &Path) -> Box<dyn Host>) -> Servers {
+    /// Creates the hosts and the directories.
+    pub(crate) fn new(plan: &Plan, dir: &Path) -> Servers {
         let server = |(node, settings): (usize, &Settings)| {
             let dir = dir.join(node.to_string());
             std::fs::create_dir_all(&dir).expect("a folder for temporary files");
@@ -52,8 +50,7 @@ impl Servers {
             for (name, value) in COMMON_SETTINGS.into_iter().chain(settings.clone()) {
                 args.extend([format!("--{name}"), value.to_owned()]);
             }
-            let host = new_host(node, &dir);
-            Server { host, ip: hosts::ip(node).into(), dir, args, restart: Mutex::default() }
+            Server { host: Host::new(hosts::ip(node), dir), args, restart: Mutex::default() }
         };
         Servers { servers: plan.servers.iter().enumerate().map(server).collect() }
     }
@@ -73,7 +70,7 @@ impl Servers {
     }
 
     pub(crate) fn dir(&self, node: usize) -> &Path {
-        &self.servers[node].dir
+        &self.host(node).dir
     }
 
     /// The numbers of the servers.
@@ -81,17 +78,16 @@ impl Servers {
         0..self.servers.len()
     }
 
-    pub(crate) fn host(&self, node: usize) -> &dyn Host {
-        &*self.servers[node].host
+    pub(crate) fn host(&self, node: usize) -> &Host {
+        &self.servers[node].host
     }
 
     pub(crate) fn address(&self, node: usize) -> SocketAddrV4 {
-        SocketAddrV4::new(*lock(&self.servers[node].ip), PORT)
+        SocketAddrV4::new(self.host(node).ip(), PORT)
     }
 
     /// Sets the address at which a server that has ended starts again.
     pub(crate) fn set_ip(&self, node: usize, ip: Ipv4Addr) {
-        *lock(&self.servers[node].ip) = ip;
         self.host(node).set_ip(ip);
     }
 
@@ -227,7 +223,7 @@ impl Servers {
 
     /// Removes files of a server that has ended.
     pub(crate) fn remove_files(&self, node: usize, lost: Lost) {
-        let entries = std::fs::read_dir(&self.servers[node].dir).expect("the folder of the server");
+        let entries = std::fs::read_dir(&self.host(node).dir).expect("the folder of the server");
         let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
         paths.retain(|path| match lost {
             Lost::Nothing => false,
