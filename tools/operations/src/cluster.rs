@@ -1,6 +1,6 @@
-//! Reads a [snapshot](crate::snapshot) of a running cluster, and keeps a connection to each of its members.
+//! [Observes](crate::observed) a running cluster, and keeps a connection to each of its members.
 
-use crate::snapshot::{AbsentNode, ClusterMember, ClusterSnapshot};
+use crate::observed::{AbsentNode, ClusterMember, ObservedCluster};
 use client::topology::{ClusterNode, TopologyView};
 use client::{Address, Client, ClientError, ConnectConfig, Value};
 use common::Error;
@@ -16,9 +16,9 @@ const PIPELINE_MAX: usize = 1024;
 const LANES: usize = 32;
 
 pub type ConnectedNode = ClusterMember<Client>;
-pub type ConnectedCluster = ClusterSnapshot<Client>;
+pub type ConnectedCluster = ObservedCluster<Client>;
 
-/// The replies that a node must give to be a member of a snapshot.
+/// The replies that a node must give to count as a member.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Required {
     AllFacts,

@@ -1,7 +1,7 @@
 //! Replaces a running master with one of its replicas. The master pauses writes until the replica has caught up.
 
 use crate::cluster::ConnectedCluster;
-use crate::snapshot::{ClusterMember, ClusterSnapshot};
+use crate::observed::{ClusterMember, ObservedCluster};
 use crate::{replicas, steady};
 use common::clock::{POLL_MS, wait_until_solved};
 use common::{Error, InterruptCounter};
@@ -11,14 +11,14 @@ use survey::{InSyncStatus, SyncReplicationInfo};
 const FAILOVER_MS: u64 = 6000;
 
 /// Returns the reason, if any, why it is currently unsafe to fail over or to take a node out of service.
-pub fn obstacle<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn obstacle<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     obstacle_without(cluster, None)
 }
 
 /// Runs the same checks as [`obstacle`], but does not require the replica with ID `leaving` to be in sync. That
 /// replica is about to be taken out of service. During an upgrade it may be unable to sync at all, because its master
 /// already runs a newer version.
-pub fn obstacle_without<C>(cluster: &ClusterSnapshot<C>, leaving: Option<&str>) -> Option<String> {
+pub fn obstacle_without<C>(cluster: &ObservedCluster<C>, leaving: Option<&str>) -> Option<String> {
     if let Some(absent) = cluster.absent.first() {
         return Some(absent.error.to_string());
     }
@@ -56,7 +56,7 @@ fn unready<C>(member: &ClusterMember<C>, signature: &str) -> Option<String> {
 }
 
 /// Describes a replica that is eligible for its master's in-sync set (the synchronous replicas) but has not joined it.
-fn outside_set<C>(cluster: &ClusterSnapshot<C>, replica: &ClusterMember<C>) -> Option<String> {
+fn outside_set<C>(cluster: &ObservedCluster<C>, replica: &ClusterMember<C>) -> Option<String> {
     let is_supported = |member: &ClusterMember<C>| SyncReplicationInfo::is_supported(&member.facts.info);
     let master = &cluster.members[cluster.find(replica.node.master.as_ref()?)?];
     let of_master = master.facts.in_sync();
@@ -104,7 +104,7 @@ pub fn promote(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::example;
+    use crate::observed::example;
 
     #[test]
     fn a_failover_needs_an_answer_from_every_node() {

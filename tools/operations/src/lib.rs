@@ -1,6 +1,6 @@
 //! Changes a running cluster. `balas cluster …` and `balas cli --cluster …` are front ends of this crate.
 //!
-//! Start at [`snapshot`], which holds what each node has answered, and [`cluster`], which reads it. [`steady`], [`losses`]
+//! Start at [`observed`], which holds what each node has answered, and [`cluster`], which reads it. [`steady`], [`losses`]
 //! and [`plan`] decide from it without IO, and [`job`] runs slot transfers with a `SlotMover`. [`manager`] is the
 //! `redis-cli` front end.
 //!
@@ -9,7 +9,7 @@
 #![forbid(unsafe_code)]
 
 pub mod plan;
-pub mod snapshot;
+pub mod observed;
 pub mod cluster;
 pub mod event;
 mod functions;

@@ -6,7 +6,7 @@
 
 use crate::cluster::{ConnectedCluster, ConnectedNode};
 use crate::functions;
-use crate::snapshot::ClusterSnapshot;
+use crate::observed::ObservedCluster;
 use client::topology::{ClusterNode, MigrationDirection};
 use common::approval::{AffectedData, DataLoss, KeySelection, LossKind};
 use common::{Error, print_line};
@@ -15,14 +15,14 @@ use survey::InSyncStatus;
 
 /// Slots whose keys may exist only on an unreachable node.
 pub struct SlotsAtRisk {
-    /// The node's index in [`ClusterSnapshot::absent`].
+    /// The node's index in [`ObservedCluster::absent`].
     pub absent: usize,
     pub slots: BTreeSet<u16>,
     pub reason: &'static str,
 }
 
 impl SlotsAtRisk {
-    fn loss<C>(self, cluster: &ClusterSnapshot<C>) -> DataLoss {
+    fn loss<C>(self, cluster: &ObservedCluster<C>) -> DataLoss {
         DataLoss::deletion(
             &cluster.absent[self.absent].node.address,
             AffectedData::Keys(KeySelection::of_slots(self.slots)),
@@ -31,7 +31,7 @@ impl SlotsAtRisk {
     }
 }
 
-pub fn stakes<C>(cluster: &ClusterSnapshot<C>) -> Vec<SlotsAtRisk> {
+pub fn stakes<C>(cluster: &ObservedCluster<C>) -> Vec<SlotsAtRisk> {
     let ids: Vec<String> = cluster.absent.iter().map(|absent| absent.node.id.clone()).collect();
     let owned: Vec<BTreeSet<u16>> = ids.iter().map(|id| last_owned(cluster, id)).collect();
     let mut unexplained = BTreeSet::from_iter(cluster.uncovered());
@@ -55,7 +55,7 @@ pub fn stakes<C>(cluster: &ClusterSnapshot<C>) -> Vec<SlotsAtRisk> {
 
 /// Returns the slots that any member attributes to node `id`, except those that a member claims with an equal or higher
 /// config epoch.
-fn last_owned<C>(cluster: &ClusterSnapshot<C>, id: &str) -> BTreeSet<u16> {
+fn last_owned<C>(cluster: &ObservedCluster<C>, id: &str) -> BTreeSet<u16> {
     let claims = cluster.claims();
     let mut slots = BTreeSet::new();
     for line in cluster.lines_of(id) {
@@ -66,7 +66,7 @@ fn last_owned<C>(cluster: &ClusterSnapshot<C>, id: &str) -> BTreeSet<u16> {
 }
 
 /// Returns the slots being migrated to the unreachable node `id`. Empty if another master has replaced that node.
-fn migrating_to<C>(cluster: &ClusterSnapshot<C>, id: &str) -> BTreeSet<u16> {
+fn migrating_to<C>(cluster: &ObservedCluster<C>, id: &str) -> BTreeSet<u16> {
     let slots = cluster.migrating_to(id);
     // A master that is importing one of the slots, or has keys in one without owning it, must have replaced the target.
     let masters = cluster.members.iter().filter(|member| member.node.is_master());
@@ -79,7 +79,7 @@ fn migrating_to<C>(cluster: &ClusterSnapshot<C>, id: &str) -> BTreeSet<u16> {
 }
 
 /// Returns the data that would be lost by repairing `slots` without the unreachable nodes.
-pub fn of_repair<C>(cluster: &ClusterSnapshot<C>, slots: &[u16]) -> Vec<DataLoss> {
+pub fn of_repair<C>(cluster: &ObservedCluster<C>, slots: &[u16]) -> Vec<DataLoss> {
     let mut losses = Vec::new();
     for mut stake in stakes(cluster) {
         stake.slots = slots.iter().copied().filter(|slot| stake.slots.contains(slot)).collect();
@@ -118,7 +118,7 @@ pub fn require_no_copy(cluster: &mut ConnectedCluster) -> Result<(), Error> {
 }
 
 /// Returns the data that would be lost if a member dropped its dataset, as it does when reset or given a new master.
-pub fn of_dataset<C>(cluster: &ClusterSnapshot<C>, member: usize) -> Option<DataLoss> {
+pub fn of_dataset<C>(cluster: &ObservedCluster<C>, member: usize) -> Option<DataLoss> {
     let (node, info) = (cluster.node(member), &cluster.members[member].facts.info);
     let is_copy = match node.master.as_deref().map(|id| cluster.successor(id)) {
         None => false,
@@ -136,7 +136,7 @@ pub fn of_dataset<C>(cluster: &ClusterSnapshot<C>, member: usize) -> Option<Data
 }
 
 /// Returns the data lost if a node is removed right now and its replicas are reassigned.
-pub fn of_removal<C>(cluster: &ClusterSnapshot<C>, id: &str) -> Vec<DataLoss> {
+pub fn of_removal<C>(cluster: &ObservedCluster<C>, id: &str) -> Vec<DataLoss> {
     let own = stakes(cluster).into_iter().filter(|stake| cluster.absent[stake.absent].node.id == id);
     let members = cluster.find(id).into_iter().chain(cluster.replicas_of(id));
     own.map(|stake| stake.loss(cluster))
@@ -176,7 +176,7 @@ pub fn of_libraries(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::example;
+    use crate::observed::example;
 
     #[test]
     fn the_keys_of_a_replica_are_a_copy_only_if_its_master_is_known_to_have_keys() {

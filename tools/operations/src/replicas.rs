@@ -1,6 +1,6 @@
 //! Checks that a master's replicas are caught up before a failover, and that it has enough of them.
 
-use crate::snapshot::ClusterSnapshot;
+use crate::observed::ObservedCluster;
 use client::{Address, Client, ConnectConfig};
 use common::clock::wait_for;
 use common::{Error, InterruptCounter};
@@ -33,7 +33,7 @@ pub fn wait_caught_up(
 /// Returns the name of the minimum-replicas directive, if any, that the shard would violate without member `leaving`.
 /// Fails if the master does not report its limits.
 pub fn lacking<C>(
-    cluster: &ClusterSnapshot<C>,
+    cluster: &ObservedCluster<C>,
     master: usize,
     leaving: usize,
 ) -> Result<Option<&'static str>, Error> {
@@ -54,7 +54,7 @@ pub fn lacking<C>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::example;
+    use crate::observed::example;
 
     #[test]
     fn a_limit_that_a_master_does_not_tell_is_not_taken_for_zero() {

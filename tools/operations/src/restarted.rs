@@ -5,7 +5,7 @@
 //! node timeout, but until its first write, a returning replica can still take over with the missing keys.
 
 use crate::cluster::{ConnectedCluster, view_of};
-use crate::snapshot::{ClusterMember, ClusterSnapshot};
+use crate::observed::{ClusterMember, ObservedCluster};
 use client::topology::{ClusterNode, TopologyView};
 use client::{Client, ConnectConfig, InfoReply, Refusal};
 use common::Error;
@@ -24,7 +24,7 @@ struct ShardFacts<'a> {
 }
 
 impl<'a> ShardFacts<'a> {
-    fn of<C>(cluster: &'a ClusterSnapshot<C>, master: &'a ClusterMember<C>) -> ShardFacts<'a> {
+    fn of<C>(cluster: &'a ObservedCluster<C>, master: &'a ClusterMember<C>) -> ShardFacts<'a> {
         let others =
             cluster.members.iter().map(|other| (other.node.id.as_str(), &other.facts.info)).collect();
         ShardFacts {
@@ -106,7 +106,7 @@ pub fn require_complete_members(cluster: &mut ConnectedCluster, members: &[usize
     Ok(())
 }
 
-/// Like [`require_complete_members`], for a tool that has no snapshot of the cluster. It needs fewer permissions, and
+/// Like [`require_complete_members`], for a tool that has not read the whole cluster. It needs fewer permissions, and
 /// asks the replicas only if one is not connected.
 pub fn require_complete(master: &mut Client, info: &InfoReply, auth: &ConnectConfig) -> Result<(), Error> {
     let is_member = info.is_balas() && info.is_in_cluster();
@@ -129,7 +129,7 @@ pub fn require_complete(master: &mut Client, info: &InfoReply, auth: &ConnectCon
 
 /// Fails if a master may be waiting for node `id` to return with data that the master lacks. Forgetting that node could
 /// lose acknowledged writes.
-pub fn require_not_awaited<C>(cluster: &ClusterSnapshot<C>, id: &str) -> Result<(), Error> {
+pub fn require_not_awaited<C>(cluster: &ObservedCluster<C>, id: &str) -> Result<(), Error> {
     // A node that is not a replica may be the former master of any shard.
     let own_master = cluster.nodes().find(|node| node.id == id).and_then(|node| node.master.as_ref());
     let may_wait = |node: &ClusterNode| node.slot_count() > 0 && own_master.is_none_or(|own| *own == node.id);
@@ -165,7 +165,7 @@ pub fn require_not_awaited<C>(cluster: &ClusterSnapshot<C>, id: &str) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::example;
+    use crate::observed::example;
 
     #[test]
     fn a_replica_is_forgotten_only_if_its_master_does_not_need_it() {

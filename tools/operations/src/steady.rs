@@ -1,7 +1,7 @@
 //! Waits until failovers, gossip and atomic migrations have ended, so that the state of the cluster can be trusted.
 
 use crate::cluster::{ConnectedCluster, ConnectedNode};
-use crate::snapshot::{ClusterMember, ClusterSnapshot};
+use crate::observed::{ClusterMember, ObservedCluster};
 use crate::{losses, restarted};
 use client::topology::ClusterNode;
 use client::{Address, ConnectConfig};
@@ -29,7 +29,7 @@ pub fn wait_until(
 
 /// Returns the reason, if any, why slots cannot be moved or repaired right now. Slots left in the migrating or
 /// importing state are not an obstacle.
-pub fn obstacle<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn obstacle<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     missing_master(cluster)
         .or_else(|| role_in_dispute(cluster))
         .or_else(|| slot_in_dispute(cluster))
@@ -39,7 +39,7 @@ pub fn obstacle<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
 
 /// Returns the reason, if any, why the slots of unreachable masters cannot be reassigned yet, even though the user has
 /// agreed to lose their keys: a node that has those keys may still be running, or roles or slots are in dispute.
-pub fn obstacle_to_abandoning<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn obstacle_to_abandoning<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     running_absent(cluster)
         .or_else(|| reached_absent(cluster))
         .or_else(|| role_in_dispute(cluster))
@@ -48,14 +48,14 @@ pub fn obstacle_to_abandoning<C>(cluster: &ClusterSnapshot<C>) -> Option<String>
 
 /// Returns the reason, if any, why the cluster has not settled: there is an [`obstacle`], or the members disagree about
 /// the owner of a slot.
-pub fn disagreement<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn disagreement<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     obstacle(cluster)
         .or_else(|| (!cluster.agrees_about_slots()).then(|| "the nodes disagree about slots".into()))
 }
 
 /// Describes one of `members` that reports the cluster as down although all slots have an owner.
 pub fn not_serving<C>(
-    cluster: &ClusterSnapshot<C>,
+    cluster: &ObservedCluster<C>,
     members: impl IntoIterator<Item = usize>,
 ) -> Option<String> {
     let member = members.into_iter().find(|&member| !cluster.members[member].facts.is_cluster_ok())?;
@@ -87,14 +87,14 @@ pub fn handshake_of(
 }
 
 /// Describes an unreachable node that may have the only copy of some keys.
-pub fn missing_master<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn missing_master<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     let stake = losses::stakes(cluster).into_iter().next()?;
     Some(format!("{}, and {}", cluster.absent[stake.absent].error, stake.reason))
 }
 
 /// Describes a missing master, or one of its replicas, that is running but cannot be queried because it is loading, is
 /// busy or rejects our credentials.
-pub fn running_absent<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn running_absent<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
         let id = &cluster.absent[stake.absent].node.id;
         let in_shard = |node: &ClusterNode| node.id == *id || node.master.as_ref() == Some(id);
@@ -104,7 +104,7 @@ pub fn running_absent<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
 }
 
 /// Describes a master that we cannot reach, but that another node still can.
-fn reached_absent<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+fn reached_absent<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     losses::stakes(cluster).iter().find_map(|stake| {
         let ClusterNode { id, address, .. } = &cluster.absent[stake.absent].node;
         cluster
@@ -115,7 +115,7 @@ fn reached_absent<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
 
 /// Describes a synchronous master that is not serving keys. Such a master may have restarted without keys that a
 /// replica still has.
-fn waiting_master<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+fn waiting_master<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     cluster.members.iter().filter(|member| member.node.slot_count() > 0).find_map(|master| {
         let reason = restarted::waiting(master.facts.in_sync())?;
         Some(format!("{} {reason}", master.node.address))
@@ -124,7 +124,7 @@ fn waiting_master<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
 
 /// Describes a running atomic migration. It prevents planning, because its slots are about to change owners and their
 /// keys appear on both nodes.
-fn atomic_migration<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+fn atomic_migration<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     cluster.members.iter().filter(|member| member.node.is_master()).find_map(|master| {
         if let Some(reason) = master.facts.hidden_migration() {
             return Some(format!("{} migrates slots, and does not list them: {reason}", master.node.address));
@@ -140,7 +140,7 @@ fn atomic_migration<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
     })
 }
 
-fn role_in_dispute<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+fn role_in_dispute<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     cluster.members.iter().find_map(|ClusterMember { node, .. }| {
         let has_other_role = |observer: &&ClusterMember<C>| match observer.view.by_id(&node.id) {
             Some(line) => line.is_master() != node.is_master(),
@@ -152,7 +152,7 @@ fn role_in_dispute<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
 }
 
 /// Describes a slot that two masters claim. The cluster resolves this on its own, in favor of the higher config epoch.
-fn slot_in_dispute<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+fn slot_in_dispute<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     let claims = cluster.claims();
     cluster.masters().into_iter().find_map(|master| {
         let slot =

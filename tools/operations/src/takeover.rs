@@ -1,8 +1,8 @@
 //! Finds shards whose master is lost, and promotes a replica in each without the master's cooperation.
 
 use crate::cluster::{ConnectedCluster, ConnectedNode};
+use crate::observed::ObservedCluster;
 use crate::plan::recovery::{self, InSyncSetView, MasterLinkState, PromotionCandidate};
-use crate::snapshot::ClusterSnapshot;
 use client::topology::ClusterNode;
 use client::{Client, InfoReply, Value};
 use common::approval::{DataLoss, PlanApproval};
@@ -71,11 +71,11 @@ impl ClusterOutage {
     }
 }
 
-fn owners<C>(cluster: &ClusterSnapshot<C>) -> Vec<&ClusterNode> {
+fn owners<C>(cluster: &ObservedCluster<C>) -> Vec<&ClusterNode> {
     recovery::owners(cluster.members.iter().map(|member| &member.view))
 }
 
-fn lost_masters<C>(cluster: &ClusterSnapshot<C>) -> Vec<ClusterNode> {
+fn lost_masters<C>(cluster: &ObservedCluster<C>) -> Vec<ClusterNode> {
     owners(cluster).into_iter().filter(|owner| cluster.find(&owner.id).is_none()).cloned().collect()
 }
 
@@ -102,7 +102,7 @@ fn announced_offsets(cluster: &mut ConnectedCluster) -> Result<HashMap<String, u
 
 /// Returns a reason to believe that an unreachable master is still running, or that a replica has not reported all of
 /// its data.
-pub fn doubt<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
+pub fn doubt<C>(cluster: &ObservedCluster<C>) -> Option<String> {
     let is_replica = |owner: &&ClusterNode| {
         cluster.find(&owner.id).is_some_and(|member| !cluster.node(member).is_master())
     };
@@ -112,7 +112,7 @@ pub fn doubt<C>(cluster: &ClusterSnapshot<C>) -> Option<String> {
     lost_masters(cluster).iter().find_map(|master| sign_of_life(cluster, master))
 }
 
-fn sign_of_life<C>(cluster: &ClusterSnapshot<C>, master: &ClusterNode) -> Option<String> {
+fn sign_of_life<C>(cluster: &ObservedCluster<C>, master: &ClusterNode) -> Option<String> {
     let in_shard = |node: &ClusterNode| node.id == master.id || node.master.as_ref() == Some(&master.id);
     if let Some(absent) = cluster.absent.iter().find(|absent| in_shard(&absent.node) && absent.has_refused())
     {
@@ -211,7 +211,7 @@ fn fail_over(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::example;
+    use crate::observed::example;
 
     #[test]
     fn a_shard_is_lost_only_if_the_other_nodes_agree_about_each_of_its_absent_nodes() {

@@ -9,7 +9,7 @@ use client::topology::SlotRange;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// A snapshot of a deployment's state.
+/// A deployment's state at one moment.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct DeploymentOverview {
     pub kind: DeploymentKind,

@@ -5,7 +5,7 @@ use super::details::DetailSelection;
 use super::inspect::{DetailCollector, UNREQUESTED_MS};
 use super::link::{DENIED_PAUSE_MS, NodeConnection, OptionalReply};
 use super::overview::DeploymentKind;
-use super::rates::{CommandCounts, CounterHistory, CounterSnapshot, LatencyHistogram};
+use super::rates::{CommandCounts, CounterHistory, CounterSample, LatencyHistogram};
 use super::required_commands::RequiredCommandReport;
 use super::sample::{MIGRATION_SIGNS, NodeSample};
 use super::sentinel::{SentinelCapabilities, SentinelReplies};
@@ -170,7 +170,7 @@ impl NodeSampler {
             };
             sample.kind = DeploymentKind::of(&sample.info);
         }
-        let mut counters = CounterSnapshot { own_commands, ..self.counters(&sample.info) };
+        let mut counters = CounterSample { own_commands, ..self.counters(&sample.info) };
         if needs(Needs::OVERVIEW) {
             self.add_overview(&mut sample, &mut counters, query)?;
         } else if sample.kind == DeploymentKind::Sentinel {
@@ -194,23 +194,23 @@ impl NodeSampler {
         Ok(sample)
     }
 
-    fn counters(&self, info: &InfoReply) -> CounterSnapshot {
+    fn counters(&self, info: &InfoReply) -> CounterSample {
         let NodeConnection { commands, errors, .. } = &self.link;
         let at_ms = self.link.now_ms();
         let info = info.clone();
-        CounterSnapshot {
+        CounterSample {
             at_ms,
             info,
             own_commands: *commands,
             own_errors: errors.clone(),
-            ..CounterSnapshot::default()
+            ..CounterSample::default()
         }
     }
 
     fn add_overview(
         &mut self,
         sample: &mut NodeSample,
-        counters: &mut CounterSnapshot,
+        counters: &mut CounterSample,
         query: &NodeQuery,
     ) -> Result<(), ClientError> {
         sample.at_ms = counters.at_ms;

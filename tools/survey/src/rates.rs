@@ -146,9 +146,9 @@ pub(crate) fn error_counts(info: &InfoReply) -> impl Iterator<Item = (String, u6
     errors.filter_map(|(code, value)| Some((printable(code), attribute(value, ',', "count")?.parse().ok()?)))
 }
 
-/// A snapshot of a node's counters.
+/// A node's counters at one moment.
 #[derive(Clone, Default)]
-pub(crate) struct CounterSnapshot {
+pub(crate) struct CounterSample {
     pub at_ms: u64,
     pub info: InfoReply,
     /// How many of the commands counted in `info` came from this survey.
@@ -159,9 +159,9 @@ pub(crate) struct CounterSnapshot {
     pub commands: Option<BTreeMap<String, CommandCounts>>,
 }
 
-impl CounterSnapshot {
+impl CounterSample {
     /// Whether the node has neither restarted nor run CONFIG RESETSTAT since `earlier`.
-    fn continues(&self, earlier: &CounterSnapshot) -> bool {
+    fn continues(&self, earlier: &CounterSample) -> bool {
         let has_grown = |name: &str| self.info.number(name) >= earlier.info.number(name);
         self.info.text("run_id") == earlier.info.text("run_id")
             && ["total_commands_processed", "total_net_input_bytes", "total_connections_received"]
@@ -172,10 +172,10 @@ impl CounterSnapshot {
 
 /// The counters of a node during the last [`WINDOW_MS`], oldest first.
 #[derive(Default)]
-pub(crate) struct CounterHistory(VecDeque<CounterSnapshot>);
+pub(crate) struct CounterHistory(VecDeque<CounterSample>);
 
 impl CounterHistory {
-    pub(crate) fn push(&mut self, counters: CounterSnapshot) {
+    pub(crate) fn push(&mut self, counters: CounterSample) {
         if self.0.back().is_some_and(|last| !counters.continues(last)) {
             self.0.clear();
         }
@@ -200,7 +200,7 @@ impl CounterHistory {
         }
     }
 
-    /// Returns the shortest interval that ends at the latest snapshot and spans at least `INTERVAL_MIN_MS`.
+    /// Returns the shortest interval that ends at the latest sample and spans at least `INTERVAL_MIN_MS`.
     fn interval(&self) -> Option<CounterInterval<'_>> {
         let last = self.0.back()?;
         let first = self.0.iter().rfind(|first| first.at_ms + INTERVAL_MIN_MS <= last.at_ms)?;
@@ -210,7 +210,7 @@ impl CounterHistory {
     pub(crate) fn recent(&self) -> RecentActivity {
         let Some(shortest) = self.interval() else { return RecentActivity::default() };
         // If polling was interrupted, skip the counters from before the gap.
-        let is_recent = |first: &&CounterSnapshot| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
+        let is_recent = |first: &&CounterSample| first.at_ms + 2 * WINDOW_MS >= shortest.last.at_ms;
         let first = self.0.iter().find(is_recent).filter(|first| first.at_ms < shortest.first.at_ms);
         let window = CounterInterval { first: first.unwrap_or(shortest.first), ..shortest };
         let increase = |name| window.increase(name).map_or(0, |increase| increase as u64);
@@ -224,7 +224,7 @@ impl CounterHistory {
     }
 
     pub(crate) fn metrics(&self) -> NodeMetrics {
-        let Some(CounterSnapshot { info, .. }) = self.0.back() else { return NodeMetrics::default() };
+        let Some(CounterSample { info, .. }) = self.0.back() else { return NodeMetrics::default() };
         let memory_bytes = info.number("used_memory");
         let net_bytes_per_s = |name| decimal(info, name).map(|kib_per_s| kib_per_s * 1024.0);
         let mut metrics = NodeMetrics {
@@ -266,8 +266,8 @@ impl CounterHistory {
 }
 
 struct CounterInterval<'a> {
-    first: &'a CounterSnapshot,
-    last: &'a CounterSnapshot,
+    first: &'a CounterSample,
+    last: &'a CounterSample,
 }
 
 impl CounterInterval<'_> {
@@ -332,7 +332,7 @@ impl CounterInterval<'_> {
             return 1.0;
         }
         let increase = |of: fn(&CommandCounts) -> u64| {
-            let sum = |counters: &CounterSnapshot| -> f64 {
+            let sum = |counters: &CounterSample| -> f64 {
                 counters.commands.iter().flat_map(BTreeMap::values).map(|counts| of(counts) as f64).sum()
             };
             sum(self.last) - sum(self.first)
@@ -382,16 +382,16 @@ fn decimal(info: &InfoReply, name: &str) -> Option<f64> {
 mod tests {
     use super::*;
 
-    fn counters(at_ms: u64, run_id: &str, commands: u64, get: &[(u64, u64)]) -> CounterSnapshot {
+    fn counters(at_ms: u64, run_id: &str, commands: u64, get: &[(u64, u64)]) -> CounterSample {
         let info = InfoReply::parse(&format!("run_id:{run_id}\ntotal_commands_processed:{commands}\n"));
         let latency = [("get", get), ("info", &[(9000, at_ms)])]
             .map(|(name, calls)| (name.to_owned(), LatencyHistogram(calls.iter().copied().collect())));
-        CounterSnapshot {
+        CounterSample {
             at_ms,
             info,
             own_commands: at_ms / 500,
             latency: Some(latency.into()),
-            ..CounterSnapshot::default()
+            ..CounterSample::default()
         }
     }
 
@@ -436,11 +436,11 @@ mod tests {
                 "total_error_replies:1\nerrorstat_OOM:count={oom}\nerrorstat_MOVED:count={at_ms}\nerrorstat_NOPERM:count={own}"
             );
             let own_errors = [("NOPERM".to_owned(), own)].into();
-            history.push(CounterSnapshot {
+            history.push(CounterSample {
                 at_ms,
                 info: InfoReply::parse(&info),
                 own_errors,
-                ..CounterSnapshot::default()
+                ..CounterSample::default()
             });
             (history.metrics().errors_per_s, history.recent().errors.into_iter().collect::<Vec<_>>())
         };
@@ -462,7 +462,7 @@ mod tests {
                     moved + oom
                 );
                 let (info, commands) = (InfoReply::parse(&text), Some(CommandCounts::parse_all(&text)));
-                history.push(CounterSnapshot { at_ms, info, commands, ..CounterSnapshot::default() });
+                history.push(CounterSample { at_ms, info, commands, ..CounterSample::default() });
             }
             history.commands()["set"].recent.as_ref().map(|rates| rates.errors_per_s)
         };

@@ -169,7 +169,7 @@ fn note_directives(member: &mut ConnectedNode, own: &NodeSetup, gaps: &[MissingS
         }
         member.planned.insert(String::from_utf8_lossy(gap.name).into_owned(), value);
     }
-    // The snapshot has only the limits that are in effect already.
+    // The observed cluster has only the limits that are in effect already.
     for name in ["min-replicas-to-write", "min-replicas-max-lag", "min-sync-replicas"] {
         if let Some(value) =
             own.get(SetupCategory::Directive, name.as_bytes()).filter(|_| !member.planned.is_empty())

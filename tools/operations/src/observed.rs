@@ -102,7 +102,7 @@ impl AbsentNode {
     }
 }
 
-pub struct ClusterSnapshot<C> {
+pub struct ObservedCluster<C> {
     /// The reachable nodes: first the seed, then the rest in the order of the seed's CLUSTER NODES.
     pub members: Vec<ClusterMember<C>>,
     pub absent: Vec<AbsentNode>,
@@ -117,7 +117,7 @@ pub struct ClusterSnapshot<C> {
     pub(crate) received_slots: BTreeSet<u16>,
 }
 
-impl<C> ClusterSnapshot<C> {
+impl<C> ObservedCluster<C> {
     /// Whether `member` knows any other node in this cluster. A node that was reset does not, and may have joined
     /// another cluster.
     pub fn is_known_to(&self, member: &ClusterMember<C>) -> bool {
@@ -129,9 +129,9 @@ impl<C> ClusterSnapshot<C> {
         self.members.iter().filter_map(move |member| member.view.by_id(id))
     }
 
-    /// Builds a snapshot of nodes, which need not know each other yet.
-    pub fn from_members(members: Vec<ClusterMember<C>>, auth: &ConnectConfig) -> ClusterSnapshot<C> {
-        ClusterSnapshot {
+    /// Builds a cluster from nodes that need not know each other yet.
+    pub fn from_members(members: Vec<ClusterMember<C>>, auth: &ConnectConfig) -> ObservedCluster<C> {
+        ObservedCluster {
             members,
             absent: Vec::new(),
             auth: auth.clone(),
@@ -228,7 +228,7 @@ impl<C> ClusterSnapshot<C> {
     }
 }
 
-/// Builds snapshots for the table tests of this crate.
+/// Builds clusters for the table tests of this crate.
 #[cfg(test)]
 pub(crate) mod example {
     use super::*;
@@ -240,12 +240,12 @@ pub(crate) mod example {
 
     /// Each of `states` describes a node: `silent`, `failed` (silent, and flagged by the others), `refused`, or the
     /// fields of its INFO and settings, separated by spaces.
-    pub(crate) fn cluster(states: [&str; 3]) -> ClusterSnapshot<()> {
+    pub(crate) fn cluster(states: [&str; 3]) -> ObservedCluster<()> {
         let mut view = TopologyView::parse(NODES, &Address::default()).unwrap();
         for (node, _) in view.nodes.iter_mut().zip(states).filter(|(_, state)| *state == "failed") {
             node.flags.push("fail".into());
         }
-        let mut cluster = ClusterSnapshot::from_members(Vec::new(), &ConnectConfig::default());
+        let mut cluster = ObservedCluster::from_members(Vec::new(), &ConnectConfig::default());
         for (at, (node, state)) in view.nodes.iter().cloned().zip(states).enumerate() {
             let error = match state {
                 "silent" | "failed" => ClientError::NoAnswer { waited_s: 5 },
