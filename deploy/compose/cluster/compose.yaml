@@ -26,7 +26,7 @@ x-node: &node
     - "yes"
     - --cluster-node-timeout
     - "5000"
-    # With `auto`, no single failure loses an acknowledged write. Images up to 0.6 need `async` or `sync`.
+    # With `auto`, no single failure loses an acknowledged write.
     - --replication-mode
     - ${BALAS_REPLICATION_MODE:-auto}
     - --min-sync-replicas

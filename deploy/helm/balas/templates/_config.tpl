@@ -24,9 +24,9 @@ cluster-seeds {{ include "balas.name" . }}-nodes
 masteruser default
 {{- end }}
 # A master lets its replica take over before it stops.
-{{- /* This is the default of the server, but not in images up to 0.6. */}}
+{{- /* This is the default of the server. risks.yaml needs the line to notice an override. */}}
 shutdown-on-sigterm failover
-{{- /* `auto` is the default of the server. Images up to 0.6 would not start with that word. */}}
+{{- /* `auto` is the default of the server. */}}
 {{- if eq (toString .Values.replicationMode) "sync" }}
 replication-mode sync
 min-sync-replicas {{ int .Values.minSyncReplicas }}
