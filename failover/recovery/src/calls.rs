@@ -3,9 +3,10 @@
 
 use crate::address::Address;
 use crate::event::Facts;
+use crate::files::{Provenance, StartupFiles};
 use crate::lineage::{Lineage, LineageTerm};
 use crate::peers::{ADDRESSES_MAX, Peers};
-use crate::record::{MissingWrites, RestartRecord, StartupFiles};
+use crate::record::{MissingWrites, RestartRecord};
 use crate::save::FileFacts;
 use crate::state::Recovery;
 
@@ -33,8 +34,8 @@ impl Recovery {
     pub fn replicas_to_call(&self, files: &StartupFiles) -> &[Address] {
         let has_voters = self.is_cluster || self.last.rules.is_some();
         // A crash does not remove an AOF and leave the RDB file. If no file is left, only the replicas have the data.
-        let is_restored =
-            self.last.has_aof && !self.last.has_own_dump && matches!(files, StartupFiles::Dump { .. });
+        let is_restored = self.last.has_aof
+            && matches!(files, StartupFiles::Dump { provenance, .. } if *provenance != Provenance::Own);
         if has_voters || is_restored || self.missing_writes() == MissingWrites::None {
             &[]
         } else {

@@ -1,8 +1,8 @@
 //! The inputs and outputs of the state machine.
 
 use crate::address::Address;
+use crate::files::StartupFiles;
 use crate::lineage::{Lineage, LineageTerm};
-use crate::record::StartupFiles;
 use crate::rules::RestartRules;
 use crate::run::Run;
 
@@ -51,12 +51,6 @@ pub struct Startup {
     pub marker_ms: Option<i64>,
     /// This master has loaded only keys of other shards.
     pub is_other_shard: bool,
-    /// The RDB file's size and modification time.
-    pub dump_id: Option<String>,
-    /// An operator has replaced the RDB file that was loaded.
-    pub is_dump_replaced: bool,
-    /// The RDB file is the one that the previous process had beside its journal.
-    pub is_dump_own: bool,
     /// The dataset is empty, but the RDB file is not.
     pub has_unloaded_dump: bool,
 }
@@ -144,8 +138,6 @@ pub enum Event<'a> {
         is_full: bool,
         has_dump: bool,
     },
-    /// A full sync has left an RDB file with this size and modification time.
-    SyncFileWritten(Option<&'a str>),
     /// The master's stream is being applied.
     Linked,
     /// A command of the master has failed, possibly within a transaction.
@@ -164,6 +156,8 @@ pub enum Decision {
     MarkerUsed,
     /// This node's dataset no longer overrides its master's.
     RestoreOverruled,
+    /// An operator has replaced this replica's files, but its master's dataset overrides them.
+    ReplicaFilesReplaced,
     /// Another node knows the replication ID, so keep the recent writes for it.
     KeepBacklog,
     /// The loaded RDB file is at this position.

@@ -2,6 +2,7 @@
 
 use crate::address::Address;
 use crate::event::Facts;
+use crate::files::KnownDump;
 use crate::lineage::LineageTerm;
 use crate::peers::ADDRESSES_MAX;
 use crate::record::{RestartRecord, ShutdownKind};
@@ -11,6 +12,7 @@ use crate::state::{Recovery, Role};
 #[derive(Clone, Debug, Default)]
 pub struct FileFacts {
     pub dump_point: Option<LineageTerm>,
+    pub dump: KnownDump,
     /// The dataset has not changed since the RDB file was saved.
     pub is_saved: bool,
     /// The files contain every write that this node has acknowledged in its synchronous shard.
@@ -54,7 +56,7 @@ impl Recovery {
             served_ms: self.served_ms,
             was_master: self.was_master || !self.is_replica(),
             is_cache: !self.has_persistent_peer.unwrap_or(!self.last.is_cache) && !facts.persists(),
-            sync_file: self.sync_file.clone(),
+            dump: files.dump,
             is_unchanged: !facts.persists() && files.is_saved,
             peers: self.peers.clone(),
             shares_password: self.shares_password,

@@ -1,18 +1,29 @@
-//! Startup: compares the loaded files with the previous process's record.
+//! Startup: decides what the loaded files mean for this node's role and lineage. `testdata/start` has examples.
 
 use crate::address::Address;
 use crate::event::{Cx, Decision, Facts, Startup};
-use crate::found_files::{FileKind, FoundFiles};
+use crate::files::{Provenance, StartupFiles};
+use crate::found_files::{FoundFiles, RestartAssessment};
 use crate::history::Position;
 use crate::lineage::{FileOrigin, LineageTerm};
-use crate::record::{MissingWrites, RestartAssessment, StartupFiles};
+use crate::record::MissingWrites;
 use crate::state::{FileClaim, LoadedFiles, Master, OperatorOverride, Recovery, Replica, Role};
 
 impl Recovery {
-    /// Whether the RDB file with this size and modification time is a leftover from a full sync that would become the
-    /// shard's dataset if loaded. Such a file should be skipped, because it may be months old.
-    pub fn is_leftover_dump(&self, facts: &Facts, dump_id: Option<&str>) -> bool {
-        (!self.is_replica() || self.last.was_master) && !facts.persists() && self.last.is_sync_file(dump_id)
+    /// Whether the RDB file is a leftover from a full sync that would become the shard's dataset if loaded. Such a file
+    /// should be skipped, because it may be months old.
+    pub fn is_leftover_dump(&self, facts: &Facts, provenance: Provenance) -> bool {
+        (!self.is_replica() || self.last.was_master)
+            && !facts.persists()
+            && provenance == Provenance::LeftByFullSync
+    }
+
+    /// Whether an operator has copied the RDB file here since this node handed over its role and stopped. The operator may
+    /// still take the node for the master, but its successor's data would replace that file.
+    pub fn is_dump_after_handover(&self, provenance: Provenance) -> bool {
+        self.last.has_handed_over
+            && !self.last.lineage.is_blank
+            && provenance == Provenance::Foreign { is_copy: true }
     }
 
     /// Whether an RDB file with data should replace the loaded AOF, because the shard has never had any.
@@ -58,13 +69,18 @@ impl Recovery {
     }
 
     pub(crate) fn finish_loading(&mut self, cx: &mut Cx<'_>, startup: &Startup) {
-        self.last.has_other_dump |= startup.is_dump_replaced;
-        self.last.has_own_dump = startup.is_dump_own;
         let (last, facts, files) = (&self.last, cx.facts, &startup.files);
-        let FoundFiles { kind, point, is_known, is_intact, mut restart } =
-            FoundFiles::classify(last, startup, facts);
-        restart.lineage.origin = kind.origin(self.is_replica());
-        restart.is_provisional &= kind != FileKind::Marked;
+        let FoundFiles { point, is_known, is_intact, mut restart } = FoundFiles::assess(last, startup, facts);
+        if startup.marker_ms.is_some() {
+            restart.lineage.origin = FileOrigin::Restored;
+            restart.is_provisional = false;
+        } else if self.is_replica() && restart.lineage.origin != FileOrigin::Restored {
+            if restart.lineage.origin == FileOrigin::Replaced && !last.lineage.is_blank {
+                cx.out.push(Decision::ReplicaFilesReplaced);
+            }
+            // When datasets are compared, a replica's files matter only if they are restored.
+            restart.lineage.origin = FileOrigin::Own;
+        }
         let is_restored_master = restart.lineage.origin == FileOrigin::Restored && !self.is_replica();
         self.loaded = LoadedFiles {
             at_ms: Some(facts.now_ms),
@@ -81,13 +97,13 @@ impl Recovery {
         // Without a record, the files are the only evidence that the dataset is not blank.
         let has_past = match files {
             StartupFiles::Missing => false,
-            StartupFiles::Dump { point } => point.is_some() && !last.lineage.is_blank,
+            StartupFiles::Dump { point, .. } => point.is_some() && !last.lineage.is_blank,
             StartupFiles::Aof { .. } => startup.has_unloaded_dump,
         };
         self.blank_until.take_if(|_| facts.has_data || has_past);
         self.last_override = startup.marker_ms.map_or(OperatorOverride::None, OperatorOverride::UnusedMarker);
         if self.is_replica() {
-            self.start_as_replica(facts, startup, is_known);
+            self.start_as_replica(facts, files, is_known);
         } else {
             self.start_as_master(cx, files, &mut restart);
         }
@@ -122,10 +138,9 @@ impl Recovery {
     }
 
     /// `is_known` means that the files belong to a recorded term.
-    fn start_as_replica(&mut self, facts: &Facts, startup: &Startup, is_known: bool) {
+    fn start_as_replica(&mut self, facts: &Facts, files: &StartupFiles, is_known: bool) {
         let last = &self.last;
-        let is_current = facts.persists()
-            || last.is_last_dataset(&startup.files) && !last.is_sync_file(startup.dump_id.as_deref());
+        let is_current = facts.persists() || last.is_last_dataset(files);
         if let Role::Replica(replica) = &mut self.role
             && is_known
             && is_current
@@ -160,8 +175,20 @@ impl Recovery {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::tests::{aof, dump, record};
+    use crate::record::tests::record;
     use crate::{Event, History};
+
+    fn dump(point: &str) -> StartupFiles {
+        StartupFiles::Dump { point: LineageTerm::parse(point), provenance: Provenance::Unknown }
+    }
+
+    fn aof(point: &str, is_sealed: bool) -> StartupFiles {
+        StartupFiles::Aof {
+            point: LineageTerm::parse(point),
+            quiet: is_sealed.then_some(0..0),
+            is_damaged: false,
+        }
+    }
 
     /// Starts a process, whose first replication ID is `n`, and describes its state.
     fn start(lines: &str, files: StartupFiles, options: &str) -> String {

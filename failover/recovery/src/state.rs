@@ -36,7 +36,6 @@ pub struct Recovery {
     pub(crate) blank_until: Option<u64>,
     /// Whether any master or replica of this process may persist its data. `None` until one has connected.
     pub(crate) has_persistent_peer: Option<bool>,
-    pub(crate) sync_file: Option<String>,
     pub(crate) shares_password: bool,
 }
 
@@ -179,7 +178,6 @@ impl Recovery {
             },
             was_master: last.was_master,
             blank_until: (last.lineage.is_blank || last.lineage.terms.is_empty()).then_some(0),
-            sync_file: last.sync_file.clone(),
             shares_password: last.shares_password,
             last,
             ..Recovery::default()

@@ -66,9 +66,6 @@ impl Recovery {
                 // mistake that file for data to import.
                 self.become_copy(facts, master, lineage.is_blank && !has_dump);
             }
-            Event::SyncFileWritten(id) => {
-                self.sync_file = id.filter(|_| !facts.persists()).map(str::to_owned)
-            }
             Event::Linked => self.change_replica(|replica| {
                 replica.consent = Consent::Undecided;
                 replica.was_linked = true;

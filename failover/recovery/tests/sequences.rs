@@ -15,8 +15,8 @@
 
 use balas_recovery::sim::{SimulatedServer, StartAs};
 use balas_recovery::{
-    Address, Event, Facts, FileFacts, FileOrigin, LineageTerm, PreserveReason, RestartRecord, RestartRules,
-    Startup, StartupFiles,
+    Address, Event, Facts, FileFacts, FileOrigin, LineageTerm, PreserveReason, Provenance, RestartRecord,
+    RestartRules, Startup, StartupFiles,
 };
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -309,7 +309,7 @@ impl Shard {
             }
         }
         let files = node.file.clone().map_or(StartupFiles::Missing, |file| match file.is_sealed {
-            None => StartupFiles::Dump { point: file.point },
+            None => StartupFiles::Dump { point: file.point, provenance: Provenance::Unknown },
             Some(is_sealed) => {
                 StartupFiles::Aof { point: file.point, quiet: is_sealed.then_some(0..0), is_damaged: false }
             }

@@ -31,7 +31,7 @@ pub(crate) fn point_in(path: &str) -> Option<LineageTerm> {
 }
 
 /// Returns when the snapshot in an RDB file began, if the file was created at that time, so that it is not a copy.
-pub fn saved_at(path: &str) -> Option<SystemTime> {
+pub(crate) fn saved_at(path: &str) -> Option<SystemTime> {
     /// How far apart two times of the same moment can be.
     const SAME_MOMENT_SECONDS: u64 = 2;
     let created = fs::metadata(path).ok().filter(fs::Metadata::is_file)?.created().ok()?;

@@ -13,7 +13,7 @@ pub struct FileId {
 
 impl FileId {
     /// Returns `None` unless `path` is a readable regular file.
-    pub fn of(path: impl AsRef<Path>) -> Option<FileId> {
+    pub(crate) fn of(path: impl AsRef<Path>) -> Option<FileId> {
         const TAIL_BYTES: u64 = 4096;
         let file = path.as_ref().is_file().then(|| File::open(path).ok())??;
         let metadata = file.metadata().ok()?;
@@ -30,12 +30,12 @@ impl FileId {
     }
 
     /// Returns the length and a checksum of the last bytes, which include an RDB file's own CRC. A copy has the same digest.
-    pub fn digest(&self) -> &str {
+    pub(crate) fn digest(&self) -> &str {
         &self.digest
     }
 
     /// Returns the length and the modification time, which change with `touch`.
-    pub fn stamp(&self) -> String {
+    pub(crate) fn stamp(&self) -> String {
         format!("{}:{}", self.digest.split(':').next().unwrap_or_default(), self.modified)
     }
 }

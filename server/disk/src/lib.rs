@@ -7,6 +7,7 @@
 //! - [`Disk::snapshots`] takes snapshots without forking, in a given [`SnapshotFormat`].
 //! - [`Disk::saves`] holds the results of recent saves.
 //! - [`Disk::current`] records whether the RDB file or the AOF is newer, and [`Disk::plan_start`] acts on that.
+//!   It also says [whose RDB file](StartPlan::provenance) it has found.
 //!
 //! [`DatasetLoader`] loads RDB files, and [`SlotSnapshotter`] serializes single slots for a migration.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -24,13 +25,14 @@ mod snapshot;
 mod aof;
 mod old_files;
 mod locks;
+mod provenance;
 mod start;
 mod switch;
 
 pub use aof::{Aof, ParsedSeal, RewriteRequestOutcome, SyncMark};
 pub use current::{CurrentFiles, DataFile, StopFacts};
 pub use dialect::{AofBaseContents, warn_if_ambiguous};
-pub use dump_file::{has_data, saved_at};
+pub use dump_file::has_data;
 pub use error::LoadError;
 pub use file_id::FileId;
 pub use file_names::aof_names;
@@ -44,7 +46,7 @@ pub use snapshot::{
     DatasetLoader, KeyEncodingOptions, OpenSlotKeeper, RdbMetadata, SlotSnapshotter, SnapshotFormat,
     SnapshotPurpose, SnapshotRecipient, StagedDataset, log_caveats,
 };
-pub use start::{DumpOrigin, StartKind, StartPlan};
+pub use start::{StartKind, StartPlan};
 
 use config::Config;
 use dialect::DirDialect;
@@ -70,6 +72,7 @@ pub struct Disk {
     /// Held while the AOF is locked at runtime, which CONFIG SET and BGREWRITEAOF can attempt together.
     claiming: Mutex<()>,
     old_files: old_files::OldFileArchive,
+    known_dump: Mutex<recovery::KnownDump>,
     /// A filter for the keys loaded from RDB files. Set only by `check-config`.
     pub key_filter: OnceLock<KeyFilter>,
 }
@@ -105,6 +108,7 @@ impl Disk {
             current: saves.current.clone(),
             saves,
             old_files: Default::default(),
+            known_dump: Mutex::default(),
             key_filter: OnceLock::new(),
         }
     }

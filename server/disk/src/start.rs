@@ -7,12 +7,15 @@ use crate::current::aof_files;
 use crate::current::choice::{FoundAof, Persistence, choose};
 use crate::current::record::{Current, RecordFile};
 use crate::locks::{LockedAof, StartLocks};
+use crate::provenance::identify;
 use crate::{DataFile, Disk, LoadError, digest_of, has_data};
 use accept::Conversion;
 use config::Settings;
 use explain::explain;
 use persistence::aof::AofFileNames;
+use recovery::Provenance;
 use std::cell::RefCell;
+use std::time::SystemTime;
 use threads::ExclusiveProof;
 
 /// Why an operator's choice may override the usual one.
@@ -27,14 +30,6 @@ pub enum StartKind {
     Revert,
 }
 
-/// Whether the RDB file is the one that this server has left, as far as the journal's record shows.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum DumpOrigin {
-    Unknown,
-    Own,
-    Replaced,
-}
-
 /// What a start does with the data files.
 pub struct StartPlan {
     pub loads: DataFile,
@@ -42,7 +37,8 @@ pub struct StartPlan {
     pub source: Option<AofFileNames>,
     /// Redis would load the RDB file, so that file is loaded if `source` cannot be.
     pub may_fall_back: bool,
-    pub dump_origin: DumpOrigin,
+    /// Whose RDB file is in the data directory. In a revert, which loads another, it is unknown.
+    pub provenance: Provenance,
     /// What an operator should know about the choice.
     pub warnings: Vec<String>,
     /// `None` in a revert, which preserves all files itself.
@@ -74,7 +70,7 @@ impl StartPlan {
             loads: DataFile::Aof,
             source: Some(crate::aof_names(settings)),
             may_fall_back: false,
-            dump_origin: DumpOrigin::Unknown,
+            provenance: Provenance::Unknown,
             warnings: Vec::new(),
             found: None,
             locks: RefCell::default(),
@@ -114,12 +110,14 @@ impl FoundFiles {
 }
 
 impl Disk {
-    /// Decides which file to load. This can change `appendfilename`, and suspend the journal.
+    /// Decides which file to load. This can change `appendfilename`, and suspend the journal. `recorded_at` is when the
+    /// previous process last saved its restart record.
     pub fn plan_start(
         &self,
         proof: ExclusiveProof<'_>,
         locks: StartLocks,
         kind: StartKind,
+        recorded_at: Option<SystemTime>,
     ) -> Result<StartPlan, LoadError> {
         self.apply_locks(proof, &locks)?;
         let settings = &*self.config.settings_shared();
@@ -157,17 +155,17 @@ impl Disk {
         // The choice for a running server is no news.
         let is_quiet = kind == StartKind::FirstImport || source.is_some_and(|source| source.file.is_busy());
         let is_own = locks.journal.file.read().is_some_and(|record| record.port == settings.own_port());
-        let dump_origin = match found.journal.filter(|_| is_own && configured != Persistence::None) {
-            Some(FoundAof { current: Some(_), .. }) => DumpOrigin::Own,
-            Some(_) if loads == DataFile::Dump && has_data(&settings.dbfilename) => DumpOrigin::Replaced,
-            _ => DumpOrigin::Unknown,
-        };
+        // An AOF that is loaded instead can come from a later run than the journal, which may have saved the RDB file.
+        let is_evidence = |journal: &FoundAof| journal.current.is_some() || loads == DataFile::Dump;
+        let own_journal =
+            found.journal.filter(|_| is_own && configured != Persistence::None).filter(is_evidence);
+        let known = self.known_dump.lock().clone();
         Ok(StartPlan {
             loads,
             source: source.map(|source| source.names.clone()),
             may_fall_back: kind != StartKind::Restore
                 && (loads == DataFile::Journal || !settings.aof_enabled),
-            dump_origin,
+            provenance: identify(&settings.dbfilename, &known, recorded_at, own_journal),
             warnings: if is_quiet { Vec::new() } else { explain(settings, &locks, &found, loads) },
             found: Some(found),
             locks: RefCell::new(Some(locks)),

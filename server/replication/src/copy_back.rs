@@ -9,7 +9,7 @@ use config::strerror;
 use disk::{Discarded, FileRetention, LoadError};
 use os::log;
 use persistence::storage::{TemporaryFile, sync_dir};
-use recovery::{Address, PreserveReason, StartupFiles};
+use recovery::{Address, PreserveReason, Provenance, StartupFiles};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -98,6 +98,6 @@ impl Replication {
         }
         // Loading skipped the expired keys, but the replicas that resume from this offset still have them.
         self.data.log_own(sole, loaded.expired.iter().map(|(db, key)| (*db, [&b"DEL"[..], key])));
-        Ok(StartupFiles::Dump { point: Some(position.point()) })
+        Ok(StartupFiles::Dump { point: Some(position.point()), provenance: Provenance::Own })
     }
 }

@@ -203,6 +203,7 @@ impl Replication {
         run_id: String,
     ) -> Replication {
         let (recorder, last) = recorder::RestartRecorder::open(&shared.config);
+        disk.inherit_dump(last.dump.clone());
         let settings = shared.config.settings_shared();
         let configured = settings.replicaof.as_ref().map(|(host, port)| Address::new(host, *port));
         let recovery = Recovery::new(data.history().get(), settings.cluster_enabled, last, configured);

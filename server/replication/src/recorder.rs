@@ -5,11 +5,10 @@
 use crate::Replication;
 use crate::record_file::{self, RecordFile};
 use config::Config;
-use disk::FileId;
 use parking_lot::Mutex;
 use recovery::{Address, Event, FileFacts, Recovery, RestartRecord, RestartRules, Standing};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use threads::{ExclusiveProof, WakeSignal};
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -37,10 +36,6 @@ impl RestartRecorder {
         if settings.cluster_enabled && !settings.dir.join(&settings.cluster_config_file).exists() {
             last = last.for_new_node();
         }
-        last.has_other_dump = last
-            .dump_digest
-            .as_ref()
-            .is_some_and(|known| FileId::of(&settings.dbfilename).is_some_and(|now| now.digest() != known));
         let recorder = RestartRecorder {
             file: Mutex::new(Some(file)),
             saved_rules: Mutex::new(last.rules),
@@ -157,6 +152,7 @@ impl Replication {
             is_final || self.syncs_without_exception() && self.disk.aof().durable_offset().is_some();
         FileFacts {
             dump_point: self.disk.saves().dump_point(),
+            dump: self.disk.known_dump(),
             is_saved: self.data.changes() == self.disk.saves().changes_at_save(),
             is_intact: is_intact && is_durable,
         }
@@ -183,23 +179,13 @@ impl Replication {
         let lacks_point =
             !settings.appendonly && record.files_at.as_ref().is_some_and(|point| point.end == 0);
         if lacks_point || has_handed_over {
-            record.dump_digest = self.disk.dump_id().map(|id| id.digest().to_owned());
+            record.dump.at_stop = self.disk.dump_at_stop();
         }
         file.store(&settings, Some(record));
     }
 
-    /// Whether an operator has put an RDB file with data here since this node handed over its role and stopped. The
-    /// operator may still take the node for the master, but its successor's data would replace that file.
-    pub fn has_dump_for_former_master(&self) -> bool {
-        let settings = self.settings();
-        let dump = &settings.dbfilename;
-        let is_expected = |id: FileId| {
-            let recovery = self.recovery();
-            let last = recovery.last();
-            !last.has_handed_over || last.lineage.is_blank || last.dump_digest.as_deref() == Some(id.digest())
-        };
-        // Redis or Valkey may have run in this directory since.
-        let is_saved_here = || disk::saved_at(dump) > record_file::written_at(&settings);
-        !FileId::of(dump).is_none_or(is_expected) && !is_saved_here() && disk::has_data(dump)
+    /// Returns when the restart record was last saved.
+    pub fn recorded_at(&self) -> Option<SystemTime> {
+        record_file::written_at(&self.settings())
     }
 }

@@ -3,9 +3,9 @@
 use crate::Replication;
 use cluster_bus::{NodeId, ReplicationStatus};
 use config::NoFailoverMode;
-use disk::{DumpOrigin, RestoreMarker};
+use disk::RestoreMarker;
 use os::{clock, log, random};
-use recovery::{Decision, Event, Facts, Lineage, Recovery, Run, Startup, StartupFiles};
+use recovery::{Decision, Event, Facts, Lineage, Provenance, Recovery, Run, Startup, StartupFiles};
 use session::PauseOwner;
 use std::ops::Deref;
 use std::path::Path;
@@ -89,6 +89,11 @@ impl Replication {
             Decision::RestoreOverruled => log::warning(
                 "The earlier restore or recovery of this node no longer overrides the data of its master",
             ),
+            Decision::ReplicaFilesReplaced => log::warning(&format!(
+                "WARNING: The data files were replaced, but this node is a replica, so its master's data overrides them. \
+                 To restore them in the whole shard, stop this node, put them back, and create the file {}.",
+                disk::BACKUP_MARK
+            )),
             Decision::Violation(number) => log::warning(&format!(
                 "Invariant {number} of the restart rules does not hold. Please report this bug"
             )),
@@ -137,9 +142,8 @@ impl Replication {
     }
 
     /// See [`Recovery::is_leftover_dump`].
-    pub fn has_leftover_dump(&self) -> bool {
-        let dump_id = self.disk.dump_id().map(|id| id.stamp());
-        self.ask(|recovery, facts| recovery.is_leftover_dump(facts, dump_id.as_deref()))
+    pub fn is_leftover_dump(&self, provenance: Provenance) -> bool {
+        self.ask(|recovery, facts| recovery.is_leftover_dump(facts, provenance))
     }
 
     /// Whether the RDB file should be imported: it contains data, and this node's shard has never had any. Requires:
@@ -175,7 +179,6 @@ impl Replication {
         files: &StartupFiles,
         marker: Option<RestoreMarker>,
         is_other_shard: bool,
-        dump_origin: DumpOrigin,
     ) {
         let settings = self.settings();
         if let StartupFiles::Aof { quiet, .. } = files {
@@ -185,25 +188,11 @@ impl Replication {
             files: files.clone(),
             marker_ms: marker.as_ref().map(|marker| marker.created_ms),
             is_other_shard,
-            dump_id: self.disk.dump_id().map(|id| id.stamp()),
-            is_dump_replaced: dump_origin == DumpOrigin::Replaced,
-            is_dump_own: dump_origin == DumpOrigin::Own,
             has_unloaded_dump: settings.appendonly
                 && !self.has_data()
                 && disk::has_data(&settings.dbfilename),
         };
         self.begin_role(proof, Event::Loaded(&startup));
-        if self.is_replica()
-            && marker.is_none()
-            && self.has_data()
-            && self.recovery().last().is_replaced_by(files)
-        {
-            log::warning(&format!(
-                "WARNING: The data files were replaced, but this node is a replica, so its master's data overrides them. \
-                 To restore them in the whole shard, stop this node, put them back, and create the file {}.",
-                disk::BACKUP_MARK
-            ));
-        }
     }
 
     /// Uses up the restore marker once this node is confirmed as the master.

@@ -56,7 +56,7 @@ impl Replication {
             std::fs::remove_file(&settings.dbfilename)?;
         }
         self.disk.saves().note_own_dump(&self.settings(), self.data.history());
-        self.step(Event::SyncFileWritten(self.disk.dump_id().map(|id| id.stamp()).as_deref()));
+        self.disk.note_received_dump();
         Ok(replaced)
     }
 

@@ -6,7 +6,7 @@ use super::shard::{
 use balas_tests::server::Server;
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 #[test]
 fn a_successor_that_restarts_empty_waits_for_its_predecessor() {
@@ -268,6 +268,29 @@ fn the_file_of_a_full_sync_brings_no_keys_back_into_a_cache() {
             shard.assert_keys(&[]);
         });
     }
+}
+
+#[test]
+fn a_cache_loads_the_file_of_a_full_sync_only_after_touch() {
+    let mut shard = Shard::in_cluster(NO_TIMEOUT_MS, "enable-debug-command yes");
+    shard.second.terminate();
+    shard.first.ok(&["DEBUG", "CHANGE-REPL-ID"]);
+    shard.second.restart();
+    shard.assert_keys(&["{b}old"]);
+    wait_until("the failover begins", SOON, || shard.second.ask_line("CLUSTER FAILOVER") == "OK");
+    wait_until("the roles have changed", SOON, || shard.first.is_linked());
+    shard.first.terminate();
+    // The second start relies on the record of a process that has received no file.
+    for _ in 0..2 {
+        shard.second.restart();
+        assert_eq!(shard.second.info("rdb_last_load_keys_loaded"), "0");
+    }
+    assert!(shard.second.log().contains("run `touch dump.rdb`"));
+    shard.second.terminate();
+    let dump = fs::File::open(shard.second.dir.join("dump.rdb")).expect("a dump");
+    dump.set_modified(SystemTime::now()).expect("a time");
+    shard.second.restart();
+    assert_eq!(shard.second.info("rdb_last_load_keys_loaded"), "1");
 }
 
 #[test]

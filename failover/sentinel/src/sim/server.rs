@@ -5,7 +5,7 @@ use super::single_failure::Roster;
 use super::world::Host;
 use crate::{Address, Group, MonitoredServerStatus, SentinelWatch, StartRole};
 use recovery::sim::{SimulatedServer, StartAs};
-use recovery::{Event, Facts, FileFacts, Run, Startup, StartupFiles};
+use recovery::{Event, Facts, FileFacts, Provenance, Run, Startup, StartupFiles};
 
 /// The connection of a replica to its master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,7 +93,9 @@ impl Server {
         let (process, offset) = (&mut self.process, writes.offset(self.data));
         let files = match dir {
             Dir::Intact => process.aof_at(offset),
-            Dir::Behind(_) => StartupFiles::Dump { point: process.point_at(offset) },
+            Dir::Behind(_) => {
+                StartupFiles::Dump { point: process.point_at(offset), provenance: Provenance::Unknown }
+            }
             Dir::WithoutData | Dir::Lost => StartupFiles::Missing,
         };
         process.record.take_if(|_| dir == Dir::Lost);

@@ -22,7 +22,7 @@ use persistence::rdb::{Reader, UnsupportedData, has_magic};
 use persistence::storage::{DiskStorage, Storage};
 use protocol::request::{ParseOutcome, RequestLimits, RequestParser};
 use protocol::{ArgVec, Argv, ErrorKind, Slot};
-use recovery::StartupFiles;
+use recovery::{Provenance, StartupFiles};
 use session::{CommandFailure, ExclusiveAccess, Session};
 use stats::ThreadStats;
 use std::cell::RefCell;
@@ -82,8 +82,8 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
 
     /// Loads the RDB file, and starts a new AOF from it if the AOF is on. Calls `accept` between these steps, after which
     /// the files must be in the working directory, without an AOF.
-    pub fn start_from_dump(&self, accept: &Accept<'_>) -> Result<StartupFiles, LoadError> {
-        let files = self.load_dump()?;
+    pub fn start_from_dump(&self, start: &StartPlan, accept: &Accept<'_>) -> Result<StartupFiles, LoadError> {
+        let files = self.load_dump(start.provenance)?;
         accept(DataFile::Dump)?;
         if self.server.settings().aof_enabled
             && !self.server.config.is_check
@@ -112,14 +112,14 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     pub fn start_from_aof(&self, start: &StartPlan, accept: &Accept<'_>) -> Result<StartupFiles, LoadError> {
         let LoadedAof { found, seal, is_in_last_file } = match self.load_aof() {
             Ok(Some(loaded)) => loaded,
-            Ok(None) => return self.start_from_dump(accept),
+            Ok(None) => return self.start_from_dump(start, accept),
             Err(error) if start.may_fall_back && !(self.server.config.is_check && error.is_check_only()) => {
                 let (dir, dump) = (&self.names.dir, &self.settings.dbfilename);
                 log::warning(&format!(
                     "WARNING: {dir} cannot be loaded, so the older {dump} is loaded instead. {error}"
                 ));
                 self.discard_loaded();
-                return self.start_from_dump(accept);
+                return self.start_from_dump(start, accept);
             }
             Err(error) => return Err(error),
         };
@@ -128,7 +128,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
                 "The AOF has never contained a key, but {} has data: it replaces the AOF.",
                 self.settings.dbfilename
             ));
-            return self.start_from_dump(accept);
+            return self.start_from_dump(start, accept);
         }
         accept(start.loads)?;
         let (end, is_cut) = if self.names == aof_names(&self.server.settings()) {
@@ -492,7 +492,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
     }
 
     /// Loads the RDB file, if it exists.
-    fn load_dump(&self) -> Result<StartupFiles, LoadError> {
+    fn load_dump(&self, provenance: Provenance) -> Result<StartupFiles, LoadError> {
         let path = &self.dump;
         if !has_dump(path)? {
             return Ok(StartupFiles::Missing);
@@ -505,7 +505,7 @@ impl<'a, S: Storage> DataDirLoader<'a, S> {
         })?;
         let position = self.resume_history(&loaded);
         log::notice(&format!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64()));
-        Ok(StartupFiles::Dump { point: position.map(|position| position.point()) })
+        Ok(StartupFiles::Dump { point: position.map(|position| position.point()), provenance })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use commands::DataDirLoader;
 use config::Settings;
-use disk::{BACKUP_MARK, DataFile, DumpOrigin, LoadError, RestoreMarker, StartKind, StartLocks, StartPlan};
+use disk::{BACKUP_MARK, DataFile, LoadError, RestoreMarker, StartKind, StartLocks, StartPlan};
 use node::Server;
 use persistence::aof::AofFileNames;
 use persistence::storage::{DiskStorage, Storage};
@@ -61,7 +61,7 @@ pub fn load(
     };
     let is_other_shard = !server.replication.is_replica() && has_only_foreign_keys(server);
     let exclusive = server.gate.enter_exclusive();
-    server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard, plan.dump_origin);
+    server.replication.note_start(exclusive.proof(), &files, marker, is_other_shard);
     server.disk.finish_start(exclusive.proof(), &plan);
     drop(exclusive);
     let copy = server.replication.copy_back(&sole, &files, &admit_clients)?;
@@ -70,7 +70,7 @@ pub fn load(
     }
     let exclusive = server.gate.enter_exclusive();
     if let Some(files) = &copy {
-        server.replication.note_start(exclusive.proof(), files, None, false, DumpOrigin::Own);
+        server.replication.note_start(exclusive.proof(), files, None, false);
     }
     server.replication.watched().inspect(|watched| watched.loaded(exclusive.proof()));
     server.replication.record_start(exclusive.proof());
@@ -100,10 +100,11 @@ pub(super) fn plan_start(
         () if is_marked => StartKind::Restore,
         () => StartKind::Plain,
     };
-    let plan = server.disk.plan_start(server.gate.enter_exclusive().proof(), locks, kind)?;
+    let recorded_at = server.replication.recorded_at();
+    let plan = server.disk.plan_start(server.gate.enter_exclusive().proof(), locks, kind, recorded_at)?;
     if kind == StartKind::Plain
         && plan.loads == DataFile::Dump
-        && server.replication.has_dump_for_former_master()
+        && server.replication.recovery().is_dump_after_handover(plan.provenance)
     {
         return Err(LoadError::DumpAfterHandover(server.settings().dbfilename.clone()));
     }
@@ -125,7 +126,7 @@ pub(super) fn load_files(
     };
     let files = if plan.source.is_some() {
         loader.start_from_aof(plan, &accept)?
-    } else if !is_chosen && server.replication.has_leftover_dump() {
+    } else if !is_chosen && server.replication.is_leftover_dump(plan.provenance) {
         os::log::warning(&format!(
             "{0} is not loaded: this node has no persistence, and the file is from an old full sync. To load it, \
              run `touch {0}` before starting the server.",
@@ -133,7 +134,7 @@ pub(super) fn load_files(
         ));
         accept(DataFile::Dump).map(|()| StartupFiles::Missing)?
     } else {
-        loader.start_from_dump(&accept)?
+        loader.start_from_dump(plan, &accept)?
     };
     server.data.finish_compressing_loaded(server.data.keyspace());
     if let Some(cluster) = &server.cluster {
