@@ -1,5 +1,8 @@
 //! Startup: decides what the loaded files mean for this node's role and lineage. `testdata/start` has examples.
 
+#[cfg(test)]
+mod scenarios;
+
 use crate::address::Address;
 use crate::event::{Cx, Decision, Facts, Startup};
 use crate::files::{Provenance, StartupFiles};
@@ -169,90 +172,5 @@ impl Recovery {
             }
         }
         self.history.is_provisional = !is_continued && (is_provisional || self.is_replica());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::record::tests::record;
-    use crate::{Event, History};
-
-    fn dump(point: &str) -> StartupFiles {
-        StartupFiles::Dump { point: LineageTerm::parse(point), provenance: Provenance::Unknown }
-    }
-
-    fn aof(point: &str, is_sealed: bool) -> StartupFiles {
-        StartupFiles::Aof {
-            point: LineageTerm::parse(point),
-            quiet: is_sealed.then_some(0..0),
-            is_damaged: false,
-        }
-    }
-
-    /// Starts a process, whose first replication ID is `n`, and describes its state.
-    fn start(lines: &str, files: StartupFiles, options: &str) -> String {
-        let has = |option| options.contains(option);
-        let mut recovery = Recovery::new(History::new("n".to_owned()), true, record(lines), None);
-        let mut facts = Facts {
-            has_data: files != StartupFiles::Missing,
-            has_save_points: !has("cache"),
-            is_logging: true,
-            ..Facts::default()
-        };
-        let mut step = |facts: &Facts, event| recovery.step(facts, event, &mut || "x".to_owned());
-        step(&facts, Event::Loading { is_replica: has("replica") });
-        let point = files.exact_point().cloned();
-        if let Some(point) = &point {
-            facts.offset = point.end;
-            step(&facts, Event::Resumed(point));
-        }
-        let marker_ms = has("marker").then_some(0);
-        let startup = Startup { files, marker_ms, is_other_shard: has("other-shard"), ..Startup::default() };
-        step(&facts, Event::Loaded(&startup));
-        let LoadedFiles { is_intact, claim, .. } = recovery.loaded;
-        let flags = [
-            (recovery.may_lack_data(), "; may lack data"),
-            (recovery.missing_writes() == MissingWrites::Latest, "; crashed"),
-            (is_intact, "; intact"),
-            (claim.as_master, "; as master"),
-            (claim.are_foreign, "; foreign"),
-            (recovery.source().is_some(), "; source"),
-        ];
-        let flags = flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name));
-        recovery.lineage(&facts).to_string() + &String::from_iter(flags)
-    }
-
-    #[test]
-    fn the_record_and_the_files_decide_how_a_process_starts() {
-        let new = "lineage own 0 -";
-        let master = "lineage own 1 a:0; files-at a:3; was-master 1";
-        let stopped = "lineage own 1 a:0; intact 1; files-at a:3; stopped saved; was-master 1";
-        let promoted = "lineage own 1 a:5,b:0; source m; promoted-at 5; was-master 1";
-        let replica = "lineage own 1 a:0; source m; files-at a:3";
-        let restored = "lineage restored 1 a:3,b:0; files-at a:3; was-master 1";
-        for (lines, files, options, expected) in [
-            (new, StartupFiles::Missing, "", "own 0 n:0? blank; may lack data"),
-            (new, dump("a:3"), "", "unknown 1 a:3,n:3?; as master; foreign"),
-            (master, dump("a:3"), "", "own 1 a:3,n:3?; may lack data; as master"),
-            (master, StartupFiles::Missing, "", "own 0 n:0?; may lack data"),
-            (master, dump("z:9"), "", "replaced 1 z:9,n:9; as master; foreign"),
-            (master, dump("z:9"), "other-shard", "own 0 n:9?; may lack data; as master; foreign"),
-            (master, dump("a:1"), "marker", "restored 1 a:1,n:1; intact; as master"),
-            (master, dump("a:3"), "replica", "own 1 a:3; as master"),
-            (stopped, dump("a:3"), "", "own 1 a:3,n:3?; intact; as master"),
-            (stopped, dump("a:1"), "", "replaced 1 a:1,n:1; as master"),
-            (promoted, aof("b:7", true), "", "own 1 a:5,b:7,n:7?; crashed; as master"),
-            (promoted, aof("a:4", true), "", "own 1 a:4,n:4?; may lack data; as master; source"),
-            (replica, dump("a:3"), "replica", "own 1 a:3; source"),
-            (replica, dump("a:3"), "replica cache", "own 1 a:3"),
-            (replica, dump("z:9"), "replica", "own 1 z:9; foreign"),
-            (replica, dump("z:9"), "replica marker", "restored 1 z:9; foreign"),
-            (replica, aof("a:3", false), "", "own 1 a:3,x:0,n:0?; crashed; as master"),
-            (restored, dump("a:3"), "", "restored 1 a:3,n:3; intact; as master"),
-            (restored, dump("a:3"), "replica", "replaced 1 a:3; as master"),
-        ] {
-            assert_eq!(start(lines, files.clone(), options), expected, "{lines} with {files:?} {options}");
-        }
     }
 }
