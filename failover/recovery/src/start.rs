@@ -1,18 +1,32 @@
-//! Startup: compares the loaded files with the previous process's record.
+//! Startup: decides what the loaded files mean for this node's role and lineage. `testdata/start` has examples.
+
+#[cfg(test)]
+mod scenarios;
 
 use crate::address::Address;
 use crate::event::{Cx, Decision, Facts, Startup};
-use crate::found_files::{FileKind, FoundFiles};
+use crate::files::{Provenance, StartupFiles};
+use crate::found_files::{FoundFiles, RestartAssessment};
 use crate::history::Position;
 use crate::lineage::{FileOrigin, LineageTerm};
-use crate::record::{MissingWrites, RestartAssessment, StartupFiles};
+use crate::record::MissingWrites;
 use crate::state::{FileClaim, LoadedFiles, Master, OperatorOverride, Recovery, Replica, Role};
 
 impl Recovery {
-    /// Whether the RDB file with this size and modification time is a leftover from a full sync that would become the
-    /// shard's dataset if loaded. Such a file should be skipped, because it may be months old.
-    pub fn is_leftover_dump(&self, facts: &Facts, dump_id: Option<&str>) -> bool {
-        (!self.is_replica() || self.last.was_master) && !facts.persists() && self.last.is_sync_file(dump_id)
+    /// Whether the RDB file is a leftover from a full sync that would become the shard's dataset if loaded. Such a file
+    /// should be skipped, because it may be months old.
+    pub fn is_leftover_dump(&self, facts: &Facts, provenance: Provenance) -> bool {
+        (!self.is_replica() || self.last.was_master)
+            && !facts.persists()
+            && provenance == Provenance::LeftByFullSync
+    }
+
+    /// Whether an operator has copied the RDB file here since this node handed over its role and stopped. The operator may
+    /// still take the node for the master, but its successor's data would replace that file.
+    pub fn is_dump_after_handover(&self, provenance: Provenance) -> bool {
+        self.last.has_handed_over
+            && !self.last.lineage.is_blank
+            && provenance == Provenance::Foreign { is_copy: true }
     }
 
     /// Whether an RDB file with data should replace the loaded AOF, because the shard has never had any.
@@ -58,13 +72,18 @@ impl Recovery {
     }
 
     pub(crate) fn finish_loading(&mut self, cx: &mut Cx<'_>, startup: &Startup) {
-        self.last.has_other_dump |= startup.is_dump_replaced;
-        self.last.has_own_dump = startup.is_dump_own;
         let (last, facts, files) = (&self.last, cx.facts, &startup.files);
-        let FoundFiles { kind, point, is_known, is_intact, mut restart } =
-            FoundFiles::classify(last, startup, facts);
-        restart.lineage.origin = kind.origin(self.is_replica());
-        restart.is_provisional &= kind != FileKind::Marked;
+        let FoundFiles { point, is_known, is_intact, mut restart } = FoundFiles::assess(last, startup, facts);
+        if startup.marker_ms.is_some() {
+            restart.lineage.origin = FileOrigin::Restored;
+            restart.is_provisional = false;
+        } else if self.is_replica() && restart.lineage.origin != FileOrigin::Restored {
+            if restart.lineage.origin == FileOrigin::Replaced && !last.lineage.is_blank {
+                cx.out.push(Decision::ReplicaFilesReplaced);
+            }
+            // When datasets are compared, a replica's files matter only if they are restored.
+            restart.lineage.origin = FileOrigin::Own;
+        }
         let is_restored_master = restart.lineage.origin == FileOrigin::Restored && !self.is_replica();
         self.loaded = LoadedFiles {
             at_ms: Some(facts.now_ms),
@@ -81,13 +100,13 @@ impl Recovery {
         // Without a record, the files are the only evidence that the dataset is not blank.
         let has_past = match files {
             StartupFiles::Missing => false,
-            StartupFiles::Dump { point } => point.is_some() && !last.lineage.is_blank,
+            StartupFiles::Dump { point, .. } => point.is_some() && !last.lineage.is_blank,
             StartupFiles::Aof { .. } => startup.has_unloaded_dump,
         };
         self.blank_until.take_if(|_| facts.has_data || has_past);
         self.last_override = startup.marker_ms.map_or(OperatorOverride::None, OperatorOverride::UnusedMarker);
         if self.is_replica() {
-            self.start_as_replica(facts, startup, is_known);
+            self.start_as_replica(facts, files, is_known);
         } else {
             self.start_as_master(cx, files, &mut restart);
         }
@@ -122,10 +141,9 @@ impl Recovery {
     }
 
     /// `is_known` means that the files belong to a recorded term.
-    fn start_as_replica(&mut self, facts: &Facts, startup: &Startup, is_known: bool) {
+    fn start_as_replica(&mut self, facts: &Facts, files: &StartupFiles, is_known: bool) {
         let last = &self.last;
-        let is_current = facts.persists()
-            || last.is_last_dataset(&startup.files) && !last.is_sync_file(startup.dump_id.as_deref());
+        let is_current = facts.persists() || last.is_last_dataset(files);
         if let Role::Replica(replica) = &mut self.role
             && is_known
             && is_current
@@ -154,78 +172,5 @@ impl Recovery {
             }
         }
         self.history.is_provisional = !is_continued && (is_provisional || self.is_replica());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::record::tests::{aof, dump, record};
-    use crate::{Event, History};
-
-    /// Starts a process, whose first replication ID is `n`, and describes its state.
-    fn start(lines: &str, files: StartupFiles, options: &str) -> String {
-        let has = |option| options.contains(option);
-        let mut recovery = Recovery::new(History::new("n".to_owned()), true, record(lines), None);
-        let mut facts = Facts {
-            has_data: files != StartupFiles::Missing,
-            has_save_points: !has("cache"),
-            is_logging: true,
-            ..Facts::default()
-        };
-        let mut step = |facts: &Facts, event| recovery.step(facts, event, &mut || "x".to_owned());
-        step(&facts, Event::Loading { is_replica: has("replica") });
-        let point = files.exact_point().cloned();
-        if let Some(point) = &point {
-            facts.offset = point.end;
-            step(&facts, Event::Resumed(point));
-        }
-        let marker_ms = has("marker").then_some(0);
-        let startup = Startup { files, marker_ms, is_other_shard: has("other-shard"), ..Startup::default() };
-        step(&facts, Event::Loaded(&startup));
-        let LoadedFiles { is_intact, claim, .. } = recovery.loaded;
-        let flags = [
-            (recovery.may_lack_data(), "; may lack data"),
-            (recovery.missing_writes() == MissingWrites::Latest, "; crashed"),
-            (is_intact, "; intact"),
-            (claim.as_master, "; as master"),
-            (claim.are_foreign, "; foreign"),
-            (recovery.source().is_some(), "; source"),
-        ];
-        let flags = flags.into_iter().filter_map(|(is_set, name)| is_set.then_some(name));
-        recovery.lineage(&facts).to_string() + &String::from_iter(flags)
-    }
-
-    #[test]
-    fn the_record_and_the_files_decide_how_a_process_starts() {
-        let new = "lineage own 0 -";
-        let master = "lineage own 1 a:0; files-at a:3; was-master 1";
-        let stopped = "lineage own 1 a:0; intact 1; files-at a:3; stopped saved; was-master 1";
-        let promoted = "lineage own 1 a:5,b:0; source m; promoted-at 5; was-master 1";
-        let replica = "lineage own 1 a:0; source m; files-at a:3";
-        let restored = "lineage restored 1 a:3,b:0; files-at a:3; was-master 1";
-        for (lines, files, options, expected) in [
-            (new, StartupFiles::Missing, "", "own 0 n:0? blank; may lack data"),
-            (new, dump("a:3"), "", "unknown 1 a:3,n:3?; as master; foreign"),
-            (master, dump("a:3"), "", "own 1 a:3,n:3?; may lack data; as master"),
-            (master, StartupFiles::Missing, "", "own 0 n:0?; may lack data"),
-            (master, dump("z:9"), "", "replaced 1 z:9,n:9; as master; foreign"),
-            (master, dump("z:9"), "other-shard", "own 0 n:9?; may lack data; as master; foreign"),
-            (master, dump("a:1"), "marker", "restored 1 a:1,n:1; intact; as master"),
-            (master, dump("a:3"), "replica", "own 1 a:3; as master"),
-            (stopped, dump("a:3"), "", "own 1 a:3,n:3?; intact; as master"),
-            (stopped, dump("a:1"), "", "replaced 1 a:1,n:1; as master"),
-            (promoted, aof("b:7", true), "", "own 1 a:5,b:7,n:7?; crashed; as master"),
-            (promoted, aof("a:4", true), "", "own 1 a:4,n:4?; may lack data; as master; source"),
-            (replica, dump("a:3"), "replica", "own 1 a:3; source"),
-            (replica, dump("a:3"), "replica cache", "own 1 a:3"),
-            (replica, dump("z:9"), "replica", "own 1 z:9; foreign"),
-            (replica, dump("z:9"), "replica marker", "restored 1 z:9; foreign"),
-            (replica, aof("a:3", false), "", "own 1 a:3,x:0,n:0?; crashed; as master"),
-            (restored, dump("a:3"), "", "restored 1 a:3,n:3; intact; as master"),
-            (restored, dump("a:3"), "replica", "replaced 1 a:3; as master"),
-        ] {
-            assert_eq!(start(lines, files.clone(), options), expected, "{lines} with {files:?} {options}");
-        }
     }
 }
