@@ -6,7 +6,7 @@ use super::shard::{
 use balas_tests::server::Server;
 use balas_tests::wait::{SOON, wait_until};
 use std::fs;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 #[test]
 fn a_successor_that_restarts_empty_waits_for_its_predecessor() {
@@ -288,7 +288,7 @@ fn a_cache_loads_the_file_of_a_full_sync_only_after_touch() {
     assert!(shard.second.log().contains("run `touch dump.rdb`"));
     shard.second.terminate();
     let dump = fs::File::open(shard.second.dir.join("dump.rdb")).expect("a dump");
-    dump.set_modified(SystemTime::now()).expect("a time");
+    dump.set_modified(UNIX_EPOCH + Duration::from_secs(1)).expect("a time");
     shard.second.restart();
     assert_eq!(shard.second.info("rdb_last_load_keys_loaded"), "1");
 }
