@@ -249,7 +249,13 @@ fn each_member_shows_its_group_and_lets_a_user_with_slaveof_fail_over() {
                 && overview["problems"] == json!([])
         });
         let failover = json!({ "master": members.servers[old].address() });
-        assert_eq!(pages.each_ref().map(|page| page.post("/api/failover", &failover).status), [202, 403]);
+        assert_eq!(pages[1].post("/api/failover", &failover).status, 403);
+        // A voter refuses until its own polls have shown a suitable replica.
+        wait_until("the voter begins the failover", SOON, || {
+            let response = pages[0].post("/api/failover", &failover);
+            assert!(matches!(response.status, 202 | 409), "{}", response.body);
+            response.status == 202
+        });
         wait_until("the master is replaced", SOON, || members.named_by(2) == Some(1 - old));
     }
 }
