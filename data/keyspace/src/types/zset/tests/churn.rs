@@ -108,7 +108,8 @@ fn sets_their_snapshots_and_their_copies_agree_with_the_model() {
                 }
             }
             let ranks = history.some_ranks();
-            let copy = history.zset.copy_range(ranks.clone(), ranks.start % 2 == 0, true, &limits(0));
+            let copy =
+                history.zset.copy_range(ranks.clone(), ranks.start.is_multiple_of(2), true, &limits(0));
             let copied = history.model.ordered()[ranks.clone()].to_vec();
             history.remove_ranks(ranks);
             check(&history.zset, &history.model, &mut history.rng);
