@@ -4,7 +4,7 @@
 use crate::lineage::LineageTerm;
 use std::ops::Range;
 
-/// Whose RDB file a start has found.
+/// The origin of the RDB file that the server finds at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Provenance {
     /// Only the file's replication position can tell.

@@ -7,7 +7,7 @@
 //! - [`Disk::snapshots`] takes snapshots without forking, in a given [`SnapshotFormat`].
 //! - [`Disk::saves`] holds the results of recent saves.
 //! - [`Disk::current`] records whether the RDB file or the AOF is newer, and [`Disk::plan_start`] acts on that.
-//!   It also says [whose RDB file](StartPlan::provenance) it has found.
+//!   It also reports [the origin of the RDB file](StartPlan::provenance).
 //!
 //! [`DatasetLoader`] loads RDB files, and [`SlotSnapshotter`] serializes single slots for a migration.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

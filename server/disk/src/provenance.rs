@@ -1,4 +1,4 @@
-//! Says whose RDB file a start has found. The evidence is the journal's file record, and the [`KnownDump`] that the
+//! Determines the origin of the RDB file at startup. The evidence is the journal's file record, and the [`KnownDump`] that the
 //! previous process has left in its restart record.
 
 use crate::current::choice::FoundAof;

@@ -37,7 +37,7 @@ pub struct StartPlan {
     pub source: Option<AofFileNames>,
     /// Redis would load the RDB file, so that file is loaded if `source` cannot be.
     pub may_fall_back: bool,
-    /// Whose RDB file is in the data directory. In a revert, which loads another, it is unknown.
+    /// The origin of the RDB file in the data directory. Always `Unknown` in a revert, which does not load that file.
     pub provenance: Provenance,
     /// What an operator should know about the choice.
     pub warnings: Vec<String>,

@@ -56,7 +56,7 @@ impl ValueLocation {
     ///
     /// Names are sorted as in Redis. Removing a member moves the object's last member into the gap, so the order of
     /// removals decides the order of the remaining members.
-    // Otherwise, each sort has dozens of copies of it.
+    // Inlining would put dozens of copies of this function into each sort.
     #[inline(never)]
     pub fn change_order(&self, other: &ValueLocation) -> Ordering {
         let index = |edge: &Value| match edge.view() {
