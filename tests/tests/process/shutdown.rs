@@ -209,3 +209,21 @@ fn a_crash_is_reported_and_ends_the_process() {
     let log = server.log();
     assert!(log.contains("BUG REPORT START") && log.contains("DEBUG PANIC"), "{log}");
 }
+
+#[test]
+fn a_write_that_runs_during_a_shutdown_gets_its_reply() {
+    for directive in ["appendonly no", "appendonly yes", "appendfsync always"] {
+        let directives = ["enable-debug-command yes", "appendonly yes", directive];
+        let [mut master, replica] = [(); 2].map(|()| Server::start_for_replication(Kind::Balas, &directives));
+        replica.replicate(master.port);
+        wait_until("writes wait for the replica", SOON, || master.log().contains("writes wait for it"));
+        replica.wait_until_in_sync(&master);
+        let mut client = master.client();
+        // These commands run in one batch, which begins before the signal and ends after it.
+        client.send_all(&[["DEBUG", "LOG", "in batch"], ["DEBUG", "SLEEP", "0.5"], ["SET", "key", "value"]]);
+        wait_until("the batch runs", SOON, || master.log().contains("in batch"));
+        assert_eq!(master.sigterm(), Some(0));
+        assert_eq!([(); 3].map(|()| client.receive().to_string()), ["OK"; 3]);
+        assert_eq!(replica.ask(&["GET", "key"]), "value");
+    }
+}

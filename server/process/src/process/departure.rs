@@ -12,9 +12,10 @@ use cluster::{Cluster, HandoverProgress};
 use node::Server;
 use os::{ShutdownOptions, clock, log};
 use replication::{ConnectedReplica, SentinelWatchHandle};
-use session::{ClientType, ExclusiveAccess, PauseOwner, Session, SessionFlags};
+use session::{ClientType, Conn, ExclusiveAccess, PauseOwner, Session, SessionFlags};
 use std::cell::Cell;
 use std::time::Duration;
+use store::CommitStatus;
 
 /// How often a shutdown checks what it waits for.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -22,6 +23,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MIN_HANDOVER_MS: i64 = 1000;
 /// How long the shutdown waits for other nodes before it saves the data in the meantime.
 const SAVE_AFTER_MS: i64 = 200;
+/// How long replies may wait for the AOF.
+const REPLY_MS: i64 = 1000;
 /// How long after its failover a former master keeps redirecting clients.
 const REDIRECT_MS: i64 = 1000;
 /// How often it looks for clients meanwhile, which stops all threads.
@@ -88,7 +91,10 @@ impl<'s> Departure<'s> {
             self.hand_over_in_cluster(cluster, may_wait);
             self.redirect_clients();
         }
+        // A batch that began before the pause can still write, so it must end before the replicas are checked.
+        self.wait_for_replies();
         self.wait_for_replicas(may_wait);
+        self.wait_for_replies();
         !server.shutdown.is_aborted()
     }
 
@@ -189,6 +195,20 @@ impl<'s> Departure<'s> {
         }
         let mut exclusive = self.server.gate.enter_exclusive();
         exclusive.threads().into_iter().any(|state| state.iter().any(|conn| is_application(conn.session())))
+    }
+
+    /// Waits until the running batches have ended, and the replies that no longer need a replica are sent. A client
+    /// that only sees its connection close cannot tell whether its write was executed.
+    fn wait_for_replies(&self) {
+        let data = &self.server.data;
+        let is_due = |conn: &Conn| {
+            let awaits_replica = |ticket| data.commits().commit_status(ticket) == CommitStatus::Pending;
+            conn.is_held() && !conn.uncommitted().first().is_some_and(awaits_replica)
+        };
+        wait_while(self.deadline_ms.min(clock::steady_ms() + REPLY_MS), || {
+            let exclusive = self.server.gate.enter_exclusive_unless(|| data.busy().is_any());
+            exclusive.is_some_and(|mut all| all.threads().into_iter().any(|state| state.iter().any(is_due)))
+        });
     }
 
     fn wait_for_replicas(&self, may_wait: impl Fn() -> bool) {
