@@ -15,7 +15,7 @@ use keyspace::types::hash::HashValue;
 use keyspace::types::list::{ListEnd, ListValue};
 use keyspace::types::number::parse_double_weight;
 use os::identity;
-use protocol::Argv;
+use protocol::{Argv, ReplyWriter};
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
@@ -146,23 +146,23 @@ impl<'a> SortPattern<'a> {
         }
     }
 
-    /// Prefetches the keys that this pattern names for a group of elements starting at index `first`. Call it for every
-    /// index in order: it does nothing unless `first` is at a group boundary.
-    fn prefetch(&self, cx: &Cx<'_>, elements: &PackedStrings, first: usize) {
+    /// Prefetches the keys that this pattern names for the first elements of `rest`, which begins at `index`. Call it for
+    /// every index in order: it does nothing unless the index is at a group boundary.
+    fn prefetch<'e>(&self, cx: &Cx<'_>, index: usize, rest: impl Iterator<Item = &'e [u8]>) {
         const TOGETHER: usize = 32;
-        let SortPattern::Key { before, after, .. } = self else { return };
-        let Some(db) = cx.server.data.keyspace().db(cx.keys.db()).filter(|_| first.is_multiple_of(TOGETHER))
-        else {
-            return;
-        };
-        let mut key = before.to_vec();
-        let locate = |number| {
-            key.truncate(before.len());
-            key.extend_from_slice(elements.get(number));
-            key.extend_from_slice(after);
-            (protocol::Slot::of(&key), keyspace::hash::hash(&key))
-        };
-        db.prefetch_keys(&(first..elements.len().min(first + TOGETHER)).map(locate).collect::<Vec<_>>());
+        if let SortPattern::Key { before, after, .. } = self
+            && index.is_multiple_of(TOGETHER)
+            && let Some(db) = cx.server.data.keyspace().db(cx.keys.db())
+        {
+            let mut key = before.to_vec();
+            let locate = |element| {
+                key.truncate(before.len());
+                key.extend_from_slice(element);
+                key.extend_from_slice(after);
+                (protocol::Slot::of(&key), keyspace::hash::hash(&key))
+            };
+            db.prefetch_keys(&rest.take(TOGETHER).map(locate).collect::<Vec<_>>());
+        }
     }
 
     /// Calls `f` with the value for `element`, or with `None` if there is none.
@@ -171,11 +171,11 @@ impl<'a> SortPattern<'a> {
         cx: &mut Cx<'_>,
         options: &SortOptions<'_>,
         element: &[u8],
-        f: impl FnOnce(Option<&[u8]>, &mut Cx<'_>) -> R,
+        f: impl FnOnce(Option<&[u8]>, &mut ReplyWriter<'_>) -> R,
     ) -> R {
         let (before, after, field) = match self {
-            SortPattern::Element => return f(Some(element), cx),
-            SortPattern::Nothing => return f(None, cx),
+            SortPattern::Element => return f(Some(element), &mut cx.reply),
+            SortPattern::Nothing => return f(None, &mut cx.reply),
             SortPattern::Key { before, after, field } => (before, after, field),
         };
         let key = [*before, element, *after].concat();
@@ -184,23 +184,23 @@ impl<'a> SortPattern<'a> {
         }
         let mut buffer = itoa::Buffer::new();
         let now_ms = cx.keys.hides_before_ms();
-        let value: Option<Vec<u8>> = match (cx.keys.get(&key).map(Entry::value), field) {
-            (Some(ValueRef::String(string)), None) => Some(string.to_bytes().into_owned()),
-            (Some(ValueRef::Int(n)), None) => Some(buffer.format(n).as_bytes().to_vec()),
+        let reply = &mut cx.reply;
+        let result = match (cx.keys.get(&key).map(Entry::value), field) {
+            (Some(ValueRef::String(string)), None) => f(Some(&string.to_bytes()), reply),
+            (Some(ValueRef::Int(n)), None) => f(Some(buffer.format(n).as_bytes()), reply),
             (Some(ValueRef::Object(object)), Some(field)) => {
                 let hash = object.typed::<HashValue>();
-                hash.and_then(|hash| {
-                    hash.live(now_ms).get(field).map(|value| value.text(&mut buffer).to_vec())
-                })
+                let value = hash.as_ref().and_then(|hash| hash.live(now_ms).get(field));
+                f(value.map(|value| value.text(&mut buffer)), reply)
             }
-            _ => None,
+            _ => f(None, reply),
         };
         // With exclusive access, slots are locked on demand. Unlock after each lookup to avoid accumulating thousands
         // of locks.
         if cx.exclusive.is_some() {
             cx.keys.unlock();
         }
-        f(value.as_deref(), cx)
+        result
     }
 }
 
@@ -240,6 +240,10 @@ impl PackedStrings {
 
     fn len(&self) -> usize {
         self.ends.len()
+    }
+
+    fn select(&self, indices: &[usize]) -> impl Iterator<Item = &[u8]> {
+        indices.iter().map(|&i| self.get(i))
     }
 
     fn get(&self, i: usize) -> &[u8] {
@@ -341,7 +345,7 @@ fn by_number(
         let weight = match &options.by {
             None => parse(text),
             Some(pattern) => {
-                pattern.prefetch(cx, texts, i);
+                pattern.prefetch(cx, i, (i..texts.len()).map(|i| texts.get(i)));
                 pattern.look_up(cx, options, text, |value, _| value.map_or(Some(0.0), &mut parse))
             }
         };
@@ -377,7 +381,7 @@ fn by_text(
     const LONG_BYTES: usize = 256;
     let mut firsts = HashMap::default();
     for i in all {
-        pattern.prefetch(cx, texts, i);
+        pattern.prefetch(cx, i, (i..texts.len()).map(|i| texts.get(i)));
         pattern.look_up(cx, options, texts.get(i), |value, _| {
             let mut weight = value.unwrap_or_default();
             let first = if weight.len() > LONG_BYTES { *firsts.entry(texts.get(i)).or_insert(i) } else { i };
@@ -442,10 +446,9 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     } else {
         by_number(cx, &texts, &options, wanted, &mut has_unusual_weight)?
     };
-    let sorted = order.iter().map(|&i| texts.get(i));
     match options.store {
-        Some(to) => store(cx, to, sorted, &options)?,
-        None => reply(cx, sorted, &options),
+        Some(to) => store(cx, to, &texts, &order, &options)?,
+        None => reply(cx, &texts, &order, &options),
     }
     if let Some(to) = options.store.filter(|_| has_unusual_weight) {
         log_contents(cx, to);
@@ -453,9 +456,9 @@ fn sort_generic(cx: &mut Cx<'_>, args: &mut Args<'_>, may_store: bool) -> Handle
     Ok(())
 }
 
-fn reply<'t>(cx: &mut Cx<'_>, sorted: impl ExactSizeIterator<Item = &'t [u8]>, options: &SortOptions<'_>) {
-    cx.reply.array(sorted.len() * options.get.len().max(1));
-    for element in sorted {
+fn reply(cx: &mut Cx<'_>, texts: &PackedStrings, order: &[usize], options: &SortOptions<'_>) {
+    cx.reply.array(order.len() * options.get.len().max(1));
+    for (rank, element) in texts.select(order).enumerate() {
         if options.get.is_empty() {
             cx.reply.bulk(element);
         }
@@ -463,26 +466,29 @@ fn reply<'t>(cx: &mut Cx<'_>, sorted: impl ExactSizeIterator<Item = &'t [u8]>, o
             if cx.reply.overflow.is_some() {
                 return;
             }
-            pattern.look_up(cx, options, element, |value, cx| cx.reply.bulk_or_null(value));
+            pattern.prefetch(cx, rank, texts.select(&order[rank..]));
+            pattern.look_up(cx, options, element, |value, reply| reply.bulk_or_null(value));
         }
     }
 }
 
-fn store<'t>(
+fn store(
     cx: &mut Cx<'_>,
     to: &[u8],
-    sorted: impl ExactSizeIterator<Item = &'t [u8]>,
+    texts: &PackedStrings,
+    order: &[usize],
     options: &SortOptions<'_>,
 ) -> HandlerResult {
     // With GET, the result can be far larger than the dataset. Results up to this size need only the normal OOM check.
     const ADMITTED_BYTES: usize = 64 << 20;
     let mut found = PackedStrings::default();
     let mut admitted_bytes = ADMITTED_BYTES;
-    for element in sorted {
+    for (rank, element) in texts.select(order).enumerate() {
         if options.get.is_empty() {
             found.push(element);
         }
         for pattern in &options.get {
+            pattern.prefetch(cx, rank, texts.select(&order[rank..]));
             pattern.look_up(cx, options, element, |value, _| found.push(value.unwrap_or_default()));
             let bytes = found.bytes.len() + size_of_val(&found.ends[..]);
             if bytes > admitted_bytes && !cx.session.must_obey() {

@@ -319,7 +319,14 @@ impl<'a> KeyspaceAccess<'a> {
     pub fn unlock(&mut self) {
         self.record_changes();
         self.is_unbounded |= self.is_any_locked();
-        self.guards = SlotGuards::none();
+        match &mut self.guards {
+            // Keep the allocation for a caller that locks and unlocks slot after slot.
+            SlotGuards::Many(MultiSlotGuards { guards, index, focus }) => {
+                guards.clear();
+                (*index, *focus) = (None, None);
+            }
+            one => *one = SlotGuards::none(),
+        }
     }
 
     /// Allows subsequent commands to write, after saving the locked slots to any running snapshot.
