@@ -107,18 +107,41 @@ impl Bucket {
         }
     }
 
+    /// Returns a function that adds entries. It is faster than [`Bucket::push`] for several, because searching a bucket
+    /// right after a change stalls the processor.
+    #[inline]
+    fn appender(&mut self) -> impl FnMut(u32, &mut usize) {
+        let mut last = self;
+        while let Some(ref mut next) = last.overflow {
+            last = next;
+        }
+        let (mut len, mut last) = (last.len(), Some(last));
+        move |entry, overflows| {
+            let mut bucket = last.take().expect("put back by each call");
+            if len == BUCKET_CAPACITY {
+                (bucket, len) = (bucket.overflow.insert(Box::default()), 0);
+                *overflows += 1;
+            }
+            bucket.entries[len] = entry;
+            (last, len) = (Some(bucket), len + 1);
+        }
+    }
+
     /// Removes the last entry of the chain. If that empties an overflow bucket, frees the bucket and decrements
     /// `overflows`.
+    #[inline]
     fn pop(&mut self, overflows: &mut usize) -> u32 {
-        let Some(overflow) = &mut self.overflow else {
-            return std::mem::take(&mut self.entries[self.len() - 1]);
-        };
-        let popped = overflow.pop(overflows);
-        if overflow.entries[0] == 0 {
-            self.overflow = None;
-            *overflows -= 1;
+        let mut bucket = self;
+        while bucket.overflow.as_ref().is_some_and(|next| next.entries[1] != 0) {
+            bucket = bucket.overflow.as_mut().expect("checked above");
         }
-        popped
+        match bucket.overflow.take() {
+            Some(last) => {
+                *overflows -= 1;
+                last.entries[0]
+            }
+            None => std::mem::take(&mut bucket.entries[bucket.len() - 1]),
+        }
     }
 
     /// Removes an entry, which must exist. The last entry of the chain fills the gap.
@@ -210,6 +233,13 @@ impl MemberIndex {
         }
     }
 
+    /// Prefetches the first overflow bucket for a hash, if there is one.
+    #[inline]
+    pub(super) fn prefetch_overflow(&self, hash: MemberHash) {
+        let bucket = &self.buckets[self.home(hash.bits()).index];
+        prefetch(bucket.overflow.as_deref().unwrap_or(bucket));
+    }
+
     /// Calls `visit` for the leaves that can contain a member with this hash, until it returns a result.
     #[inline]
     pub(super) fn find<R>(&self, hash: MemberHash, mut visit: impl FnMut(LeafId) -> Option<R>) -> Option<R> {
@@ -273,7 +303,9 @@ impl MemberIndex {
         let taken = std::mem::take(self.buckets.get_mut(index));
         self.overflows -= taken.chain().count() - 1;
         let mut halves = [Bucket::default(), Bucket::default()];
-        taken.for_each(|entry| halves[usize::from(entry & bit != 0)].push(entry & !bit, &mut self.overflows));
+        let mut appenders = halves.each_mut().map(Bucket::appender);
+        taken.for_each(|entry| appenders[usize::from(entry & bit != 0)](entry & !bit, &mut self.overflows));
+        drop(appenders);
         let [low, high] = halves;
         *self.buckets.get_mut(index) = low;
         self.buckets.push(high);
@@ -283,8 +315,8 @@ impl MemberIndex {
         let Some(taken) = self.buckets.pop() else { return };
         self.overflows -= taken.chain().count() - 1;
         let (count, level) = (self.buckets.len(), self.buckets.len().ilog2());
-        let low = self.buckets.get_mut(count - (1 << level));
-        taken.for_each(|entry| low.push(entry | 1 << (level + SPARE_BITS), &mut self.overflows));
+        let mut append = self.buckets.get_mut(count - (1 << level)).appender();
+        taken.for_each(|entry| append(entry | 1 << (level + SPARE_BITS), &mut self.overflows));
     }
 
     /// Visits the entries of one bucket, and returns the next cursor, or 0 at the end. An entry that exists

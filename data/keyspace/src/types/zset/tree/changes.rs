@@ -21,6 +21,9 @@ pub(super) fn change_entries(
         hashes[offset] = leaf.hash(offset);
         index.prefetch(hashes[offset]);
     }
+    if offsets.len() > 1 {
+        hashes[offsets.clone()].iter().for_each(|&hash| index.prefetch_overflow(hash));
+    }
     offsets.for_each(|offset| change(index, hashes[offset], offset));
 }
 
