@@ -53,6 +53,9 @@ impl<'c> ConfigChange<'c> {
     /// Returns the actions needed to apply the new values.
     pub fn reactions(&self) -> BTreeSet<ApplyAction> {
         let mut reactions = BTreeSet::new();
+        if self.is_empty() {
+            return reactions;
+        }
         self.rows.iter().for_each(|&(row, _)| reactions.extend(PARAMS[row].on_change));
         // The journal depends on several directives, and on whether `appendonly` is set at all.
         let (old, new) = (self.config.settings(), self.settings());
