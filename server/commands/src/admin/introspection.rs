@@ -82,9 +82,9 @@ fn reply_info(reply: &mut ReplyWriter<'_>, command: &Command) {
     }
 }
 
-fn reply_statuses(reply: &mut ReplyWriter<'_>, names: &[String]) {
+fn reply_statuses(reply: &mut ReplyWriter<'_>, names: &[impl AsRef<str>]) {
     reply.set(names.len());
-    names.iter().for_each(|name| reply.simple(name));
+    names.iter().for_each(|name| reply.simple(name.as_ref()));
 }
 
 /// Writes map entries for the fields that are `Some`.

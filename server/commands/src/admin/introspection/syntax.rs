@@ -58,11 +58,11 @@ impl Default for ArgumentKind {
 }
 
 /// The characters that end a name, a type or a number.
-const ENDS: &[char] = &[':', '/', '#', '(', '{', '+', '.', '@', '!', ']', ' ', '|', ')', '}'];
+const ENDS: &[u8] = b":/#({+.@!] |)}";
 /// The characters that end a display text, which may contain a colon.
-const DISPLAY_ENDS: &[char] = &['#', '+', '.', '@', '!', ']', ' ', '|', ')', '}'];
+const DISPLAY_ENDS: &[u8] = b"#+.@!] |)}";
 /// The characters that end a version.
-const VERSION_ENDS: &[char] = &['!', ']', ' ', '|', ')', '}'];
+const VERSION_ENDS: &[u8] = b"!] |)}";
 
 /// A parser for `syntax` strings.
 struct Parser {
@@ -70,6 +70,7 @@ struct Parser {
 }
 
 impl Parser {
+    #[inline]
     fn take(&mut self, text: &str) -> bool {
         let after = self.rest.strip_prefix(text);
         self.rest = after.unwrap_or(self.rest);
@@ -78,8 +79,10 @@ impl Parser {
 
     /// Consumes and returns the text before the first character that is in `ends`, or all remaining text if there is
     /// none.
-    fn until(&mut self, ends: &[char]) -> &'static str {
-        let (taken, rest) = self.rest.split_at(self.rest.find(ends).unwrap_or(self.rest.len()));
+    #[inline(always)]
+    fn until(&mut self, ends: &[u8]) -> &'static str {
+        let end = self.rest.bytes().position(|byte| ends.contains(&byte));
+        let (taken, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         self.rest = rest;
         taken
     }
@@ -144,21 +147,21 @@ fn write_all(reply: &mut ReplyWriter<'_>, arguments: &[ArgumentDoc]) {
 }
 
 fn write(reply: &mut ReplyWriter<'_>, argument: &ArgumentDoc) {
-    let name = if argument.name_is_token { argument.name.to_ascii_lowercase() } else { argument.name.into() };
+    let lowered = argument.name_is_token.then(|| argument.name.to_ascii_lowercase());
+    let name = lowered.as_deref().unwrap_or(argument.name);
     let (kind, inner) = match &argument.kind {
         ArgumentKind::Plain(kind) => (*kind, None),
         ArgumentKind::OneOf(inner) => ("oneof", Some(inner)),
         ArgumentKind::Block(inner) => ("block", Some(inner)),
     };
-    let display = inner.is_none().then(|| argument.display.unwrap_or(&name));
+    let display = inner.is_none().then(|| argument.display.unwrap_or(name));
     let flags = [
         ("optional", argument.is_optional),
         ("multiple", argument.is_multiple),
         ("multiple_token", argument.repeats_token),
     ];
-    let flags: Vec<String> =
-        flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()).collect();
-    let texts = [("name", Some(&*name)), ("type", Some(kind)), ("display_text", display)];
+    let flags = Vec::from_iter(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
+    let texts = [("name", Some(name)), ("type", Some(kind)), ("display_text", display)];
     let later_texts = [
         ("token", argument.token),
         ("since", argument.since),
