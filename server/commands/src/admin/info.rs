@@ -113,6 +113,7 @@ pub(super) fn info<'a>(
         now_ms: cx.real_ms(),
         loading: cx.batch.loading,
         reader,
+        used_bytes: os::memory::used_bytes(),
     };
     let mut text = InfoWriter::new();
     let exists = |section: &&InfoSection| match cx.server.sentinel {

@@ -17,7 +17,7 @@ const ALLOCATOR: &str = "mimalloc-3";
 metrics! {
     pub struct Memory(source: &MetricsContext<'_>) with {
         let MetricsContext { server, settings, .. } = source;
-        let usage = MemoryBreakdown::now(server);
+        let usage = MemoryBreakdown::of(server, source.used_bytes);
         let scripts = &server.scripts;
         let libraries = scripts.libraries.current();
         let compressed = CompressionTotals::now();
@@ -183,7 +183,10 @@ pub(crate) struct MemoryBreakdown {
 
 impl MemoryBreakdown {
     pub(crate) fn now(server: &Server) -> MemoryBreakdown {
-        let used = memory::used_bytes();
+        MemoryBreakdown::of(server, memory::used_bytes())
+    }
+
+    fn of(server: &Server, used: u64) -> MemoryBreakdown {
         let stats = &server.stats;
         let (peak, peak_ms) = stats.note_memory(used);
         let startup = stats.startup_memory_bytes.load(Relaxed).min(used);

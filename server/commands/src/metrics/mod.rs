@@ -46,6 +46,8 @@ pub struct MetricsContext<'a> {
     pub now_ms: i64,
     pub loading: LoadingMode,
     pub reader: RequesterKind,
+    /// `used_memory`, as read before the reply was allocated.
+    pub used_bytes: u64,
 }
 
 /// The kind of client that requested the metrics.
@@ -135,6 +137,7 @@ impl Metrics {
             now_ms: clock::now_ms(),
             loading,
             reader: RequesterKind::Http,
+            used_bytes: os::memory::used_bytes(),
         })
     }
 }

@@ -6,6 +6,9 @@ use os::one_line;
 use std::borrow::Cow;
 use std::fmt::{Display, Write};
 
+/// Room for the default sections.
+const USUAL_BYTES: usize = 12 << 10;
+
 /// Builds the text of an INFO reply.
 pub(super) struct InfoWriter {
     text: String,
@@ -16,9 +19,7 @@ pub(super) struct InfoWriter {
 
 impl InfoWriter {
     pub(super) fn new() -> InfoWriter {
-        /// Room for the sections before `memory`, and no more, because `used_memory` counts this buffer.
-        const FIRST_BYTES: usize = 2 << 10;
-        InfoWriter { text: String::with_capacity(FIRST_BYTES), separator: None }
+        InfoWriter { text: String::with_capacity(USUAL_BYTES), separator: None }
     }
 
     pub(super) fn title(&mut self, title: &str) {
