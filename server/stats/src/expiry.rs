@@ -21,10 +21,6 @@ pub struct ExpirySample {
 }
 
 impl ExpirySample {
-    pub fn expired(&self) -> usize {
-        self.expired
-    }
-
     pub fn add(&mut self, step: &ExpireStepStats) {
         self.met += step.met;
         self.expired += step.expired;
@@ -50,6 +46,8 @@ pub struct ExpiryStats {
     totals: Mutex<ExpireCycleTotals>,
     /// The moving average of the time to live, for the databases with keys that expire.
     ttl_ms: Mutex<BTreeMap<usize, f64>>,
+    /// The number of keys that the server has found expired by itself.
+    active_keys: AtomicU64,
     /// The number of expired hash fields, whether removed lazily by a command or by the expire cycle.
     fields: AtomicU64,
     /// The part of `fields` that the expire cycle has removed.
@@ -77,6 +75,14 @@ impl ExpiryStats {
             *average += (latest - *average) * TTL_WEIGHT;
         }
         ttl_ms.retain(|&db, _| has_expiries(db));
+    }
+
+    pub fn count_active_key(&self) {
+        self.active_keys.fetch_add(1, Relaxed);
+    }
+
+    pub fn actively_expired_keys(&self) -> u64 {
+        self.active_keys.load(Relaxed)
     }
 
     pub fn count_fields(&self, count: usize) {
@@ -107,6 +113,7 @@ impl ExpiryStats {
 
     pub(crate) fn reset(&self) {
         *self.totals.lock() = ExpireCycleTotals::default();
+        self.active_keys.store(0, Relaxed);
         self.fields.store(0, Relaxed);
         self.active_fields.store(0, Relaxed);
     }

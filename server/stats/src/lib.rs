@@ -127,8 +127,6 @@ pub struct ThreadStats {
     pub error_replies: Counter,
     /// The keys that expired when a command accessed them.
     pub expired_lazily: Counter,
-    /// The keys that the server has found expired by itself.
-    pub expired_actively: Counter,
     pub reads: Counter,
     pub writes: Counter,
     /// The part of `reads` that happened while several IO threads were in use.
@@ -183,8 +181,13 @@ impl ThreadStats {
                 times.reset();
             }
         }
-        Counter::reset_all(&[&self.processed, &self.hits, &self.misses, &self.error_replies]);
-        Counter::reset_all(&[&self.expired_lazily, &self.expired_actively]);
+        Counter::reset_all(&[
+            &self.processed,
+            &self.hits,
+            &self.misses,
+            &self.error_replies,
+            &self.expired_lazily,
+        ]);
         Counter::reset_all(&[&self.threaded_reads, &self.threaded_writes]);
         Counter::reset_all(&[&self.pipelines, &self.pipelined_requests]);
         Counter::reset_all(&[&self.prefetch_batches, &self.prefetched_keys]);

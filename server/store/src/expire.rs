@@ -47,14 +47,6 @@ impl ExpireCycleCursors {
     }
 }
 
-/// The result of one run of the expire cycles.
-#[derive(Default)]
-pub struct ExpireCycleOutcome {
-    pub expired_keys: u64,
-    /// Time ran out before the backlog was cleared.
-    pub is_behind: bool,
-}
-
 /// Why a run of steps has ended.
 #[derive(PartialEq)]
 pub(crate) enum CycleStopReason {
@@ -149,39 +141,22 @@ impl Dataset {
         step(self.batch_clocks.earliest(&self.gate, now_ms))
     }
 
-    /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`.
-    pub fn expire(&self, cycles: &mut ExpireCycleCursors, length: Duration) -> ExpireCycleOutcome {
+    /// Runs the cycles for keys, hash fields and a writable replica's local TTLs, each for up to `length`. Returns true
+    /// if time ran out before the backlog was cleared.
+    pub fn expire(&self, cycles: &mut ExpireCycleCursors, length: Duration) -> bool {
+        let budget = || TimeBudget::starting_now(length, self.gate.threads());
         // Start the time budget only after waiting for any exclusive access to end. Otherwise, back-to-back scripts
         // with exclusive access could consume the whole budget.
-        let keys = if self.may_expire(&self.gate.enter_background()) {
-            self.expire_keys(
-                cycles,
-                data_clock::now_ms(),
-                &TimeBudget::starting_now(length, self.gate.threads()),
-            )
-        } else {
-            ExpireCycleOutcome::default()
-        };
+        let may_expire = self.may_expire(&self.gate.enter_background());
+        let are_keys_behind = may_expire && self.expire_keys(cycles, data_clock::now_ms(), &budget());
         let are_fields_behind = self.expire_fields(data_clock::now_ms(), length);
-        self.expiry_backlog.set(cycles.behind.iter().copied().filter(|_| keys.is_behind), are_fields_behind);
-        let own = self.expire_own(
-            &mut cycles.own,
-            data_clock::now_ms(),
-            &TimeBudget::starting_now(length, self.gate.threads()),
-        );
-        ExpireCycleOutcome {
-            expired_keys: keys.expired_keys + own.expired_keys,
-            is_behind: keys.is_behind || are_fields_behind || own.is_behind,
-        }
+        self.expiry_backlog.set(cycles.behind.iter().copied().filter(|_| are_keys_behind), are_fields_behind);
+        let are_own_behind = self.expire_own(&mut cycles.own, data_clock::now_ms(), &budget());
+        are_keys_behind || are_fields_behind || are_own_behind
     }
 
-    /// Runs the key expire cycle on each database.
-    fn expire_keys(
-        &self,
-        cycles: &mut ExpireCycleCursors,
-        now_ms: i64,
-        budget: &TimeBudget,
-    ) -> ExpireCycleOutcome {
+    /// Runs the key expire cycle on each database. Returns whether a backlog remains.
+    fn expire_keys(&self, cycles: &mut ExpireCycleCursors, now_ms: i64, budget: &TimeBudget) -> bool {
         let mut sample = ExpirySample::default();
         for db in cycles.keys.databases(&self.keyspace).take_while(|_| !budget.is_used_up()) {
             match self.expire_in(db, &mut cycles.keys, now_ms, budget, &mut sample) {
@@ -195,7 +170,7 @@ impl Dataset {
         let threshold_ms = self.config.settings().latency_monitor_threshold_ms;
         self.stats.latency.note(threshold_ms, LatencyEvent::ExpireCycle, took.as_micros() as u64);
         cycles.behind.retain(|&db| has_expiries(db));
-        ExpireCycleOutcome { expired_keys: sample.expired() as u64, is_behind: !cycles.behind.is_empty() }
+        !cycles.behind.is_empty()
     }
 
     fn expire_in(
@@ -238,6 +213,8 @@ impl Dataset {
         effects: &mut CommandEffects,
     ) {
         self.write_slot(slot, effects, |slot, effects| self.remove_expired(slot, key, effects));
+        // Count it now: CLIENT PAUSE can begin before the cycle ends, and the count must not rise during the pause.
+        self.stats.expiry.count_active_key();
     }
 
     /// Removes expired hash fields for up to `length`, starting with the hash that has the earliest expiry. Returns

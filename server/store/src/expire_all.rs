@@ -3,7 +3,7 @@
 
 use crate::Dataset;
 use crate::effects::CommandEffects;
-use crate::expire::{DbKey, ExpireCycleOutcome, STEP};
+use crate::expire::{DbKey, STEP};
 use keyspace::expire::IdmpExpireCycle;
 use keyspace::table::TableItem;
 use keyspace::{Db, Entry};
@@ -29,11 +29,11 @@ impl Dataset {
     }
 
     /// Removes all keys and fields that have expired at `now_ms` in deadline order, and then the expired stream
-    /// idempotency (IDMP) records. Works in short steps, so that the node stays responsive. Sets `is_behind` in the
-    /// result if some remain, for example because writes are paused.
+    /// idempotency (IDMP) records. Works in short steps, so that the node stays responsive. Returns true
+    /// if some remain, for example because writes are paused.
     ///
     /// Requires: no running command is using a cached time earlier than `now_ms`.
-    pub fn expire_all(&self, now_ms: i64) -> ExpireCycleOutcome {
+    pub fn expire_all(&self, now_ms: i64) -> bool {
         let effects = &mut CommandEffects::default();
         let is_complete = if self.is_replica() {
             let queue = self.own_expiries.all().into_iter().map(|key| (i64::MIN, key)).collect();
@@ -42,7 +42,7 @@ impl Dataset {
             self.expire_in_order(self.find_expired(now_ms), now_ms, effects, || self.may_expire_now())
         };
         self.expire_idmp_records(&mut IdmpExpireCycle::default(), now_ms, Duration::MAX);
-        ExpireCycleOutcome { expired_keys: effects.expired, is_behind: !is_complete }
+        !is_complete
     }
 
     fn find_expired(&self, now_ms: i64) -> ExpiryQueue {

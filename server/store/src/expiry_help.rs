@@ -56,25 +56,27 @@ impl ThreadExpiryState {
         ThreadExpiryState { cycle: ExpireCycle::new(seed), settled_changes: 0, turns: 0 }
     }
 
-    /// Removes expired keys if there is a backlog, and returns their number. Must be called at the end of each batch,
+    /// Removes expired keys if there is a backlog. Must be called at the end of each batch,
     /// with the thread's total change count and the batch's duration.
     ///
     /// Requires: the thread is still in its batch, and no slot is locked.
     #[inline]
-    pub fn help(&mut self, data: &Dataset, changes: u64, took: Duration, now_ms: i64) -> u64 {
+    pub fn help(&mut self, data: &Dataset, changes: u64, took: Duration, now_ms: i64) {
         let owed = owed_for(changes - self.settled_changes, took);
         let is_behind = data.expiry_backlog.is_any.load(Relaxed);
         if is_behind && owed < CHANGES_MIN {
-            return 0;
+            return;
         }
         self.settled_changes = changes;
-        if is_behind { self.remove(data, owed, now_ms) } else { 0 }
+        if is_behind {
+            self.remove(data, owed, now_ms);
+        }
     }
 
     #[cold]
-    fn remove(&mut self, data: &Dataset, owed: usize, now_ms: i64) -> u64 {
+    fn remove(&mut self, data: &Dataset, owed: usize, now_ms: i64) {
         if !data.may_expire_now() || data.config.switches.expiry_paused.load(Relaxed) || data.busy.is_any() {
-            return 0;
+            return;
         }
         let now_ms = data.batch_clocks.earliest(&data.gate, now_ms);
         let effects = &mut CommandEffects::default();
@@ -89,7 +91,6 @@ impl ThreadExpiryState {
         if data.expiry_backlog.has_fields.load(Relaxed) {
             remove_fields(data, owed, now_ms, effects);
         }
-        keys as u64
     }
 
     /// Removes about `owed` expired keys. Probes random positions, because a sequential scan could follow just behind

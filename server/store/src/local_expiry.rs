@@ -6,7 +6,7 @@
 use crate::Dataset;
 use crate::budget::TimeBudget;
 use crate::effects::CommandEffects;
-use crate::expire::{CycleStopReason, DbKey, ExpireCycleOutcome, STEP, continue_round};
+use crate::expire::{CycleStopReason, DbKey, STEP, continue_round};
 use keyspace::expire::ExpireStepStats;
 use parking_lot::Mutex;
 use protocol::Slot;
@@ -53,13 +53,8 @@ impl LocalExpiries {
 
 impl Dataset {
     /// Checks the tracked keys after the cursor `last`, and continues for as long as many of them have expired. Like
-    /// all local writes on a replica, the deletions are not propagated.
-    pub(crate) fn expire_own(
-        &self,
-        last: &mut Option<DbKey>,
-        now_ms: i64,
-        budget: &TimeBudget,
-    ) -> ExpireCycleOutcome {
+    /// all local writes on a replica, the deletions are not propagated. Returns whether a backlog remains.
+    pub(crate) fn expire_own(&self, last: &mut Option<DbKey>, now_ms: i64, budget: &TimeBudget) -> bool {
         let mut effects = CommandEffects::default();
         let effort = self.config.settings().active_expire_effort;
         let end = continue_round(budget, effort, || {
@@ -80,7 +75,7 @@ impl Dataset {
                 ..ExpireStepStats::default()
             })
         });
-        ExpireCycleOutcome { expired_keys: effects.expired, is_behind: end == CycleStopReason::Behind }
+        end == CycleStopReason::Behind
     }
 
     /// Removes a tracked key or its fields if they have expired, and stops tracking a key with no expiry left. Returns

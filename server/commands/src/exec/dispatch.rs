@@ -161,8 +161,7 @@ impl Executor {
     #[inline]
     pub fn help_expiry(&mut self, batch: &BatchContext) {
         let took = self.timer.mark().duration_since(self.batch_began);
-        let expired = self.expiry.help(&self.server.data, self.stats.changes.get(), took, batch.now_ms);
-        self.stats.expired_actively.add(expired);
+        self.expiry.help(&self.server.data, self.stats.changes.get(), took, batch.now_ms);
     }
 
     /// Refreshes the time seen by subsequent commands. Must be called after reading input, because the client may have

@@ -23,7 +23,7 @@ metrics! {
         let tracking = data.tracking().summary();
         let (exceeded_total_micros, exceeded_micros) = data.eviction().exceeded_micros();
         let defrag = data.defrag().metrics();
-        let actively_expired = stats.sum(|t| &t.expired_actively);
+        let actively_expired = stats.expiry.actively_expired_keys();
         let fields = stats.expiry.expired_fields();
         let is_valkey = server.settings().identity == Identity::Valkey;
         let slow = stats.commandlog.totals(CommandLogKind::Slow);

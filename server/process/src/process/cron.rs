@@ -6,7 +6,6 @@ use keyspace::expire::IdmpExpireCycle;
 use node::Server;
 use os::{clock, data_clock};
 use session::IoThreadMessage;
-use stats::ThreadStats;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -33,8 +32,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             }
             let began = clock::monotonic();
             let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
-            let is_behind =
-                expire(&server.config, &server.data, &mut expiry, EXPIRE_SLICE.min(period / 4), &stats);
+            let is_behind = expire(&server.config, &server.data, &mut expiry, EXPIRE_SLICE.min(period / 4));
             server.replication.feed(server.data.log(), &server.settings(), clock::now_ms(), &stats);
             stats.cron_nanos.add(began.elapsed().as_nanos() as u64);
             is_behind
@@ -84,7 +82,7 @@ pub fn run(server: &Arc<Server>, mut pool: IoPool) {
             let mut given_up = server.data.tracking().tidy(server.data.keyspace(), max_keys, period / 10);
             server.data.send_invalidations(&mut given_up);
         }
-        is_behind = expire(&server.config, &server.data, &mut expiry, period / 4, &stats);
+        is_behind = expire(&server.config, &server.data, &mut expiry, period / 4);
         if idmp_second != second && server.data.expire_idmp_records(&mut idmp_expiry, data_ms, period / 4) {
             idmp_second = second;
         }
@@ -114,19 +112,8 @@ fn catch_up_within(period: Duration, mut is_behind: bool, mut catch_up: impl FnM
 }
 
 /// Runs the expire cycles for one time slice. Returns whether they are still behind.
-fn expire(
-    config: &Config,
-    data: &Dataset,
-    cycles: &mut ExpireCycleCursors,
-    length: Duration,
-    stats: &ThreadStats,
-) -> bool {
-    if config.switches.expiry_paused.load(Ordering::Relaxed) {
-        return false;
-    }
-    let outcome = data.expire(cycles, length);
-    stats.expired_actively.add(outcome.expired_keys);
-    outcome.is_behind
+fn expire(config: &Config, data: &Dataset, cycles: &mut ExpireCycleCursors, length: Duration) -> bool {
+    !config.switches.expiry_paused.load(Ordering::Relaxed) && data.expire(cycles, length)
 }
 
 #[cfg(test)]

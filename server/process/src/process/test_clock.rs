@@ -64,7 +64,7 @@ fn apply(server: &Server, request: ClockShiftRequest, stats: &ThreadStats) -> Cl
     // passed.
     let is_suspended =
         is_paused || server.config.switches.expiry_paused.load(Relaxed) || server.settings().import_mode;
-    let is_held = !is_suspended && expire(server, now_ms, stats);
+    let is_held = !is_suspended && expire(server, now_ms);
     data.limit_expire_cycles(None);
     data.retry_waiters(now_ms);
     replication.feed(data.log(), &server.settings(), clock::now_ms(), stats);
@@ -80,11 +80,9 @@ fn apply(server: &Server, request: ClockShiftRequest, stats: &ThreadStats) -> Cl
 }
 
 /// Tries to delete all expired keys. Returns whether any remain.
-fn expire(server: &Server, now_ms: i64, stats: &ThreadStats) -> bool {
+fn expire(server: &Server, now_ms: i64) -> bool {
     let _one_broadcast = server.data.tracking().begin_broadcast_batch(&server.mailboxes);
-    let outcome = server.data.expire_all(now_ms);
-    stats.expired_actively.add(outcome.expired_keys);
-    outcome.is_behind
+    server.data.expire_all(now_ms)
 }
 
 /// Waits until the IO threads have tried to write all earlier events to their subscribers' sockets.
