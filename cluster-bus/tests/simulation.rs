@@ -33,6 +33,12 @@ fn synchronous_shards_keep_their_promise() {
     assert!(elections > 40 && writes > 20_000, "{elections} elections, {writes} writes");
 }
 
+/// A successor fails right after a handover, and the replica that writes require then needs a full sync.
+#[test]
+fn writes_resume_after_the_full_sync_of_a_required_replica() {
+    all(run_many(1_799_423_869..1_799_423_870, Plan::synchronous));
+}
+
 /// Migrations begin before all nodes are informed about the previous one, and nodes take the same epochs.
 #[test]
 fn slots_belong_to_the_nodes_that_the_operator_chose() {

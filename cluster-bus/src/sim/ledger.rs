@@ -17,6 +17,8 @@ pub(super) struct Ledger {
     /// The highest config epoch in which a write was acknowledged, and the master that acknowledged it.
     newest: Option<(Epoch, Host)>,
     pub acknowledged_ms: i64,
+    /// When writes must resume that wait for the full sync of a required replica.
+    copied_by_ms: i64,
     /// Whether a documented exception to the durability guarantee has occurred. If so, checks are suspended until the
     /// cluster converges again.
     is_void: bool,
@@ -24,7 +26,7 @@ pub(super) struct Ledger {
 
 impl Ledger {
     pub(super) fn new(slot: Slot) -> Ledger {
-        Ledger { slot, writes: Vec::new(), newest: None, acknowledged_ms: 0, is_void: true }
+        Ledger { slot, writes: Vec::new(), newest: None, acknowledged_ms: 0, copied_by_ms: 0, is_void: true }
     }
 
     /// Whether `writes` is a prefix of the ledger, or vice versa. Write IDs are unique, so one comparison is enough.
@@ -139,10 +141,25 @@ impl World {
             }
         }
         let Some(limit_ms) = self.expectations.pause_max_ms else { return };
-        if let Some(at) =
-            self.ledgers.iter().position(|ledger| self.now_ms - ledger.acknowledged_ms > limit_ms)
+        let is_late =
+            |ledger: &Ledger| self.now_ms > (ledger.acknowledged_ms + limit_ms).max(ledger.copied_by_ms);
+        if let Some(at) = self.ledgers.iter().position(is_late) {
+            let pause_ms = self.now_ms - self.ledgers[at].acknowledged_ms;
+            self.fail("writes-go-on", format!("shard {at} has acknowledged nothing for {pause_ms} ms"));
+        }
+    }
+
+    /// If writes require a replica, lets them wait for a full sync from `master` that ends at `end_ms`. It must have
+    /// begun within the limit of `writes-go-on`.
+    pub(super) fn allow_for_full_sync(&mut self, master: Host, end_ms: i64) {
+        /// The model takes a tick each to deliver the copy, review the replica and write.
+        const TICKS: i64 = 3;
+        let Some(limit_ms) = self.expectations.pause_max_ms else { return };
+        if let Some(ledger) = self.ledger_of(master).map(|at| &mut self.ledgers[at])
+            && self.config.min_sync_replicas > 0
+            && self.now_ms <= ledger.acknowledged_ms + limit_ms
         {
-            self.fail("writes-go-on", format!("shard {at} has acknowledged nothing for {limit_ms} ms"));
+            ledger.copied_by_ms = ledger.copied_by_ms.max(end_ms + TICKS * self.config.tick_ms);
         }
     }
 

@@ -14,7 +14,7 @@ use roster::RosterReviewContext;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum duration of a full sync.
-pub(super) const FULL_SYNC_MS: i64 = 600;
+const FULL_SYNC_MS: i64 = 600;
 
 /// A server's replication connections and deferred client replies.
 #[derive(Default)]
@@ -131,7 +131,10 @@ impl World {
         {
             return;
         } else {
-            self.nodes[host].server.streams.full_sync_ms = Some(self.now_ms + self.rng.i64(0..FULL_SYNC_MS));
+            let end_ms = self.now_ms + self.rng.i64(0..FULL_SYNC_MS);
+            self.trace(host, &format!("full sync until {end_ms}"));
+            self.nodes[host].server.streams.full_sync_ms = Some(end_ms);
+            self.allow_for_full_sync(source, end_ms);
         }
         let connection = self.next_serial();
         self.nodes[host].server.streams.upstream = Some((source, connection));

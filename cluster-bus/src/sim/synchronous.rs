@@ -6,7 +6,6 @@
 use super::check::Violation;
 use super::net::{Delays, Host};
 use super::scenario::Run;
-use super::stream::FULL_SYNC_MS;
 use super::world::{HostState, WorldConfig};
 use super::writes::Expectations;
 use crate::FailoverMode;
@@ -145,9 +144,7 @@ impl Run<'_> {
         let most_ms = self.world.rng.choice([400, 1500, FAULT_MAX_MS]).unwrap_or(FAULT_MAX_MS);
         let lasts_ms = self.world.rng.i64(20..most_ms);
         self.strain(host)?;
-        // If writes require a replica, allow time for its full sync from the new master.
-        let copy_ms = if self.world.config.min_sync_replicas > 0 { FULL_SYNC_MS } else { 0 };
-        self.world.expectations.pause_max_ms = Some(PAUSE_MAX_MS + copy_ms);
+        self.world.expectations.pause_max_ms = Some(PAUSE_MAX_MS);
         if self.world.rng.u8(..3) == 0 {
             self.take_away(next, PAUSE_MAX_MS + lasts_ms);
             self.world.run_for(PAUSE_MAX_MS)?;
