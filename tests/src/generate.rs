@@ -708,9 +708,10 @@ impl Generator {
             0..4 => near + self.rng.f64(),
             _ => (self.rng.f64() * 2.0 - 1.0) * most,
         };
-        let (longitude, latitude) = (degrees(180.0, 13.0), degrees(85.0, 38.0));
+        // Nearer to the poles, and at the highest coordinates, the searches of stock servers miss members.
+        let (longitude, latitude) = (degrees(180.0, 13.0), degrees(44.0, 38.0));
         let (longitude, latitude) = match self.rng.u32(..40) {
-            0 => (180.0, 85.05112878),
+            0 => (-180.0, latitude),
             1 => (-181.0, latitude),
             2 => (longitude, f64::INFINITY),
             _ => (longitude, latitude),

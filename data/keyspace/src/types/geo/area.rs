@@ -1,14 +1,16 @@
 //! Search areas: a shape, and the geohash boxes that cover it.
 //!
 //! A search covers the box that contains the center, and its eight neighbors. Their size is chosen so that
-//! these nine boxes contain the shape. Boxes outside the shape are left out. The selection and order of the
-//! boxes match Redis, because they determine the order of unsorted results, and the results near the
-//! poles.
+//! these nine boxes contain the shape. Boxes outside the shape are left out. The size and order of the boxes
+//! match Redis, because they determine the order of unsorted results. Where Redis' boxes miss a part of the shape, as
+//! they can near the poles, larger ones are used.
 
 use super::{
-    BoundingBox, EARTH_RADIUS_METERS, GeohashCell, LATITUDE_MAX, Point, Polygon, RADIANS_PER_DEGREE, STEPS,
+    BoundingBox, EARTH_RADIUS_METERS, GeohashCell, LATITUDE_MAX, LONGITUDE_MAX, Point, Polygon,
+    RADIANS_PER_DEGREE, STEPS,
 };
 use crate::types::zset::ScoreRange;
+use std::f64::consts::FRAC_PI_2;
 
 /// Half of the map's width at the equator.
 const MERCATOR_MAX_METERS: f64 = 20_037_726.37;
@@ -53,8 +55,35 @@ impl SearchShape {
         }
     }
 
-    /// Returns the shape's approximate bounding box, in degrees.
+    /// Returns a box that contains the shape. Its longitudes continue beyond the edges of the map.
     fn bounds(&self, center: Point) -> BoundingBox {
+        let angle = |meters: f64| (meters / EARTH_RADIUS_METERS).min(2.0 * FRAC_PI_2);
+        let asin = |sine: f64| (sine < 1.0).then(|| sine.asin());
+        let latitude = center.radians().latitude.abs();
+        let (latitude_delta, longitude_delta) = match *self {
+            SearchShape::Circle { radius, unit_meters } => {
+                let radius = angle(radius * unit_meters);
+                (radius, asin(radius.sin() / latitude.cos()).filter(|_| latitude + radius < FRAC_PI_2))
+            }
+            SearchShape::Rectangle { width, height, unit_meters } => {
+                let [width, height] = [width, height].map(|side| angle(side * unit_meters / 2.0));
+                let highest = (latitude + height).min(LATITUDE_MAX * RADIANS_PER_DEGREE);
+                (height, asin((width / 2.0).sin() / highest.cos()).map(|half| 2.0 * half))
+            }
+            SearchShape::Polygon(ref polygon) => return polygon.bounds(),
+        };
+        let degrees = |radians: f64| radians / RADIANS_PER_DEGREE * (1.0 + TOLERANCE) + TOLERANCE;
+        let longitude_delta = longitude_delta.map_or(LONGITUDE_MAX, degrees);
+        BoundingBox {
+            west: center.longitude - longitude_delta,
+            east: center.longitude + longitude_delta,
+            south: (center.latitude - degrees(latitude_delta)).max(-LATITUDE_MAX),
+            north: (center.latitude + degrees(latitude_delta)).min(LATITUDE_MAX),
+        }
+    }
+
+    /// Returns Redis' approximation of [`SearchShape::bounds`], which affects the size of the boxes.
+    fn estimated_bounds(&self, center: Point) -> BoundingBox {
         // The distances from the center to the eastern and northern edge, in meters.
         let (width, height) = match *self {
             SearchShape::Circle { radius, unit_meters } => (unit_meters * radius, unit_meters * radius),
@@ -87,6 +116,8 @@ pub struct SearchArea<'s> {
     shape: &'s SearchShape,
     /// The boxes to search. The first one contains the center. `None` for boxes outside the shape.
     cells: [Option<GeohashCell>; 9],
+    /// Whether the shape reaches the highest longitude or latitude, whose scores are in no box.
+    reaches_edge: bool,
     filter: CircleFilter,
 }
 
@@ -137,27 +168,31 @@ impl CircleFilter {
 
 impl<'s> SearchArea<'s> {
     pub fn new(center: Point, shape: &'s SearchShape) -> SearchArea<'s> {
-        SearchArea { center, shape, cells: cells(center, shape), filter: CircleFilter::new(center, shape) }
+        let bounds = shape.bounds(center);
+        let reaches_edge = bounds.east.max(-bounds.west) >= LONGITUDE_MAX || bounds.north >= LATITUDE_MAX;
+        SearchArea {
+            center,
+            shape,
+            cells: cells(center, shape, bounds),
+            reaches_edge,
+            filter: CircleFilter::new(center, shape),
+        }
     }
 
     /// Returns the ranges of scores to search, in order.
     pub fn ranges(&self) -> impl Iterator<Item = ScoreRange> + '_ {
         let mut last = None;
-        self.cells.iter().enumerate().filter_map(move |(at, cell)| {
-            let cell = (*cell)?;
-            if last == Some(cell) {
-                return None;
-            }
-            // Remember this box to skip consecutive duplicates: in a very large area, opposite neighbors can wrap
-            // around to the same box.
-            last = (at > 0).then_some(cell);
-            let to_score = |bits: u64| (bits << (2 * (STEPS - cell.steps))) as f64;
-            Some(ScoreRange {
-                min: to_score(cell.bits),
-                max: to_score(cell.bits + 1),
-                min_exclusive: false,
-                max_exclusive: true,
-            })
+        let boxes = self.cells.iter().flatten().filter_map(move |&cell| {
+            // In a very large area, opposite neighbors wrap around to the same box.
+            let shift = 2 * (STEPS - cell.steps);
+            (last.replace(cell) != Some(cell)).then_some((cell.bits << shift, (cell.bits + 1) << shift))
+        });
+        let edge = self.reaches_edge.then_some((1 << (2 * STEPS), 4 << (2 * STEPS)));
+        boxes.chain(edge).map(|(min, max)| ScoreRange {
+            min: min as f64,
+            max: max as f64,
+            min_exclusive: false,
+            max_exclusive: true,
         })
     }
 
@@ -204,25 +239,31 @@ fn steps(reach_meters: f64, latitude: f64) -> u32 {
 
 /// Returns the boxes to search: the center's, then north, south, east, west, north-east, north-west,
 /// south-east, south-west.
-fn cells(center: Point, shape: &SearchShape) -> [Option<GeohashCell>; 9] {
+fn cells(center: Point, shape: &SearchShape, bounds: BoundingBox) -> [Option<GeohashCell>; 9] {
     const DIRECTIONS: [(i32, i32); 9] =
         [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
-    // A polygon around a pole has its center outside the map's latitude range, so clamp it.
-    let center = Point { latitude: center.latitude.clamp(-LATITUDE_MAX, LATITUDE_MAX), ..center };
-    let bounds = shape.bounds(center);
-    let mut steps = steps(shape.reach_meters(center), center.latitude);
-    let mut cell = GeohashCell::of(center, steps, LATITUDE_MAX);
+    // The highest coordinates are in no box, and the center of a polygon can be a pole.
+    let inside = |value: f64, most: f64| value.clamp(-most, most - TOLERANCE);
+    let center = Point {
+        longitude: inside(center.longitude, LONGITUDE_MAX),
+        latitude: inside(center.latitude, LATITUDE_MAX),
+    };
+    let cell_of = |steps| GeohashCell::of(center, steps, LATITUDE_MAX);
+    let mut cell = cell_of(steps(shape.reach_meters(center), center.latitude));
     // If the center is near an edge of its box, the shape may extend beyond the neighboring box. In that case, use
-    // larger boxes.
-    let falls_short = cell.moved(0, 1).edges().north < bounds.north
-        || cell.moved(0, -1).edges().south > bounds.south
-        || cell.moved(1, 0).edges().east < bounds.east
-        || cell.moved(-1, 0).edges().west > bounds.west;
-    if steps > 1 && falls_short {
-        steps -= 1;
-        cell = GeohashCell::of(center, steps, LATITUDE_MAX);
+    // larger boxes. Redis does this at most once.
+    let estimate = shape.estimated_bounds(center);
+    let falls_short = cell.moved(0, 1).edges().north < estimate.north
+        || cell.moved(0, -1).edges().south > estimate.south
+        || cell.moved(1, 0).edges().east < estimate.east
+        || cell.moved(-1, 0).edges().west > estimate.west;
+    if cell.steps > 1 && falls_short {
+        cell = cell_of(cell.steps - 1);
     }
-    let edges = cell.edges();
+    while cell.steps > 1 && !cell.edges().covers_with_neighbors(bounds) {
+        cell = cell_of(cell.steps - 1);
+    }
+    let (edges, steps) = (cell.edges(), cell.steps);
     let is_needed = |(east, north): (i32, i32)| {
         steps < 2
             || !(north < 0 && edges.south < bounds.south
@@ -231,6 +272,17 @@ fn cells(center: Point, shape: &SearchShape) -> [Option<GeohashCell>; 9] {
                 || east > 0 && edges.east > bounds.east)
     };
     DIRECTIONS.map(|direction| is_needed(direction).then(|| cell.moved(direction.0, direction.1)))
+}
+
+impl BoundingBox {
+    /// Whether this box and its eight neighbors of the same size contain `other`.
+    fn covers_with_neighbors(self, other: BoundingBox) -> bool {
+        let (width, height) = (self.east - self.west, self.north - self.south);
+        self.west - width <= other.west
+            && self.east + width >= other.east
+            && self.south - height <= other.south
+            && self.north + height >= other.north
+    }
 }
 
 impl GeohashCell {

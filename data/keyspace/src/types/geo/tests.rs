@@ -57,8 +57,7 @@ fn random_point(rng: &mut fastrand::Rng) -> Point {
     }
 }
 
-/// Except near the poles and the edges of the map, each point of the shape is in exactly one box, and the
-/// fast decision is the same as that of the formula.
+/// Each point of the shape is in exactly one box, and the fast decision is the same as that of the formula.
 #[test]
 fn an_area_contains_the_same_points_as_the_formula() {
     let mut rng = fastrand::Rng::with_seed(11);
@@ -107,6 +106,42 @@ fn an_area_contains_the_same_points_as_the_formula() {
 }
 
 #[test]
+fn no_point_is_missed_near_the_poles_and_the_edges_of_the_map() {
+    let mut rng = fastrand::Rng::with_seed(12);
+    let point = |rng: &mut fastrand::Rng| {
+        let [longitude, latitude] = [LONGITUDE_MAX, LATITUDE_MAX].map(|most| {
+            let share = [rng.f64(), 1.0 - rng.f64() / 10.0, 1.0 - rng.f64() / 100.0, 1.0][rng.usize(..4)];
+            if rng.bool() { most * share } else { -most * share }
+        });
+        Point { longitude, latitude }
+    };
+    let around_pole = [(-90.0, -30.0), (90.0, -30.0), (90.0, 85.0), (-90.0, 85.0)];
+    let mut inside = 0;
+    for round in 0..1500 {
+        let [width, height] = [(); 2].map(|()| 10f64.powf(rng.f64() * 3.5 + 4.0));
+        let vertices = match round {
+            0 => around_pole.map(|(longitude, latitude)| Point { longitude, latitude }),
+            _ => [(); 4].map(|()| point(&mut rng)),
+        };
+        let polygon = Polygon::new(vertices.into());
+        let (center, shape) = match round % 3 {
+            0 => (polygon.center(), SearchShape::Polygon(polygon)),
+            1 => (vertices[0], SearchShape::Circle { radius: width, unit_meters: 1.0 }),
+            _ => (vertices[0], SearchShape::Rectangle { width, height, unit_meters: 1.0 }),
+        };
+        let area = SearchArea::new(center, &shape);
+        for score in (0..200).map(|_| point(&mut rng).score()) {
+            if area.distance(score, false).is_some() {
+                let boxes = area.ranges().filter(|range| range.contains(score)).count();
+                assert_eq!(boxes, 1, "{center:?} {shape:?} {:?}", Point::from_score(score));
+                inside += 1;
+            }
+        }
+    }
+    assert!(inside > 20_000, "only {inside} were inside");
+}
+
+#[test]
 fn extreme_shapes_do_no_harm() {
     for radius in [0.0, 1e-300, 1e9, 1e300, f64::INFINITY] {
         for center in [
@@ -119,7 +154,7 @@ fn extreme_shapes_do_no_harm() {
                 SearchShape::Rectangle { width: radius, height: 1.0, unit_meters: 0.3048 },
             ] {
                 let area = SearchArea::new(center, &shape);
-                assert!((1..=9).contains(&area.ranges().count()));
+                assert!((1..=10).contains(&area.ranges().count()));
                 for score in [0.0, -1.0, 1e300, f64::NEG_INFINITY, center.score()] {
                     let _ = area.distance(score, true);
                 }
