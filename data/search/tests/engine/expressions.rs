@@ -28,6 +28,12 @@ const CASES: &str = r#"
     format("%s %s %s", minute(90061), hour(90061), day(90061)) -> 90060 90000 86400
     format("%s %s %s %s %s", year(0), monthofyear(0), dayofyear(0), dayofmonth(0), dayofweek(0)) -> 1970 0 0 1 4
     parsetime("2024-02-29T23:59:59Z", "%FT%TZ") -> 1709251199
+    timefmt(1709251199, "%c, %x, %X, %s %z %j") -> Thu Feb 29 23:59:59 2024, 02/29/24, 23:59:59, 1709251199 +0000 060
+    parsetime("2024-3", "%Y-%m") -> 1709164800
+    parsetime("30/02/23 7:05 PM and more", "%d/%m/%y %I:%M %p") -> 1677783900
+    parsetime("2024-02-29 23:59:59 +0100", "%F %T %z") -> 1709251199
+    parsetime("Thu Feb 29 23:59:59 2024 %x CET", "%c %%x %Z") -> 1709251199
+    hour(1709251199000) -> 1709251196400
     parsetime("a", "a") -> -2209075200
     geodistance("13.361389,38.115556", 15.087269, 37.502669) -> 166274.26
     1 + "a" -> Could not convert value 'a' to a number
