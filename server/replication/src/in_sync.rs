@@ -15,6 +15,7 @@ use crate::round_trips::AckRequest;
 use config::NoFailoverMode;
 use os::clock;
 use parking_lot::Mutex;
+use protocol::{ReplyWriter, RespVersion};
 use roster::RosterReviewContext;
 use session::IoThreadMessage;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -24,6 +25,9 @@ use store::{CommitProgress, EVERYTHING};
 use threads::{ExclusiveProof, WakeSignal};
 
 pub(crate) const GETACK: &[u8] = b"*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n";
+
+/// Room for REPLCONF ACK with two offsets.
+const USUAL_ACK_BYTES: usize = 96;
 
 /// How long a replica that is shutting down waits for its IO thread to tell the master.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_millis(100);
@@ -318,19 +322,23 @@ impl Replication {
         let has_balas_master = self.in_sync.has_balas_master.load(Relaxed);
         let safe = Some(self.safe_offset(end)).filter(|safe| *safe < end && has_balas_master);
         let unless = |is_true: bool| (has_balas_master && !is_true).then_some(0);
-        let mut words = vec!["REPLCONF".to_owned()];
-        for (name, offset) in [
+        let fields = [
             ("ACK", Some(end)),
             ("FACK", on_disk),
             ("SAFE", safe),
             ("PROMOTABLE", unless(self.is_promotable())),
             ("PERSISTS", unless(settings.persists())),
             ("WRITABLE", unless(!self.disk.saves().refuses_writes(&settings))),
-        ] {
-            words.extend(offset.into_iter().flat_map(|offset| [name.to_owned(), offset.to_string()]));
+        ];
+        let fields = fields.iter().filter_map(|&(name, offset)| Some((name, offset?)));
+        let mut command = Vec::with_capacity(USUAL_ACK_BYTES);
+        let mut words = ReplyWriter::new(&mut command, RespVersion::V2);
+        words.array(1 + 2 * fields.clone().count());
+        words.bulk(b"REPLCONF");
+        for (name, offset) in fields {
+            words.bulk(name.as_bytes());
+            words.bulk(itoa::Buffer::new().format(offset).as_bytes());
         }
-        let mut command = Vec::new();
-        protocol::reply::write_command(&mut command, words.iter().map(String::as_bytes));
         command
     }
 

@@ -533,7 +533,11 @@ impl LogBuffer {
         }
         let to = self.end.min(from + max as u64);
         let mut at = from;
-        let first_chunk = self.chunks.partition_point(|chunk| chunk.end() <= from);
+        // Most readers are in the last chunk.
+        let first_chunk = match self.chunks.back() {
+            Some(last) if last.start <= from => self.chunks.len() - 1,
+            _ => self.chunks.partition_point(|chunk| chunk.end() <= from),
+        };
         for chunk in self.chunks.range(first_chunk..) {
             let chunk_to = to.min(chunk.end());
             let passed = chunk.exceptions.partition_point(|exception| exception.end() < at);
