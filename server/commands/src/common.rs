@@ -28,7 +28,7 @@ use crate::common::prelude::*;
 use crate::exec::permissions::{database_scope, deny, restricted_user};
 use acl::{AclLogContext, DenialReason};
 use keyspace::listpack::Element;
-use keyspace::types::number::{double_as_i64, double_text, parse_double};
+use keyspace::types::number::{DoubleText, double_as_i64, parse_double};
 use os::clock;
 use protocol::number::parse_i64;
 use protocol::{Argv, Module, ReplyWriter, RespVersion, glob};
@@ -43,9 +43,9 @@ pub(crate) fn element(reply: &mut ReplyWriter<'_>, element: Element<'_>) {
 #[inline]
 pub(crate) fn score(reply: &mut ReplyWriter<'_>, score: f64) {
     match double_as_i64(score) {
-        // Most scores are integers, which need no allocation. Zero can have a sign.
+        // Most scores are integers, which need no copy. Zero can have a sign.
         Some(integer) if integer != 0 => reply.double_text(itoa::Buffer::new().format(integer).as_bytes()),
-        _ => reply.double_text(&double_text(score)),
+        _ => reply.double_text(&DoubleText::of(score)),
     }
 }
 

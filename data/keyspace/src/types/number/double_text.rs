@@ -5,48 +5,77 @@
 //! not the shortest possible. An algorithm that always finds the shortest output would therefore differ from Redis, so
 //! this module uses Grisu2 with the same powers of ten, rounding and layout.
 
+use super::double_as_i64;
 use super::powers_of_ten::{FIRST_EXPONENT, POWERS, STEP};
-use super::{MAX_I64_TEXT, double_as_i64};
+use arrayvec::ArrayVec;
+use std::ops::Deref;
 
-/// Formats a double as it appears in replies and listpacks: `3`, `0.1`, `1e+21`, `-0`, `inf`, `nan`.
+/// The text of a double, without an allocation.
+#[derive(Default)]
+pub struct DoubleText(ArrayVec<u8, 32>);
+
+impl DoubleText {
+    /// Formats a double as it appears in replies and listpacks: `3`, `0.1`, `1e+21`, `-0`, `inf`, `nan`.
+    pub fn of(value: f64) -> DoubleText {
+        let mut text = DoubleText::default();
+        match double_as_i64(value) {
+            Some(integer) if integer != 0 => text.append(itoa::Buffer::new().format(integer).as_bytes()),
+            _ => text.append_shortest(value),
+        }
+        text
+    }
+
+    #[inline]
+    fn append(&mut self, bytes: &[u8]) {
+        self.0.try_extend_from_slice(bytes).expect("a double has at most 28 characters");
+    }
+
+    fn append_zeros(&mut self, count: u32) {
+        (0..count).for_each(|_| self.0.push(b'0'));
+    }
+
+    fn append_shortest(&mut self, value: f64) {
+        if value.is_nan() {
+            return self.append(b"nan");
+        }
+        if value.is_sign_negative() {
+            self.append(b"-");
+        }
+        if value.is_infinite() {
+            self.append(b"inf");
+        } else if value == 0.0 {
+            self.append(b"0");
+        } else {
+            DecimalFloat::of(value.abs()).append_to(self, value < 0.0);
+        }
+    }
+}
+
+impl Deref for DoubleText {
+    type Target = [u8];
+
+    #[inline]
+    fn deref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+/// Returns the [`DoubleText`] of a value.
 pub fn double_text(value: f64) -> Vec<u8> {
-    let mut out = Vec::with_capacity(MAX_I64_TEXT + 4);
-    append_double(&mut out, value);
-    out
+    DoubleText::of(value).to_vec()
 }
 
 /// Like `double_text`, but appends to `out`.
 pub fn append_double(out: &mut Vec<u8>, value: f64) {
-    match double_as_i64(value) {
-        Some(integer) if integer != 0 => {
-            out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes())
-        }
-        _ => append_shortest(out, value),
-    }
+    out.extend_from_slice(&DoubleText::of(value));
 }
 
 /// Like [`double_text`], but also uses scientific notation for integers with many zeros: `1.7e+9`. Used by DEBUG
 /// DIGEST.
 pub fn shortest_double_text(value: f64) -> Vec<u8> {
-    let mut out = Vec::new();
-    append_shortest(&mut out, value);
-    out
-}
-
-fn append_shortest(out: &mut Vec<u8>, value: f64) {
-    if value.is_nan() {
-        out.extend_from_slice(b"nan");
-    } else if value.is_infinite() {
-        out.extend_from_slice(if value < 0.0 { b"-inf" } else { b"inf" });
-    } else if value == 0.0 {
-        out.extend_from_slice(if value.is_sign_negative() { b"-0" } else { b"0" });
-    } else {
-        let digits = DecimalFloat::of(value.abs());
-        if value < 0.0 {
-            out.push(b'-');
-        }
-        digits.append_to(out, value < 0.0);
-    }
+    let mut text = DoubleText::default();
+    text.append_shortest(value);
+    text.to_vec()
 }
 
 /// The number `d₁d₂…dₙ` × 10^`exponent`, with decimal digits.
@@ -62,20 +91,18 @@ impl DecimalFloat {
     }
 
     fn push(&mut self, digit: u8) {
-        if digit != 0 || self.len > 0 {
-            self.digits[self.len] = b'0' + digit;
-            self.len += 1;
-        }
+        self.digits[self.len] = b'0' + digit;
+        self.len += 1;
     }
 
     /// Appends the number to `out`. Uses scientific notation if fixed notation would need more than a few padding
     /// zeros.
-    fn append_to(&self, out: &mut Vec<u8>, negative: bool) {
+    fn append_to(&self, out: &mut DoubleText, negative: bool) {
         let len = self.len as i32;
         let magnitude = (self.exponent + len - 1).abs();
         if self.exponent >= 0 && magnitude < len + 7 {
-            out.extend_from_slice(self.as_slice());
-            out.resize(out.len() + self.exponent as usize, b'0');
+            out.append(self.as_slice());
+            out.append_zeros(self.exponent.unsigned_abs());
         } else if self.exponent < 0 && (self.exponent > -7 || magnitude < 4) {
             self.append_with_point(out);
         } else {
@@ -83,31 +110,31 @@ impl DecimalFloat {
         }
     }
 
-    fn append_with_point(&self, out: &mut Vec<u8>) {
+    fn append_with_point(&self, out: &mut DoubleText) {
         let point = self.len as i32 + self.exponent;
         if point <= 0 {
-            out.extend_from_slice(b"0.");
-            out.resize(out.len() + point.unsigned_abs() as usize, b'0');
-            out.extend_from_slice(self.as_slice());
+            out.append(b"0.");
+            out.append_zeros(point.unsigned_abs());
+            out.append(self.as_slice());
         } else {
             let (integer, fraction) = self.as_slice().split_at(point as usize);
-            out.extend_from_slice(integer);
-            out.push(b'.');
-            out.extend_from_slice(fraction);
+            out.append(integer);
+            out.append(b".");
+            out.append(fraction);
         }
     }
 
     /// Appends the number as `d.ddde±x`, with at most 18 digits (17 for negative numbers).
-    fn append_scientific(&self, out: &mut Vec<u8>, negative: bool) {
+    fn append_scientific(&self, out: &mut DoubleText, negative: bool) {
         let shown = self.len.min(18 - usize::from(negative));
         let exponent = self.exponent + self.len as i32 - 1;
-        out.push(self.digits[0]);
+        out.append(&self.digits[..1]);
         if shown > 1 {
-            out.push(b'.');
-            out.extend_from_slice(&self.digits[1..shown]);
+            out.append(b".");
+            out.append(&self.digits[1..shown]);
         }
-        out.extend_from_slice(if exponent < 0 { b"e-" } else { b"e+" });
-        out.extend_from_slice(itoa::Buffer::new().format(exponent.unsigned_abs()).as_bytes());
+        out.append(if exponent < 0 { b"e-" } else { b"e+" });
+        out.append(itoa::Buffer::new().format(exponent.unsigned_abs()).as_bytes());
     }
 
     /// Returns the digits of a finite, positive double.
@@ -135,20 +162,21 @@ impl DecimalFloat {
         let mut delta = upper.mantissa - lower;
         let shift = upper.exponent.unsigned_abs();
         let unit = 1u64 << shift;
-        let mut integer = upper.mantissa >> shift;
         let mut fraction = upper.mantissa & (unit - 1);
-
-        let mut power = 1_000_000_000;
-        for kappa in (0..10).rev() {
-            digits.push((integer / power) as u8);
-            integer %= power;
-            let rest = (integer << shift) + fraction;
+        // The shift is from 32 to 60, so the integer part is not 0, and has at most ten digits.
+        let mut integer = (upper.mantissa >> shift) as u32;
+        let mut buffer = itoa::Buffer::new();
+        let integer_digits = buffer.format(integer).as_bytes();
+        for (digit, kappa) in integer_digits.iter().zip((0..integer_digits.len()).rev()) {
+            let (digit, power) = (digit - b'0', SMALL_POWERS[kappa]);
+            digits.push(digit);
+            integer -= u32::from(digit) * power;
+            let rest = (u64::from(integer) << shift) + fraction;
             if rest <= delta {
-                digits.exponent += kappa;
-                digits.round(delta, rest, power << shift, to_value);
+                digits.exponent += kappa as i32;
+                digits.round(delta, rest, u64::from(power) << shift, to_value);
                 return digits;
             }
-            power /= 10;
         }
         let mut scale = 1u64;
         loop {
@@ -210,6 +238,9 @@ impl ScaledFloat {
         ScaledFloat { mantissa: rounded as u64, exponent: self.exponent + other.exponent + 64 }
     }
 }
+
+const SMALL_POWERS: [u32; 10] =
+    [1, 10, 100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 100_000_000, 1_000_000_000];
 
 const HIDDEN_BIT: u64 = 1 << 52;
 

@@ -4,7 +4,7 @@ mod double_text;
 mod long_double;
 mod powers_of_ten;
 
-pub use double_text::{append_double, double_text, shortest_double_text};
+pub use double_text::{DoubleText, append_double, double_text, shortest_double_text};
 pub use long_double::LongDouble;
 /// Parses an integer in canonical form only: `7`, but not `07` or `+7`. Formatting the result reproduces the original
 /// text, so a collection can store the integer instead.

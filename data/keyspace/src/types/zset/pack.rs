@@ -2,7 +2,7 @@
 
 use super::bound::{ElementBound, SearchBound};
 use crate::types::listpack::{Element, EntryOffset, Listpack};
-use crate::types::number::{double_as_i64, double_text, parse_stored_double};
+use crate::types::number::{DoubleText, double_as_i64, parse_stored_double};
 use crate::types::pairs::ListpackPairIter;
 use std::ops::Range;
 
@@ -56,7 +56,7 @@ fn with_element<R>(score: f64, keeps_sign: bool, write: impl FnOnce(Element<'_>)
     match double_as_i64(score) {
         Some(0) if keeps_sign && score.is_sign_negative() => write(Element::Bytes(b"-0")),
         Some(integer) => write(Element::Int(integer)),
-        None => write(Element::of(&double_text(score))),
+        None => write(Element::of(&DoubleText::of(score))),
     }
 }
 
