@@ -203,7 +203,7 @@ impl<'s> Departure<'s> {
         let data = &self.server.data;
         let is_due = |conn: &Conn| {
             let awaits_replica = |ticket| data.commits().commit_status(ticket) == CommitStatus::Pending;
-            conn.is_held() && !conn.uncommitted().first().is_some_and(awaits_replica)
+            conn.is_held() && !conn.is_sent() && !conn.uncommitted().first().is_some_and(awaits_replica)
         };
         wait_while(self.deadline_ms.min(clock::steady_ms() + REPLY_MS), || {
             let exclusive = self.server.gate.enter_exclusive_unless(|| data.busy().is_any());
