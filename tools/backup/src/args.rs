@@ -8,8 +8,6 @@ use common::approval::ConfirmArgs;
 use common::connection::SentinelLoginArgs;
 use common::connection::{SeedAddressArgs, SeedFlagArgs, address_or_uri};
 use common::invocation::{program, shell_word};
-use jiff::Span;
-use jiff::civil::date;
 use records::DatabaseMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -212,18 +210,13 @@ impl BackupArgs {
     }
 }
 
-/// Parses a duration such as `90s` or `30d`. Months and years count from the start of a leap year.
-pub fn parse_duration(text: &str) -> Result<Duration, jiff::Error> {
-    text.parse::<Span>()?.to_duration(date(2000, 1, 1))?.try_into()
-}
-
 #[derive(Args, Clone, Copy, Default)]
 pub struct RetentionArgs {
     /// With prune or --dated: keep this many of the newest backups
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
     /// With prune or --dated: keep backups newer than this, such as 36h or 30d
-    #[arg(long, value_name = "AGE", value_parser = parse_duration)]
+    #[arg(long, value_name = "AGE", value_parser = humantime::parse_duration)]
     pub keep_for: Option<Duration>,
 }
 

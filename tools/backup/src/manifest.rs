@@ -4,9 +4,9 @@
 //! version; any other change increments it.
 
 use crate::storage::StorageLocation;
+use chrono::{DateTime, Utc};
 use client::topology::SlotRange;
 use common::Error;
-use jiff::Timestamp;
 use protocol::SLOT_COUNT;
 use protocol::slot_set::SlotSet;
 use serde::{Deserialize, Serialize};
@@ -151,7 +151,7 @@ impl Manifest {
     }
 
     pub fn created(&self) -> String {
-        utc(self.created_unix_ms).strftime("%F %T UTC").to_string()
+        utc(self.created_unix_ms).format("%F %T UTC").to_string()
     }
 
     pub fn keys(&self) -> Option<u64> {
@@ -216,8 +216,8 @@ pub(crate) fn is_of_shard(name: &str) -> bool {
     name.starts_with("shard-") && name.ends_with(".rdb")
 }
 
-pub(crate) fn utc(unix_ms: i64) -> Timestamp {
-    Timestamp::from_millisecond(unix_ms).unwrap_or_default()
+pub(crate) fn utc(unix_ms: i64) -> DateTime<Utc> {
+    DateTime::from_timestamp_millis(unix_ms).unwrap_or_default()
 }
 
 pub(crate) use base16ct::lower::encode_string as hex;

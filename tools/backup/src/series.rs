@@ -18,7 +18,7 @@ const READERS: usize = 16;
 
 /// Returns the name for a new backup, such as `2026-12-30T03-00-00.000Z`.
 pub(crate) fn name_at(unix_ms: i64) -> String {
-    manifest::utc(unix_ms).strftime("%FT%H-%M-%S%.3fZ").to_string()
+    manifest::utc(unix_ms).format("%FT%H-%M-%S%.3fZ").to_string()
 }
 
 /// A subdirectory that cannot be read.

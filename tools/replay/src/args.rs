@@ -1,6 +1,6 @@
 //! The arguments of `balas record` and `balas replay`.
 
-use backup::args::{WAIT_S, parse_duration};
+use backup::args::WAIT_S;
 use clap::{Args, ValueHint};
 use client::Address;
 use common::Error;
@@ -21,7 +21,7 @@ pub struct RecordArgs {
     #[arg(skip)]
     pub node: Address,
     /// How long to record, such as 30s or 1h. Ctrl-C stops earlier
-    #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "10m", value_parser = humantime::parse_duration)]
     pub(crate) duration: Duration,
     /// Fail if a replica cannot be recorded, instead of continuing without it
     #[arg(long)]

@@ -9,7 +9,6 @@ use common::parallel::in_parallel;
 use common::progress::{self, counted};
 use common::table::plural;
 use common::{Error, InterruptCounter, interrupt_message, print_error, print_line, prompt};
-use jiff::SignedDuration;
 use lz4_flex::frame::FrameEncoder;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
@@ -254,9 +253,9 @@ impl Recorder<'_> {
         }
         let duration = self.args.duration;
         print_line!(
-            "Recording {} for {:#}. Ctrl-C stops earlier.",
+            "Recording {} for {}. Ctrl-C stops earlier.",
             plural(nodes, "node"),
-            SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX)
+            humantime::format_duration(duration)
         );
         let (bar, watch) = (progress::of_seconds("recording", duration.as_secs()), Stopwatch::start());
         while u128::from(watch.elapsed_ms()) < duration.as_millis() && goes_on() {

@@ -1,6 +1,6 @@
 //! Formats numbers in at most five characters, and fits text into columns.
 
-use jiff::Timestamp;
+use chrono::DateTime;
 use ratatui::text::Span;
 use unicode_truncate::UnicodeTruncateStr;
 
@@ -53,7 +53,7 @@ pub(crate) fn seconds(seconds: f64) -> String {
 
 /// Formats the time of day in UTC, to match the server logs.
 pub(crate) fn time_of_day(unix_s: u64) -> String {
-    Timestamp::from_second(unix_s as i64).unwrap_or_default().strftime("%T").to_string()
+    DateTime::from_timestamp(unix_s as i64, 0).unwrap_or_default().format("%T").to_string()
 }
 
 /// Escapes control characters, as well as invisible Unicode characters that can reorder or hide the surrounding text.

@@ -4,7 +4,7 @@
 use super::{TOO_LARGE, Value, dates};
 use crate::error::Error;
 use crate::limits;
-use jiff::civil::Date;
+use chrono::{DateTime, Datelike, Utc};
 use keyspace::types::geo::Point;
 use keyspace::types::number::parse_double;
 use std::borrow::Cow;
@@ -54,15 +54,15 @@ static FUNCTIONS: &[BuiltinFunction] = &[
     row("matched_terms", 1..=2, matched_terms),
     row("timefmt", 1..=2, timefmt),
     row("parsetime", 2..=2, parsetime),
-    row("minute", 1..=1, |call| call.of_time(|seconds| Some(seconds - seconds % 60))),
-    row("hour", 1..=1, |call| call.of_time(|seconds| Some(seconds - seconds % 3600))),
-    row("day", 1..=1, |call| call.of_time(|seconds| Some(midnight(seconds)))),
-    row("month", 1..=1, |call| call.of_time(start_of_month)),
-    row("dayofweek", 1..=1, |call| call.of_date(|date| date.weekday().to_sunday_zero_offset().into())),
+    row("minute", 1..=1, |call| call.of_date(|date| date.timestamp() / 60 * 60)),
+    row("hour", 1..=1, |call| call.of_date(|date| date.timestamp() / 3600 * 3600)),
+    row("day", 1..=1, |call| call.of_date(midnight)),
+    row("month", 1..=1, |call| call.of_date(|date| midnight(date) - i64::from(date.day0()) * DAY_SECONDS)),
+    row("dayofweek", 1..=1, |call| call.of_date(|date| date.weekday().num_days_from_sunday().into())),
     row("dayofmonth", 1..=1, |call| call.of_date(|date| date.day().into())),
-    row("dayofyear", 1..=1, |call| call.of_date(|date| date.day_of_year() - 1)),
-    row("monthofyear", 1..=1, |call| call.of_date(|date| i16::from(date.month()) - 1)),
-    row("year", 1..=1, |call| call.of_date(Date::year)),
+    row("dayofyear", 1..=1, |call| call.of_date(|date| date.ordinal0().into())),
+    row("monthofyear", 1..=1, |call| call.of_date(|date| date.month0().into())),
+    row("year", 1..=1, |call| call.of_date(|date| date.year().into())),
     row("geodistance", 2..=4, |call| Ok(Value::Number(meters(call).unwrap_or(f64::NAN)))),
 ];
 
@@ -106,14 +106,9 @@ impl FunctionCall<'_> {
         Ok(self.values[0].text().map(convert).map_or(Value::Null, Value::Text))
     }
 
-    fn of_time(&self, convert: impl Fn(i64) -> Option<i64>) -> FunctionResult {
-        let seconds = self.values[0].number().filter(|&seconds| seconds >= 0.0 && seconds.is_finite());
-        let result = seconds.and_then(|seconds| convert(seconds as i64));
-        Ok(result.map_or(Value::Null, |result| Value::Number(result as f64)))
-    }
-
-    fn of_date(&self, convert: fn(Date) -> i16) -> FunctionResult {
-        self.of_time(|seconds| Some(convert(dates::date(seconds as f64)?).into()))
+    fn of_date(&self, convert: fn(DateTime<Utc>) -> i64) -> FunctionResult {
+        let date = self.values[0].number().filter(|&seconds| seconds >= 0.0).and_then(dates::date);
+        Ok(date.map_or(Value::Null, |date| Value::Number(convert(date) as f64)))
     }
 }
 
@@ -185,12 +180,8 @@ fn parsetime(call: &FunctionCall<'_>) -> FunctionResult {
     Ok(dates::parse(call.text(0)?, call.text(1)?).map_or(Value::Null, Value::Number))
 }
 
-fn midnight(seconds: i64) -> i64 {
-    seconds - seconds % DAY_SECONDS
-}
-
-fn start_of_month(seconds: i64) -> Option<i64> {
-    Some(midnight(seconds) - i64::from(dates::date(seconds as f64)?.day() - 1) * DAY_SECONDS)
+fn midnight(date: DateTime<Utc>) -> i64 {
+    date.timestamp() / DAY_SECONDS * DAY_SECONDS
 }
 
 /// Returns the distance between two points in meters, rounded to centimeters. Each point is a longitude and a latitude,

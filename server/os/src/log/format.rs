@@ -2,8 +2,8 @@
 
 use super::Level;
 use crate::text::one_line;
+use chrono::{DateTime, SecondsFormat, Utc};
 use config::{LogFormat, LogTimestamps};
-use jiff::Timestamp;
 use serde_json::Value;
 use std::fmt;
 use tracing::field::{Field, Visit};
@@ -104,16 +104,16 @@ impl LogLine<'_> {
 
 /// Formats a time in ISO 8601, such as `2026-11-20T10:04:06.123Z`.
 pub fn iso_timestamp(now_ms: i64) -> String {
-    format!("{:.3}", utc(now_ms))
+    utc(now_ms).to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-fn utc(now_ms: i64) -> Timestamp {
-    Timestamp::from_millisecond(now_ms).unwrap_or_default()
+fn utc(now_ms: i64) -> DateTime<Utc> {
+    DateTime::from_timestamp_millis(now_ms).unwrap_or_default()
 }
 
 /// Formats a time as `20 Nov 2026 10:04:06.123`, in UTC.
 fn timestamp(now_ms: i64) -> String {
-    utc(now_ms).strftime("%d %b %Y %T%.3f").to_string()
+    utc(now_ms).format("%d %b %Y %T%.3f").to_string()
 }
 
 #[cfg(test)]
