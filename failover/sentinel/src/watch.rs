@@ -147,6 +147,7 @@ struct ReceivedNotice {
     at_ms: i64,
     /// The notice's connection has closed in a way that the Sentinel may interpret as this process exiting.
     has_evidence: bool,
+    precedes_handover: bool,
 }
 
 /// A monitored server's state machine, which tracks its Sentinels and their confirmations. All times are monotonic.
@@ -279,11 +280,15 @@ impl SentinelWatch {
     /// Asks the Sentinels for a coordinated failover before shutdown, or withdraws that request.
     pub fn set_leaving(&mut self, is_leaving: bool) {
         self.is_leaving = is_leaving;
+        self.notices.values_mut().for_each(|heard| heard.precedes_handover |= is_leaving);
     }
 
-    /// Returns whether any Sentinel reports a different server as the master.
+    /// Returns whether a Sentinel has reported a different server as the master since the handover began. An earlier
+    /// notice can be about this server's predecessor.
     pub fn has_successor(&self) -> bool {
-        self.notices().any(|notice| notice.verdict == AssignedRole::Replica)
+        self.notices
+            .values()
+            .any(|heard| !heard.precedes_handover && heard.notice.verdict == AssignedRole::Replica)
     }
 
     /// Records a Sentinel's new connection. `link` is this server's view of its endpoints.
@@ -419,8 +424,10 @@ impl SentinelWatch {
         if verdict != AssignedRole::Replica && self.named_by.len() < NOTICES_MAX {
             self.named_by.insert(notice.sentinel.clone());
         }
-        self.notices
-            .insert(notice.sentinel.clone(), ReceivedNotice { notice, at_ms: now_ms, has_evidence: false });
+        self.notices.insert(
+            notice.sentinel.clone(),
+            ReceivedNotice { notice, at_ms: now_ms, has_evidence: false, precedes_handover: false },
+        );
         self.derive_rules(now_ms);
         self.lost_data_since_ms.take_if(|_| awaits_loading);
         // A Sentinel that has lost its sentinel.conf knows neither its peers nor the replicas. So require as many

@@ -54,6 +54,17 @@ fn orders_need_enough_sentinels_and_expire() {
 }
 
 #[test]
+fn a_notice_from_before_a_handover_names_no_successor() {
+    let mut watch = confirmed_master();
+    watch.notice(1100, notice("a", AssignedRole::Replica), None);
+    watch.set_leaving(true);
+    assert!(!watch.has_successor());
+    watch.notice(1200, notice("b", AssignedRole::Replica), None);
+    watch.set_leaving(false);
+    assert!(watch.has_successor());
+}
+
+#[test]
 fn one_sentinel_that_knows_no_others_does_not_confirm_a_master() {
     let mut watch = restarted_master();
     watch.notice(
