@@ -212,18 +212,21 @@ fn a_crash_is_reported_and_ends_the_process() {
 
 #[test]
 fn a_write_that_runs_during_a_shutdown_gets_its_reply() {
+    const SLOW_WRITE: &str = "local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
+                              redis.log(redis.LOG_WARNING, 'in script') \
+                              local at = now() while now() < at + 0.5 do end \
+                              return redis.call('set', KEYS[1], 'value')";
     for directive in ["appendonly no", "appendonly yes", "appendfsync always"] {
-        let directives = ["enable-debug-command yes", "appendonly yes", directive];
+        let directives = ["appendonly yes", directive];
         let [mut master, replica] = [(); 2].map(|()| Server::start_for_replication(Kind::Balas, &directives));
         replica.replicate(master.port);
         wait_until("writes wait for the replica", SOON, || master.log().contains("writes wait for it"));
         replica.wait_until_in_sync(&master);
         let mut client = master.client();
-        // These commands run in one batch, which begins before the signal and ends after it.
-        client.send_all(&[["DEBUG", "LOG", "in batch"], ["DEBUG", "SLEEP", "0.5"], ["SET", "key", "value"]]);
-        wait_until("the batch runs", SOON, || master.log().contains("in batch"));
+        client.send(&["EVAL", SLOW_WRITE, "1", "key"]);
+        wait_until("the script runs", SOON, || master.log().contains("in script"));
         assert_eq!(master.sigterm(), Some(0));
-        assert_eq!([(); 3].map(|()| client.receive().to_string()), ["OK"; 3]);
+        assert_eq!(client.receive().to_string(), "OK", "{directive}");
         assert_eq!(replica.ask(&["GET", "key"]), "value");
     }
 }
