@@ -212,12 +212,11 @@ fn a_crash_is_reported_and_ends_the_process() {
 
 #[test]
 fn a_write_that_runs_during_a_shutdown_gets_its_reply() {
-    const SLOW_WRITE: &str = "local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
-                              redis.log(redis.LOG_WARNING, 'in script') \
-                              local at = now() while now() < at + 0.5 do end \
+    const SLOW_WRITE: &str = "redis.log(redis.LOG_WARNING, 'in script') \
+                              local at = os.clock() while os.clock() < at + 0.3 do end \
                               return redis.call('set', KEYS[1], 'value')";
     for directive in ["appendonly no", "appendonly yes", "appendfsync always"] {
-        let directives = ["appendonly yes", directive];
+        let directives = ["busy-reply-threshold 3600000", "appendonly yes", directive];
         let [mut master, replica] = [(); 2].map(|()| Server::start_for_replication(Kind::Balas, &directives));
         replica.replicate(master.port);
         wait_until("writes wait for the replica", SOON, || master.log().contains("writes wait for it"));
