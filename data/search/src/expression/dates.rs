@@ -30,7 +30,9 @@ pub(super) fn parse(text: &[u8], format: &[u8]) -> Option<f64> {
         return Some(seconds as f64);
     }
     let day = parts.to_naive_date().ok().or_else(|| {
-        let month = NaiveDate::from_ymd_opt(parts.year().unwrap_or(1900), parts.month().unwrap_or(1), 1)?;
+        let century = |year| parts.year_div_100().unwrap_or(if year < 69 { 20 } else { 19 });
+        let year = parts.year().or(parts.year_mod_100().map(|year| 100 * century(year) + year));
+        let month = NaiveDate::from_ymd_opt(year.unwrap_or(1900), parts.month().unwrap_or(1), 1)?;
         month.checked_add_days(Days::new(parts.day().unwrap_or(0).into()))?.pred_opt()
     })?;
     let hour = 12 * parts.hour_div_12().unwrap_or(0) + parts.hour_mod_12().unwrap_or(0);
