@@ -17,7 +17,7 @@ pub(super) struct Ledger {
     /// The highest config epoch in which a write was acknowledged, and the master that acknowledged it.
     newest: Option<(Epoch, Host)>,
     pub acknowledged_ms: i64,
-    /// When writes must resume that wait for the full sync of a required replica.
+    /// The deadline for writes to resume, if they wait for the full sync of a required replica.
     copied_by_ms: i64,
     /// Whether a documented exception to the durability guarantee has occurred. If so, checks are suspended until the
     /// cluster converges again.

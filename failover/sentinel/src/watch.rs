@@ -147,6 +147,7 @@ struct ReceivedNotice {
     at_ms: i64,
     /// The notice's connection has closed in a way that the Sentinel may interpret as this process exiting.
     has_evidence: bool,
+    /// The notice arrived before this server asked for a handover.
     precedes_handover: bool,
 }
 

@@ -46,7 +46,7 @@ pub struct ExpiryStats {
     totals: Mutex<ExpireCycleTotals>,
     /// The moving average of the time to live, for the databases with keys that expire.
     ttl_ms: Mutex<BTreeMap<usize, f64>>,
-    /// The number of keys that the server has found expired by itself.
+    /// The number of keys that active expiry has removed.
     active_keys: AtomicU64,
     /// The number of expired hash fields, whether removed lazily by a command or by the expire cycle.
     fields: AtomicU64,

@@ -23,7 +23,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const MIN_HANDOVER_MS: i64 = 1000;
 /// How long the shutdown waits for other nodes before it saves the data in the meantime.
 const SAVE_AFTER_MS: i64 = 200;
-/// How long replies may wait for the AOF.
+/// How long the shutdown waits for replies that no longer need a replica, such as those that wait for the AOF.
 const REPLY_MS: i64 = 1000;
 /// How long after its failover a former master keeps redirecting clients.
 const REDIRECT_MS: i64 = 1000;
